@@ -14,7 +14,7 @@ ADD target/packages/*.tar.gz /
 
 FROM ${PROGRAMS} AS programs
 
-# The service of docs/marketplace.md.
+# The service of docs/routing/marketplace.md.
 FROM sources AS marketplace-sources
 RUN RUSTFLAGS="$(deploy/package/profile.sh)" cargo build --profile dist --target "$(rustc --print host-tuple)" --locked \
     --package tokligence-marketplace && mkdir -p /programs/bin && cp target/*/dist/tokligence-marketplace /programs/bin

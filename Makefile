@@ -9,95 +9,104 @@ NEMESIS ?= all
 PREVIOUS ?= HEAD~1
 # `make test` collects its reruns here and prints them last.
 RERUN_LOG = data/reruns.txt
-# What is run for trying it out is quick to build; PROFILE=release is quick to run.
+# `make help` lists these targets first.
+DAILY = dev cluster test bt fmt clippy lint-scripts ci docs docs-reference proto build
+# Local runs use the `try` profile, which builds quickly. Set PROFILE=release for optimized programs.
 TRY = $(or $(PROFILE),try)
 
 .DEFAULT_GOAL := help
-.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image pictures fmt fmt-check clippy deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short monitoring manifests ci clean
+.PHONY: help dev gfr db-migrate start d-start check cluster build test bt proto proto-check books distance access prices list-prices budgets batches market week move month fuzz jepsen jepsen-previous jepsen-self-test jepsen-short agents clouds frameworks kinds names models-check replicas soak soak-load bench-overload sim-replicas sim-groups sdk services containers dist dist-check image docs docs-reference pictures fmt fmt-check clippy lint-scripts deny sim bench bench-rivals bench-company bench-preview bench-cluster bench-distance bench-reports growth growth-short monitoring manifests ci clean
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help: ## List the targets
+	@awk -F ':.*## ' -v daily='$(DAILY)' ' \
+		/^[a-z-]+:.*## / { line[$$1] = sprintf("  make %-16s %s", $$1, $$2); order[++count] = $$1 } \
+		END { \
+			print "Daily targets:"; n = split(daily, names, " "); \
+			for (i = 1; i <= n; i++) { print line[names[i]]; delete line[names[i]] } \
+			print ""; print "Other targets:"; \
+			for (i = 1; i <= count; i++) if (order[i] in line) print line[order[i]] \
+		}' $(MAKEFILE_LIST)
 
-dev: ## run one node on loopback that needs nothing else
+dev: ## Run one node on loopback, with no other services
 	$(CARGO) run --profile $(TRY) -- dev
 
-gfr: ## build the gateway, stop the one that `make gfr` or `make dev` started, and start it anew behind the shell
+gfr: ## Rebuild the gateway and restart it in the background
 	$(CARGO) build --profile $(TRY)
 	@BIN="$${BIN:-target/$(TRY)}" sh config/dev/restart.sh
 
-db-migrate: ## bring the database of ENV (dev) to this version's form
+db-migrate: ## Migrate the database of ENV (default: dev)
 	$(CARGO) run --profile $(TRY) -- migrate --env $(or $(ENV),dev)
 
-start: ## run a marketplace on loopback that needs nothing else
+start: ## Run a marketplace on loopback, with no other services
 	$(CARGO) run --profile $(TRY) -p tokligence-marketplace -- dev
 
-d-start: ## run a marketplace with its database in containers; prints where its admin's key is
+d-start: ## Run a marketplace and its database in containers, and print where its admin key is
 	@sh config/dev/marketplace.sh
 
-check: ## ask the gateway and the marketplace of this machine whether they serve
+check: ## Check the health of the local gateway and marketplace
 	@sh config/dev/check.sh
 
-cluster: ## run three nodes of one cluster on loopback; says how to talk to them
+cluster: ## Run a three-node cluster on loopback
 	$(CARGO) build --profile $(TRY)
 	@BIN="$${BIN:-target/$(TRY)}" sh config/cluster/up.sh
 
-build: ## build every binary, optimised
+build: ## Build all binaries with optimizations
 	$(CARGO) build --workspace --release
 
-test: services ## install what tests need when it is missing, then run every test; only a missed timing bound is rerun
+test: services ## Install missing services, then run all tests
 	@mkdir -p data && : >$(RERUN_LOG)
 	@CARGO="$(CARGO)" RERUN_LOG=$(RERUN_LOG) sh tests/run.sh
 	@$(MAKE) --no-print-directory growth-short
 	@RERUN_LOG=$(RERUN_LOG) $(MAKE) --no-print-directory jepsen-short
 	@cat $(RERUN_LOG)
 
-bt: ## run the tests of the Rust code alone, with the servers that are installed
+bt: ## Run only the Rust tests, with the services that are already installed
 	$(CARGO) test --workspace
 
-proto: ## write proto/src/messages from the files in proto/proto
+proto: ## Generate proto/src/messages from proto/proto
 	$(CARGO) run --quiet --locked --manifest-path proto/generate/Cargo.toml
 
-proto-check: ## fail when they are not what those files give
+proto-check: ## Check that the generated Protobuf code is up to date
 	$(CARGO) run --quiet --locked --manifest-path proto/generate/Cargo.toml -- --check
 
-books: services ## usage of REQUESTS (10000) requests over three nodes, each killed in turn, and a database that restarts
-	BOOKS_REQUESTS=$(or $(REQUESTS),10000) $(CARGO) test --workspace --test it -- books::every --nocapture
+books: services ## Check the usage records of REQUESTS (10000) requests while nodes are killed and the database restarts
+	BOOKS_REQUESTS=$(or $(REQUESTS),10000) $(CARGO) test --workspace --test it -- usage_durability::each_acked_response --nocapture
 
-distance: services ## send traffic to providers 150 and 400 ms away: HTTP/1.1 and HTTP/2, direct and through a proxy, 1 to 200 requests per second
-	ALL_DISTANCES=1 $(CARGO) test --workspace --test it -- far_away::distant_providers --nocapture
+distance: services ## Send traffic to providers 150 and 400 ms away, over HTTP/1.1 and HTTP/2, directly and through a proxy
+	ALL_DISTANCES=1 $(CARGO) test --workspace --test it -- distant_providers::distant_providers --nocapture
 
-access: services ## try random actions by all roles on three nodes, with PostgreSQL and Redis outages, for RUNS (30) seeds
+access: services ## Try random actions by all roles on three nodes, with PostgreSQL and Redis outages, for RUNS (30) seeds
 	ACCESS_SEEDS=$(or $(RUNS),30) $(CARGO) test --workspace --test it -- access::sequences --nocapture
 
-prices: ## price over 300 combinations of model and usage, and compare the charges with LiteLLM and genai-prices
+prices: ## Price over 300 combinations of model and usage, and compare the charges with LiteLLM and genai-prices
 	@CARGO="$(CARGO)" sh tests/prices/run.sh
 
-list-prices: ## rewrite the built-in list prices from LiteLLM's current catalog; run `make prices` afterwards
+list-prices: ## Regenerate the built-in list prices from LiteLLM's current catalog. Run `make prices` afterwards
 	@CARGO="$(CARGO)" sh tests/prices/run.sh generate
 
-budgets: ## send random mixes of tools and media under budgets, for RUNS (200) seeds
+budgets: ## Send random mixes of tools and media under budgets, for RUNS (200) seeds
 	BUDGET_SEEDS=$(or $(RUNS),200) $(CARGO) test --workspace --test it -- billing::overshoot --nocapture
 
-batches: services ## a batch of REQUESTS (20000) lines over three nodes, each killed in turn, while people's traffic goes up and down; prints the figures
+batches: services ## Run a batch of REQUESTS (20000) lines under varying interactive traffic, killing each of three nodes
 	BATCH_LINES=$(or $(REQUESTS),20000) $(CARGO) test --workspace --test it -- batches::nodes::each_line --nocapture
 
-market: ## a marketplace, a seller and a cluster of buyers on loopback: ANSWERS (1000) are bought while each process is killed; prints the books
-	MARKET_ANSWERS=$(or $(ANSWERS),1000) $(CARGO) test --workspace --test it --test program -- market::the_books --nocapture
+market: ## Buy ANSWERS (1000) responses through a marketplace while each process is killed, and print the accounts
+	MARKET_ANSWERS=$(or $(ANSWERS),1000) $(CARGO) test --workspace --test it --test program -- market::every_response_is_recorded --nocapture
 
-week: services ## every fault in turn strikes three nodes under traffic: a line each with what `doctor` says of it (ONLY="PostgreSQL,leader": those)
+week: services ## Inject each fault into a busy cluster and print what `doctor` reports (e.g. ONLY="PostgreSQL,leader")
 	WEEK=1 $(CARGO) test --workspace --test it -- week:: --nocapture
 
-move: services ## ROWS (1000000) usage rows and PEOPLE (10000) move to another database under traffic, and three nodes with them; prints the times
-	MOVE_ROWS=$(or $(ROWS),1000000) MOVE_PEOPLE=$(or $(PEOPLE),10000) $(CARGO) test --workspace --test it -- three_nodes_change_their --nocapture
+move: services ## Move ROWS (1000000) usage records and PEOPLE (10000) users to another database under traffic
+	MOVE_ROWS=$(or $(ROWS),1000000) MOVE_PEOPLE=$(or $(PEOPLE),10000) $(CARGO) test --workspace --test it -- three_nodes_switch_databases --nocapture
 
-month: services ## DAYS (30) busy days pressed together on three nodes: memory, disk, open files and answer times have to stay flat; a line a day
-	DAYS=$(or $(DAYS),30) $(CARGO) test --workspace --test it -- month:: --nocapture
+month: services ## Simulate DAYS (30) busy days on three nodes. Fails if memory, disk, open files or latency grow
+	DAYS=$(or $(DAYS),30) $(CARGO) test --workspace --test it -- soak:: --nocapture
 
-fuzz: ## search with libFuzzer for what a reader of a dialect can't bear: TIME=s in all (ONLY=requests/chat: that one)
-	@CARGO="$(CARGO)" TIME=$(TIME) ONLY="$(ONLY)" sh fuzz/run.sh
+fuzz: ## Fuzz the API format parsers for TIME seconds in total (e.g. ONLY=requests/chat)
+	@CARGO="$(CARGO)" TIME=$(TIME) ONLY="$(ONLY)" sh tests/fuzz/run.sh
 
-jepsen: ## faults and checked histories: TIME=s SEED=n NODES=1|3|5 NEMESIS=.. WORKLOAD=.. DISTANCE=.. TLS=1 CLOCKS=1 (jepsen/README.md)
-	@# Clocks of their own have only gateways of the test build.
+jepsen: ## Inject faults and check the histories. For the options, see jepsen/README.md
+	@# Only the test build supports clock faults.
 	$(if $(CLOCKS),$(CARGO) build --release -p tokligence-node --features sabotage && \
 		cp target/release/gatewayd target/release/gatewayd-sabotage)
 	$(CARGO) build --release -p tokligence-node -p tokligence-test-support -p tokligence-jepsen
@@ -105,14 +114,14 @@ jepsen: ## faults and checked histories: TIME=s SEED=n NODES=1|3|5 NEMESIS=.. WO
 		--workload '$(WORKLOAD)' --nemesis '$(NEMESIS)' $(if $(DISTANCE),--distance '$(DISTANCE)') $(if $(TLS),--tls) \
 		$(if $(OUT),--out $(OUT)) $(if $(CLOCKS),--test-build)
 
-jepsen-self-test: ## gateways that are broken on purpose, each of which jepsen must find (ONLY=name: that one)
+jepsen-self-test: ## Check that the fault-injection suite detects deliberately broken gateways (ONLY=name)
 	$(CARGO) build -p tokligence-node --features sabotage
 	cp "$${CARGO_TARGET_DIR:-target}/debug/gatewayd" "$${CARGO_TARGET_DIR:-target}/debug/gatewayd-sabotage"
 	$(CARGO) build -p tokligence-node -p tokligence-test-support -p tokligence-jepsen
 	"$${CARGO_TARGET_DIR:-target}/debug/tokligence-jepsen" self-test $(if $(ONLY),--only $(ONLY))
 
-# A step of its own, not a cargo test: it needs the programs of other packages, and both processors. Three lanes side by side; each
-# nemesis has its turn, on a slow machine after the 55 seconds, if need be. The programs are those that `cargo test` has built.
+# This is not a cargo test, because it needs both cores and the programs of several packages, which `cargo test` builds. The three
+# nemesis groups run in parallel. On a slow machine, the run continues beyond 55 seconds until each nemesis has run once.
 # Priority order has its own run: a single node that restarts every few seconds rarely has a full queue.
 jepsen-short:
 	$(CARGO) test --workspace --no-run
@@ -120,100 +129,111 @@ jepsen-short:
 		--nemesis 'kill,kill-opening,term,pause-long,power-loss,disk-full+redis-pause,redis-kill,postgres-kill,upstream-flaps+distance'
 	sh jepsen/ci.sh --time 25 --seed 6 --nodes 3 --tls --workload priority --nemesis kill-leader,isolate,distance
 
-jepsen-previous: ## another commit's build for NEMESIS=upgrade (PREVIOUS=commit)
+jepsen-previous: ## Build the commit PREVIOUS for NEMESIS=upgrade
 	git worktree prune && rm -rf data/jepsen/previous && git worktree add --detach data/jepsen/previous $(PREVIOUS)
 	CARGO_TARGET_DIR=$(abspath target) $(CARGO) build --release -p tokligence-node --manifest-path data/jepsen/previous/Cargo.toml
 	cp target/release/gatewayd target/release/gatewayd-previous
 	git worktree remove --force data/jepsen/previous
-	@# Crates of both have the same names in the target folder: cargo would take those of that commit for these.
+	@# Both commits share the target folder, so cargo would otherwise reuse the other commit's build output.
 	git ls-files '*.rs' | xargs touch
 
-agents: ## Claude Code, Codex, Gemini CLI and Copilot CLI against the gateway, in front of strict stand-ins (skipped without npm)
+agents: ## Test Claude Code, Codex, Gemini CLI and Copilot CLI against strict mock providers (needs npm)
 	@CARGO="$(CARGO)" sh tests/agents/run.sh
 
-clouds: ## credentials of AWS and a bucket from moto, and signatures checked by botocore (skipped when pip cannot install them)
+clouds: ## Test AWS credentials, S3 and request signatures against moto and botocore (needs pip)
 	@CARGO="$(CARGO)" sh tests/clouds/run.sh
 
-frameworks: ## LangChain, Vercel's AI SDK and other client libraries against the gateway, in front of strict stand-ins (ONLY=name: that one)
+frameworks: ## Test LangChain, the Vercel AI SDK and other client libraries against strict mock providers (ONLY=name)
 	@CARGO="$(CARGO)" ONLY="$(ONLY)" sh tests/frameworks/run.sh
 
-kinds: ## pictures, speech, reranking and more by the official SDKs and Open WebUI, in front of small real models (skipped without uv)
+kinds: ## Test images, speech and reranking with the official SDKs, Open WebUI and small real models (needs uv)
 	@CARGO="$(CARGO)" sh tests/kinds/run.sh
 
-names: ## the lints and tests of tokligence-names, with its real model (skipped where the model hub cannot be reached)
-	@$(MAKE) --no-print-directory -C names check
+names: ## Lint and test tokligence-names with its real model (needs the model hub)
+	@$(MAKE) --no-print-directory -C services/name-finder check
 
-models-check: ## compare the context and output limits in models.toml with LiteLLM's current catalog (needs pip)
+models-check: ## Compare the context and output limits in models.toml with LiteLLM's current catalog (needs pip)
 	rm -rf target/models-check
 	python3 -m pip install --quiet --disable-pip-version-check --no-deps --no-compile --only-binary :all: --target target/models-check litellm
 	$(CARGO) run --quiet -p tokligence-dialects --example model_limits -- target/models-check/litellm/model_prices_and_context_window_backup.json
 
-replicas: ## three nodes in front of two real engines, llama.cpp with a tiny model (skipped where that cannot be had)
+replicas: ## Test three nodes in front of two llama.cpp servers
 	@CARGO="$(CARGO)" sh tests/replicas/run.sh
 
-soak: ## serve SDK traffic for MINUTES (30) across realistic network distances, killing the leader twice (BIN=folder: prebuilt binaries)
+soak: ## Serve SDK traffic for MINUTES (30) with realistic latency, killing the leader twice (BIN=prebuilt binaries)
 	@CARGO="$(CARGO)" MINUTES="$(MINUTES)" BIN="$(BIN)" sh tests/soak/run.sh
 
-soak-load: ## run three nodes for MINUTES (60) with chats, streams, batches and admin changes; fail if memory, files or latency grow
+soak-load: ## Run chats, streams, batches and admin changes for MINUTES (60). Fails if memory, files or latency grow
 	@CARGO="$(CARGO)" sh tests/overload/run.sh soak --minutes $(or $(MINUTES),60)
 
-bench-overload: ## flood one node, then three, with 64 to 10,000 connections (needs wrk; ARGS=--help lists the options)
+bench-overload: ## Flood one node, then three, with 64 to 10,000 connections (needs wrk; ARGS=--help lists the options)
 	@CARGO="$(CARGO)" sh tests/overload/run.sh table $(ARGS)
 
-sim-replicas: ## simulated engines behind the ledger and behind four other routers, side by side on TRACES (5) traces
+sim-replicas: ## Compare replica placement with four other routers on TRACES (5) simulated traces
 	TRACES=$(or $(TRACES),5) $(CARGO) test --workspace --test replicas -- --test-threads 1
 
-sim-groups: ## where one leader ends, and what several groups would gain and cost
+sim-groups: ## Simulate the capacity of one leader, and the gain and cost of several Raft groups
 	$(CARGO) test -p tokligence-ledger --test groups -- --test-threads 1 --nocapture
 
-sdk: ## the official OpenAI, Anthropic and Google Python SDKs against the gateway (skipped when pip cannot reach its registry)
+sdk: ## Test the official OpenAI, Anthropic and Google Python SDKs (needs pip)
 	@CARGO="$(CARGO)" sh tests/sdk/run.sh
 
-dist: ## packages in target/packages: a tarball, a .deb, checksums, a bill of materials (PROFILE=release: sooner made, slower programs)
+dist: ## Build the tarball, .deb, checksums and SBOM in target/packages (PROFILE=release builds sooner)
 	@CARGO="$(CARGO)" deploy/package/build.sh
 
-dist-check: ## install the package on a bare Debian, and have the service answer there (root, debootstrap)
+dist-check: ## Install the package on a minimal Debian and check that the service responds (needs root and debootstrap)
 	@python3 deploy/package/check.py
 
-image: ## both container images, tokligence/gateway and tokligence/marketplace, of what `make dist` made if it did; each is started and asked
+image: ## Build and smoke-test the gateway and marketplace container images
 	@python3 tests/containers/image.py
 
-containers: ## docker-compose.yml and the pods of Kubernetes run for real, of what `make dist` made, if it did
+containers: ## Run docker-compose.yml and the Kubernetes pods
 	@python3 tests/containers/compose.py
 	@python3 tests/containers/pods.py
 
-services: ## see to the servers that tests run against (apt when root, else it says what to install)
+services: ## Install the services that the tests need (uses apt as root, and otherwise lists them)
 	@sh tests/install-services.sh
 
-pictures: ## take pictures of the console from a running gateway; the docs show two
+docs: ## Build the manual as a searchable site in target/docs (needs mdbook)
+	@command -v mdbook >/dev/null || { echo "This needs mdBook. Install it with: cargo install mdbook" >&2; exit 2; }
+	mdbook build docs
+
+docs-reference: ## Regenerate the manual's reference pages from the code
+	UPDATE_DOCS=1 $(CARGO) test --workspace --lib --bins --test it -- reference the_manuals_table
+
+pictures: ## Retake the manual's screenshots of the console
 	PICTURES=$(CURDIR)/target/pictures $(CARGO) test -p tokligence-node --test it -- console::every_page_fits_its_window
-	mkdir -p docs/pictures && cp target/pictures/now.png target/pictures/key.png docs/pictures/
+	cp target/pictures/now.png docs/images/overview.png
+	cp target/pictures/key.png docs/images/key.png
 
-fmt: ## format the code
+fmt: ## Format the code
 	$(CARGO) fmt --all
-	cd names && $(CARGO) fmt
+	cd services/name-finder && $(CARGO) fmt
 
-fmt-check: ## fail when the code is not formatted
+fmt-check: ## Check the formatting
 	$(CARGO) fmt --all --check
-	cd names && $(CARGO) fmt --check
+	cd services/name-finder && $(CARGO) fmt --check
 
-clippy: ## lint everything, warnings denied
+clippy: ## Lint the Rust code
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) clippy -p tokligence-node --features sabotage -- -D warnings
-	cd names && $(CARGO) clippy --locked --all-targets -- -D warnings
+	cd services/name-finder && $(CARGO) clippy --locked --all-targets -- -D warnings
 
-deny: ## check bans, licences and sources; advisories when their database can be reached
+lint-scripts: ## Lint and type-check the Python and shell scripts
+	@sh tests/lint/run.sh
+
+deny: ## Check dependency bans, licenses and sources, and advisories if their database is reachable
 	@$(CARGO) deny --version >/dev/null 2>&1 || { echo "make deny needs cargo-deny: cargo install --locked cargo-deny"; exit 1; }
 	$(CARGO) deny --workspace check bans licenses sources
 	@if $(CARGO) deny fetch db >/dev/null 2>&1; then \
 		echo "$(CARGO) deny --workspace check advisories"; $(CARGO) deny --workspace check advisories; \
 	else echo "advisories not checked: their database cannot be reached"; fi
 
-# The simulator is a test module of the ledger crate; building only that one keeps a long run's start short.
-sim: ## simulate the cluster with SEEDS=n seeds (SEED=n: from that one on)
+# The simulator is a test module of the ledger crate, so only that crate needs to be built.
+sim: ## Simulate the cluster with SEEDS (200) seeds, starting at SEED
 	SEEDS=$(SEEDS) $(CARGO) test --release -p tokligence-ledger --lib sim -- --nocapture
 
-bench: ## measure beside a bare proxy and nginx, in front of the same upstream (BENCH_PROFILE=release: not as packages are built)
+bench: ## Compare the gateway with a bare proxy and nginx (BENCH_PROFILE=release skips the package optimizations)
 	$(CARGO) bench -p tokligence-ledger --bench admission
 	$(CARGO) bench -p tokligence-ledger --bench quotas
 	$(CARGO) bench -p tokligence-store --bench keys
@@ -225,49 +245,49 @@ bench: ## measure beside a bare proxy and nginx, in front of the same upstream (
 	bash tests/bench/tokens.sh
 	bash tests/bench/recording.sh
 
-bench-rivals: ## measure beside LiteLLM and Portkey, which are installed from PyPI and npm, and agentgateway (AGENTGATEWAY=PATH)
+bench-rivals: ## Compare the gateway with LiteLLM, Portkey and agentgateway (AGENTGATEWAY=path)
 	bash tests/bench/rivals.sh
 
-bench-company: ## a year of a million calls in reports and the console, and 100,000 people behind one key (ONLY=year or people: that one)
+bench-company: ## Measure reports over a million requests, and 100,000 end users on one key (ONLY=year or people)
 	@ONLY="$(ONLY)" bash tests/bench/company.sh
 
-bench-preview: ## previews beside what then happens, and 100 million decisions (ONLY=previews or decisions: that one); needs BENCH_TRACE=file
+bench-preview: ## Compare previews with real runs, and store 100 million decisions (needs BENCH_TRACE=file; ONLY=previews or decisions)
 	@[ -n "$(BENCH_BIN)" ] || $(CARGO) build --release
 	@for part in $(or $(ONLY),previews decisions); do python3 -B tests/bench/$$part.py || exit 1; done
 
-bench-cluster: ## measure limits of keys over three nodes (BENCH_SHORT=1: no more), and these beside one (BENCH_TRACE=file replays a trace, too)
+bench-cluster: ## Measure key limits on three nodes, then compare with one node unless BENCH_SHORT=1 (BENCH_TRACE=file adds a replay)
 	bash tests/bench/limits.sh
-	PROVIDER_AIMS=1 EXACT_AIMS=1 $(CARGO) test --workspace --test it -- provider_limits exact:: --test-threads 1 --nocapture
+	PROVIDER_AIMS=1 EXACT_AIMS=1 $(CARGO) test --workspace --test it -- provider_limits exact_rate_limit:: --test-threads 1 --nocapture
 	@[ -n "$(BENCH_SHORT)" ] || $(CARGO) bench -p tokligence-api --bench pairs
 	@[ -n "$(BENCH_SHORT)" ] || bash tests/bench/cluster.sh
 
-bench-distance: ## measure decision time, usable concurrency and failover with nodes up to 150 ms apart
+bench-distance: ## Measure decision time, usable concurrency and failover with nodes up to 150 ms apart
 	DISTANCE_AIMS=1 $(CARGO) test --workspace --test it -- cluster_distance::benchmark --nocapture
 
-bench-reports: services ## reports of a month with ROWS (10000000) usage rows, in SQLite and PostgreSQL; needs 15 GB of disk in TMPDIR
+bench-reports: services ## Measure monthly reports over ROWS (10000000) records in SQLite and PostgreSQL (needs 15 GB in TMPDIR)
 	REPORT_ROWS=$(or $(ROWS),10000000) $(CARGO) test --config 'profile.dev.package.libsqlite3-sys.opt-level=3' -p tokligence-store --lib -- \
 		usage::tests::volume --nocapture
 
-growth: ## what work costs at 10 and 100 times its size, as ratios (ONLY="name ..", SMALL=1)
+growth: ## Measure how costs scale at 10 and 100 times the input size (ONLY="name ...", SMALL=1)
 	@CARGO="$(CARGO)" ONLY="$(ONLY)" SMALL="$(SMALL)" sh tests/growth/run.sh
 
-# A few lines of it, with the programs that `cargo test` has built.
+# Runs a few cases of `make growth` with the programs that `cargo test` has built.
 growth-short:
 	@BIN="$${CARGO_TARGET_DIR:-target}/debug" SMALL=1 ONLY="Gemini last name" sh tests/growth/run.sh
 
-monitoring: ## ask all that the dashboard and the alerts ask, of three busy nodes (needs prometheus with promtool)
+monitoring: ## Run the dashboard and alert queries against three busy nodes (needs prometheus and promtool)
 	@command -v prometheus >/dev/null && command -v promtool >/dev/null || { \
 		echo "make monitoring needs prometheus and promtool in PATH (Debian: the package prometheus)"; exit 1; }
 	$(CARGO) build -p tokligence-node
 	python3 deploy/monitoring/check.py --bin "$${CARGO_TARGET_DIR:-target}/debug"
 
-manifests: ## write deploy/kubernetes/gateway.yaml from the Helm chart, and hold both against Kubernetes' schemas (needs pip)
+manifests: ## Generate deploy/kubernetes/gateway.yaml from the Helm chart, and validate both (needs pip)
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && python3 -m venv "$$dir" && \
 		"$$dir/bin/pip" install --quiet --disable-pip-version-check helm-python-sdk kubernetes-validate pyyaml && \
 		"$$dir/bin/python" deploy/kubernetes/render.py
 
-ci: ## what .ci/run runs
+ci: ## Run everything that CI runs
 	./.ci/run
 
-clean: ## remove what was built; data/ stays
+clean: ## Remove build output, but keep data/
 	$(CARGO) clean

@@ -1,5 +1,5 @@
-# Three nodes, Postgres, Redis and Prometheus. The nodes read the three files of `make cluster`; what differs between containers
-# and one machine stands in the environment: addresses, certificates, the database.
+# Runs a three-node cluster with PostgreSQL, Redis and Prometheus. The nodes use the same configuration files as
+# `make cluster`. Environment variables override the addresses, certificates and database.
 #
 #   export TOKLIGENCE_CLUSTER_ADMIN_KEY=adm_$(openssl rand -hex 24)
 #   docker compose up --build --detach
@@ -20,7 +20,7 @@ services:
       POSTGRES_DB: tokligence
       POSTGRES_USER: tokligence
       POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:-tokligence}
-    # For a gateway beside the containers: `docker compose up --detach postgres redis`.
+    # To use the databases from a gateway on the host, run `docker compose up --detach postgres redis`.
     ports:
       - "127.0.0.1:${POSTGRES_PORT:-15432}:5432"
     volumes:
@@ -32,7 +32,7 @@ services:
 
   redis:
     image: redis:8
-    # A cache only: nothing of it is kept.
+    # Redis is only a cache, so persistence is off.
     command: ["redis-server", "--save", "", "--appendonly", "no"]
     ports:
       - "127.0.0.1:${REDIS_PORT:-16379}:6379"
@@ -44,7 +44,7 @@ services:
     ports:
       - "127.0.0.1:9090:9090"
 
-  # Only with `docker compose --profile marketplace up`; `tokligence-marketplace keys` makes its two keys.
+  # Starts only with `docker compose --profile marketplace up`. Generate its two keys with `tokligence-marketplace keys`.
   marketplace:
     profiles: [marketplace]
     build:
@@ -102,7 +102,7 @@ services:
       TOKLIGENCE_PEER__KEY: /certificates/node-1.key
       TOKLIGENCE_PEER__CA: /certificates/ca.pem
       TOKLIGENCE_CLUSTER__INITIAL_MEMBERS: "1=n1:7081,2=n2:7082,3=n3:7083"
-      # The password stands by itself, so that it may have any letter.
+      # The password is passed separately from the URL, so it can contain any character.
       TOKLIGENCE_IDENTITY__DATABASE_URL: "postgres://tokligence@postgres/tokligence"
       PGPASSWORD: "${POSTGRES_PASSWORD:-tokligence}"
       TOKLIGENCE_IDENTITY__REDIS_URL: "redis://redis:6379"

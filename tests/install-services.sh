@@ -28,6 +28,7 @@ have postgres || install postgresql
 have redis-server || install redis-server
 have nginx || [ -x /usr/sbin/nginx ] || install nginx-light
 have chromedriver || install chromium-driver
+have shellcheck || install shellcheck
 { have nft && have ip; } || install nftables iproute2
 { have vde_switch && have wirefilter; } || install vde-switch vde-wirefilter
 # A certified OpenID provider for the tests of signing in.

@@ -1,6 +1,8 @@
-//! Reservations over a cluster: three nodes in this process, joined by gRPC over loopback, each with openraft and sled as
-//! shipped, admit requests whose key has a limit, so that every one is a Reserve and a Settle in the log of all three.
-//! docs/performance.md, Sizing, wants 50,000 such pairs a second.
+//! Benchmarks reservations in a three-node cluster.
+//!
+//! The nodes run in this process with openraft and sled as shipped, and communicate by gRPC over loopback. Every API
+//! key has a limit, so each request adds a Reserve and a Settle to the log of all three nodes. The target in
+//! docs/operations/sizing.md (Sizing) is 50,000 such pairs per second.
 
 #![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a bench prints, and stops where it cannot go on")]
 
@@ -11,7 +13,7 @@ use ledger::model::{
     BucketLimit, NodeId, PoolId, PoolLimits, Priority, Rate, Scope, ScopeKind, Spend, TenantLimits, Tenants,
 };
 use raft::group::{Group, Peer, Settings};
-use raft::{Replica, starts};
+use raft::{Replica, incarnation};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use std::time::Duration;
 use store::config::{Config, DegradedMode};
 use store::usage::{Journal, JournalOptions};
 
-/// As in `gatewayd`.
+/// The same allocator that `gatewayd` uses.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -39,7 +41,8 @@ fn main() {
             let mut rates: Vec<u64> = Vec::new();
             let mut waits = Vec::new();
             for _ in 0..ROUNDS {
-                let (pairs, began_us) = (load.pairs(), boot_us());
+                let pairs = load.pairs();
+                let began_us = boot_us();
                 tokio::time::sleep(ROUND).await;
                 rates.push((load.pairs() - pairs) * 1_000_000 / (boot_us() - began_us));
                 waits.push(load.mean_wait_us());
@@ -58,7 +61,7 @@ fn main() {
     });
 }
 
-/// Three nodes of one group, each with its admission.
+/// Starts a three-node cluster and returns each node's `Admission`.
 async fn cluster(dir: &Path) -> Vec<Admission> {
     let held: [TcpListener; NODES] = std::array::from_fn(|_| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = held.map(|listener| listener.local_addr().unwrap());
@@ -78,10 +81,11 @@ async fn node(dir: std::path::PathBuf, id: u64, addresses: [SocketAddr; NODES]) 
     let group = Group::start(Settings { peer, members, ..Settings::new(&dir, id) }, Replica::new()).await.unwrap();
     let journal = Journal::open(&dir.join("usage"), &JournalOptions::default()).unwrap();
     let limits = PoolLimits { tokens: Some(plenty()), ..PoolLimits::default() };
-    let (mode, request_max) = (DegradedMode::FailClosed, Duration::from_secs(60));
+    let mode = DegradedMode::FailClosed;
+    let request_max = Duration::from_secs(60);
     let seed = Seed { name: "pool".into(), limits, context: None, request_max, mode, is_target: false };
     let mut options = Options::of(&Config::default());
-    (options.node, options.life) = (NodeId(id), starts::next(&dir).unwrap());
+    (options.node, options.life) = (NodeId(id), incarnation::next(&dir).unwrap());
     (options.pools, options.queue_depth, options.data_dir) = (vec![seed], 100_000, dir);
     Admission::start(group, options, &journal).await.unwrap().0
 }
@@ -90,7 +94,7 @@ fn plenty() -> BucketLimit {
     BucketLimit { rate: Rate::per_sec(1_000_000_000), burst: 4_000_000_000 }
 }
 
-/// Callers on every node that reserve and settle, again and again.
+/// A set of tasks on every node that reserve and settle in a loop.
 struct Load {
     pairs: Arc<AtomicU64>,
     waited_us: Arc<AtomicU64>,
@@ -100,11 +104,14 @@ struct Load {
 
 impl Load {
     fn start(nodes: &[Admission], callers: usize) -> Self {
-        let (pairs, waited_us) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+        let pairs = Arc::new(AtomicU64::new(0));
+        let waited_us = Arc::new(AtomicU64::new(0));
         let stop = Arc::new(AtomicBool::new(false));
         let tasks = nodes.iter().flat_map(|node| (0..callers).map(move |caller| (node.clone(), caller)));
         let tasks = tasks.map(|(node, caller)| {
-            let (pairs, waited_us, stop) = (pairs.clone(), waited_us.clone(), stop.clone());
+            let pairs = pairs.clone();
+            let waited_us = waited_us.clone();
+            let stop = stop.clone();
             let ask = ask(caller);
             tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
@@ -137,7 +144,7 @@ impl Load {
     }
 }
 
-/// A request of one of a hundred keys.
+/// Builds an admission request for one of 100 API keys.
 fn ask(caller: usize) -> Ask {
     let mut id = [0; 16];
     id[0] = u8::try_from(caller % 100).unwrap();
@@ -146,7 +153,8 @@ fn ask(caller: usize) -> Ask {
     let tenants: Tenants = Arc::new([limits]);
     let spend = Spend::tokens(100);
     let max_wait = Duration::from_secs(60);
-    let (pool, priority) = (PoolId::default(), Priority(5));
+    let pool = PoolId::default();
+    let priority = Priority(5);
     let request = Request { pool, tenant: Some(scope), tenants, priority, spend, weight: 100, replica: None };
     Ask { pool: "pool".into(), max_wait, waited: Duration::ZERO, request, renews: None }
 }

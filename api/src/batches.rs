@@ -1,6 +1,7 @@
-//! What the crate `batches` needs of this one: who calls its routes, their replies, and the pipeline for its lines.
+//! The interface for the `batches` crate: authentication and responses for its routes, and the request pipeline for
+//! batch lines.
 
-use crate::{credential, inference, pipeline, reply, request_rules, routes};
+use crate::{credential, inference, pipeline, request_rules, response_headers, routes};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use bytes::Bytes;
@@ -15,12 +16,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// What is known of a request when it comes.
+/// Creates the context of a newly arrived request.
 pub fn context(app: &App, request: &Request, family: Family) -> RequestContext {
     inference::context(app, request, family)
 }
 
-/// Finds out who is calling, whatever routes the key may use.
+/// Authenticates the caller without checking which routes the API key may use.
 pub fn caller<'a>(
     app: &'a App,
     head: &'a http::request::Parts,
@@ -32,7 +33,7 @@ pub fn caller<'a>(
     })
 }
 
-/// A caller as the person or in the team that headers name.
+/// Returns the caller acting as the user, or in the team, that the headers specify.
 pub fn payer<'a>(
     app: &'a App,
     caller: Arc<Caller>,
@@ -44,12 +45,14 @@ pub fn payer<'a>(
 /// Finds the pool of a model that the caller may use.
 ///
 /// # Errors
-/// [`Error::UnknownModel`] and [`Error::ModelNotAllowed`].
+/// Returns [`Error::UnknownModel`] if the model does not exist, and [`Error::ModelNotAllowed`] if the caller may not
+/// use it.
 pub fn find(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Error> {
     pipeline::find(app, caller, model)
 }
 
-/// Takes a line through the pipeline. Its context has its caller and its batch, and its body already counts against the memory budget.
+/// Runs a batch line through the pipeline. The context must contain the line's caller and batch, and the body must
+/// already count against the memory budget.
 pub fn serve_line<'a>(
     app: &'a App,
     route: Route,
@@ -63,15 +66,15 @@ pub fn serve_line<'a>(
     Box::pin(pipeline::infer(app, route, request, context))
 }
 
-/// Makes the reply of what a request came to, and notes a refusal.
+/// Builds the response from a request's outcome, and records a rejection.
 pub fn finish(app: &App, context: &RequestContext, outcome: Result<Response<Body>, Error>) -> Response<Body> {
     if let Err(error) = &outcome {
-        engine::unsent::count(app, context, error);
+        engine::unsent_requests::count(app, context, error);
     }
-    reply::finish(app, context, outcome)
+    response_headers::finish(app, context, outcome)
 }
 
-/// The reply to a method that a route does not have.
+/// Returns the response for an HTTP method that a route does not support.
 pub fn wrong_method(app: Arc<App>, request: Request) -> BoxFuture<'static, Response<Body>> {
     Box::pin(routes::wrong_method(State(app), request.method().clone(), request))
 }

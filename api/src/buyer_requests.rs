@@ -1,5 +1,5 @@
-//! Serves the request of a buyer, who comes with a pass of the marketplace: as any other request, but last in line, and only for as long as
-//! none of our own needs the place.
+//! Serves requests from buyers, which carry a marketplace pass. They use the normal pipeline at the lowest priority,
+//! and are preempted when the gateway's own requests need the capacity.
 
 use crate::{pipeline, relay};
 use axum::body::Body;
@@ -10,7 +10,7 @@ use engine::body;
 use engine::error::Error;
 use engine::marketplace::{RunningSale, TAKEN_BACK};
 use engine::off_reactor::off_reactor;
-use engine::refusal::Refusal;
+use engine::rejection::Refusal;
 use engine::request_context::RequestContext;
 use http::{HeaderName, HeaderValue, Request, Response};
 use http_body::{Frame, SizeHint};
@@ -20,13 +20,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-/// How long a buyer's request waits for a place, in milliseconds. Its gateway has others to turn to.
+/// The maximum queue time of a buyer's request, in milliseconds. The buyer's gateway can try other suppliers.
 const WAIT_MS: HeaderValue = HeaderValue::from_static("1000");
 
-/// Serves one request.
+/// Serves one request from a buyer.
 ///
 /// # Errors
-/// Those of [`pipeline::infer`], [`Error::BadPass`] and [`Error::TakenBack`].
+/// Returns the errors of [`pipeline::infer`], [`Error::BadPass`] if the pass is invalid, and [`Error::TakenBack`] if
+/// the request is preempted.
 pub(crate) async fn infer(
     app: &App,
     route: Route,
@@ -57,7 +58,7 @@ pub(crate) async fn infer(
     }
 }
 
-/// What a buyer gets of an error: that its pass is spent, where that is all.
+/// Converts a rejection by the pass's budget into `PassSpent`. Other errors are returned unchanged.
 fn of_buyer(error: Error) -> Error {
     match error {
         Error::Refused(
@@ -67,12 +68,12 @@ fn of_buyer(error: Error) -> Error {
     }
 }
 
-/// An answer that breaks off when its capacity is taken back.
+/// A response body that is interrupted when its capacity is reclaimed.
 struct SoldBody {
-    /// Gone once it was taken back.
+    /// The inner body, or `None` once the capacity has been reclaimed.
     body: Option<Body>,
     ended: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Whether its buyer can be told why it ends.
+    /// Whether the response is a stream, in which case the buyer can be told why it ended.
     is_stream: bool,
     _sale: RunningSale,
 }
@@ -88,7 +89,7 @@ impl http_body::Body for SoldBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        // Its call ends with it.
+        // Dropping the body ends its call.
         if self.body.is_some()
             && self.ended.as_mut().poll(cx).is_ready()
             && self.body.take().is_some()

@@ -1,20 +1,20 @@
-//! Pages in browsers that may call the gateway: a browser shows a page only answers that name its origin.
+//! Implements CORS. A browser lets a page read only responses that allow the page's origin.
 //!
-//! Source: <https://fetch.spec.whatwg.org/#http-cors-protocol>. Keys stand in a header of their own, never in cookies, so that a page without one
-//! learns nothing.
+//! Source: <https://fetch.spec.whatwg.org/#http-cors-protocol>. API keys are sent in a header and never in cookies, so
+//! a page without a key can read nothing.
 
 use axum::body::Body;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, Response};
 use store::config::Http;
 
-/// How paths begin that are for clients; those of operators are not for pages of others.
+/// The path prefixes of client routes. Operator routes do not allow cross-origin requests.
 const FOR_PAGES: [&str; 7] = ["/v1", "/anthropic", "/chat/", "/responses", "/embeddings", "/messages", "/models"];
 
-/// For how long a browser need not ask again. Units: seconds; none takes a longer time than this.
+/// The time for which a browser may cache a preflight response, in seconds. Browsers do not honor a longer time.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
 
-/// The origins of pages that may call, as `http.allowed_origins` has them.
+/// The origins that may call the gateway, from `http.allowed_origins`.
 pub(crate) struct AllowedOrigins {
     is_any: bool,
     names: Vec<String>,
@@ -26,7 +26,7 @@ impl AllowedOrigins {
         Self { is_any: config.allowed_origins.iter().any(|name| name == "*"), names: names.collect() }
     }
 
-    /// The origin that the reply to a request has to name; none where it comes from no page, or from one that may not call.
+    /// Returns the origin that the response must allow, or `None` if the request has no origin or is not allowed.
     pub(crate) fn of<B>(&self, request: &Request<B>) -> Option<HeaderValue> {
         let origin = request.headers().get(header::ORIGIN)?;
         let path = request.uri().path();
@@ -41,7 +41,7 @@ impl AllowedOrigins {
     }
 }
 
-/// Lets the page read a reply, all of its headers too.
+/// Adds the headers that let a page from `origin` read the response and all of its headers.
 pub(crate) fn allow(origin: HeaderValue, headers: &mut HeaderMap) {
     if origin != "*" {
         headers.append(header::VARY, HeaderValue::from_static("Origin"));
@@ -50,8 +50,8 @@ pub(crate) fn allow(origin: HeaderValue, headers: &mut HeaderMap) {
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("*"));
 }
 
-/// The answer to a browser that asks before a page's request, which comes without a key; none to any other request. Who may call is said by
-/// [`allow`].
+/// Returns the response to a preflight request, which has no API key, or `None` for any other request. [`allow`] adds
+/// the allowed origin.
 pub(crate) fn preflight<B>(request: &Request<B>) -> Option<Response<Body>> {
     let headers = request.headers();
     if request.method() != Method::OPTIONS || !headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD) {
@@ -78,8 +78,9 @@ mod tests {
     }
 
     #[test]
-    fn pages_may_call_as_the_configuration_says_and_never_the_routes_of_operators() {
-        let (chat, page) = ("/v1/chat/completions", "https://chat.example.org");
+    fn cors_follows_the_config_and_never_allows_admin_routes() {
+        let chat = "/v1/chat/completions";
+        let page = "https://chat.example.org";
         assert_eq!(origin(&["*"], chat, page).as_deref(), Some("*"));
         assert_eq!(origin(&["https://Chat.example.org/"], chat, page).as_deref(), Some(page));
         assert_eq!(origin(&["https://chat.example.org"], chat, "https://evil.example.org"), None);

@@ -1,6 +1,7 @@
-//! What a request needs of a pool: how many tokens it may read and write, what that costs, and the cap that its upstream gets.
+//! Estimates what a request needs from a pool: its input and output tokens, their cost, and the output cap that is sent
+//! upstream.
 
-mod kinds;
+mod endpoints;
 mod surcharges;
 
 use crate::prompt_tokens;
@@ -9,97 +10,100 @@ use crate::target_prices::TargetPrices;
 use crate::tool_costs::ToolCosts;
 use bytes::Bytes;
 use dialects::Wire;
-use dialects::asked::RequestOutline;
 use dialects::chat::Usage;
-use dialects::kinds::{Attached, Measure, Sent};
+use dialects::endpoints::{Attached, Measure, Sent};
 use dialects::provider_tools::ToolCap;
+use dialects::request_outline::RequestOutline;
+use endpoints::OfKind;
 use engine::admission::{LimitOwner, Refusal, Session};
 use engine::app::App;
 use engine::error::{Error, short};
 use engine::off_reactor::{pass_off_reactor, words_off_reactor};
 use engine::routing::{ResolvedModel, full_price, typical_output};
-use kinds::OfKind;
 use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, Spend, TenantLimits, Tenants};
 use std::sync::Arc;
 use store::identity::Caller;
 use store::prices::{Price, Terms};
 use surcharges::{Surcharges, TokenOptions};
 
-/// What a model may write whose own maximum nobody knows.
+/// The assumed maximum output of a model whose real maximum is unknown, in tokens.
 const UNKNOWN_OUTPUT_MAX: u64 = 32_768;
 
-/// The highest cap that an answer by voice takes as a number, which is over three minutes of it. Source: `realtime_response_create_params.py` of
-/// OpenAI's SDK.
+/// The highest numeric output cap that a voice response accepts. It corresponds to over three minutes of audio. Source:
+/// `realtime_response_create_params.py` in OpenAI's SDK.
 pub(crate) const SPOKEN_OUTPUT_MAX: u64 = 4_096;
 
-/// What an answer may have while others hold a part of its quota; where its client named no cap, so many times what is usual.
+/// The output tokens that a response may use while other requests have reserved part of its quota.
+///
+/// If the client set no cap, the allowance is `TIMES_USUAL` times the typical output, up to this value.
 const OUTPUT_WHILE_HELD: u64 = 8_192;
 const TIMES_USUAL: u64 = 8;
 
-/// Without a cap a request holds one part in so many of what is left of its quotas, where that is more.
+/// A request without a cap may reserve its remaining quota divided by this value, if that exceeds its usual allowance.
 const HELD_PART: u64 = 8;
 
-/// What a request needs of one pool.
+/// The estimated tokens and cost of a request at one pool.
 pub(crate) struct CostEstimate {
     pub(crate) found: ResolvedModel,
-    /// The model that its tokens are counted and paid for.
+    /// The model that the tokens are counted and charged for.
     pub(crate) model: Arc<str>,
-    /// The limits of its caller that bind it, with those for this model.
+    /// The caller's limits that apply to the request, including the limits for this model.
     pub(crate) tenants: Tenants,
     pub(crate) prompt_tokens: u64,
-    /// The most that each choice may write, or is expected to where nobody chose a cap.
+    /// The maximum output tokens per choice, or the expected output if no cap was set.
     pub(crate) output_max: u64,
-    /// The cap that the upstream gets, of each choice.
+    /// The output cap per choice that is sent upstream.
     pub(crate) cap: Option<u64>,
-    /// What its tokens cost.
+    /// The price of the request's tokens.
     pub(crate) price: Price,
-    /// What they cost at each target, where that differs; `price` is then the dearest.
+    /// The price at each target, if targets differ. `price` is then the highest price.
     pub(crate) target_prices: TargetPrices,
-    /// What they cost where no supplier serves it, while one is to.
+    /// The model's own price, saved while `price` is a supplier's price.
     own_price: Option<Box<Price>>,
-    /// What it takes of limits: of rates as expected, and at worst of what refuses: quotas and budgets.
+    /// The amount to reserve: the expected usage for rate limits, and the worst case for hard quotas and budgets.
     pub(crate) spend: Spend,
     worst: Option<WorstCase>,
-    /// What made its answer shorter: a limit of its session, or the model's context.
+    /// The limit that shortened the response: a session limit or the model's context length.
     pub(crate) capped_by: Option<&'static str>,
-    /// What its row of the table of kinds says of it.
+    /// The size and price of the request according to its entry in the table of endpoint types.
     pub(crate) of_kind: Option<Box<OfKind>>,
-    /// Its provider-run tools, if they affect its cost.
+    /// The request's provider-run tools, if they affect its cost.
     pub(crate) tools: Option<Arc<ToolCosts>>,
-    /// The limit on their calls that the provider gets.
+    /// The limit on provider-run tool calls that is sent to the provider.
     pub(crate) tool_cap: Option<ToolCap>,
-    /// Whether a budget counts it, so that items without a price cost the conservative rates.
+    /// Whether a budget applies, in which case unpriced items are charged at the conservative rates.
     pub(crate) is_budgeted: bool,
-    /// Whether no answer's length is open in what it spends.
+    /// Whether the spend is independent of the response's length.
     is_fixed: bool,
 }
 
-/// The worst case of a request, where a quota or a budget refuses what is beyond it.
+/// The worst-case usage of a request that is subject to a hard quota or budget.
 #[derive(Clone, Copy, Debug)]
 struct WorstCase {
-    /// Whether a quota of tokens is to hold it.
+    /// Whether the worst case is reserved against a token quota.
     tokens: bool,
-    /// Whether a budget is to hold it.
+    /// Whether the worst case is reserved against a budget.
     money: bool,
-    /// What each choice may write.
+    /// The maximum output tokens per choice.
     output_max: u64,
-    /// Of that, what the client has set for thoughts. Claude takes no cap that is not above it.
+    /// The part of `output_max` that the client allotted to reasoning. Claude requires a cap above this value.
     thoughts: u64,
     choices: u64,
-    /// What is enough beside the thoughts while others hold a part of the quota.
+    /// The output tokens, excluding reasoning, that are enough while other requests have reserved part of the quota.
     while_held: u64,
-    /// What a token of the prompt may cost, which may go into a cache.
+    /// The highest cost of an input token as a percentage of its price, because the token may be written to a cache.
     prompt_percent: u64,
-    /// The options that raise the price of its tokens.
+    /// The request options that raise the price of its tokens.
     options: TokenOptions,
-    /// Whether its session has a budget, which nothing may pass: then whatever the answer may say is covered.
+    /// Whether the request has a session budget, which must never be exceeded. The reservation then covers any possible
+    /// response.
     is_hard: bool,
     /// The reservation for tools without a cap and for referenced files, in nano-USD.
     reserve_nano_usd: u64,
 }
 
 impl CostEstimate {
-    /// What its tokens cost if it uses as many as are expected.
+    /// Returns the tokens and cost of the request at its expected usage.
     pub(crate) fn expected(&self) -> Spend {
         if self.is_fixed {
             return Spend { extra_tokens: 0, ..self.spend };
@@ -107,14 +111,14 @@ impl CostEstimate {
         self.price.spend(self.prompt_tokens, self.spend.tokens.saturating_sub(self.prompt_tokens))
     }
 
-    /// What is left of a quota and a budget beside it, if it uses as much as is expected.
+    /// Returns the quota and budget that remain if the request uses its expected amount.
     pub(crate) fn left(&self, quota: Option<u64>, budget: Option<u64>) -> (Option<u64>, Option<u64>) {
         let on_top = self.spend.cost_nano_usd.saturating_sub(self.expected().cost_nano_usd);
         let add = |left: Option<u64>, more: u64| left.map(|left| left.saturating_add(more));
         (add(quota, self.spend.extra_tokens), add(budget, on_top))
     }
 
-    /// Which pool learns from its end what is usual, if it asks for so many choices.
+    /// Returns the pool that updates its typical usage from this request when it completes.
     pub(crate) fn learns(&self, choices: u64) -> Option<Learns> {
         if self.is_fixed || self.of_kind.as_ref().is_some_and(|of| !of.measure.kind.is_like_chat()) {
             return None;
@@ -123,7 +127,7 @@ impl CostEstimate {
         Some(Learns { pool: self.found.pool.clone(), choices: (!is_small).then_some(choices) })
     }
 
-    /// Counts at a supplier's price, or without one at the model's own again.
+    /// Switches the estimate to a supplier's price, or back to the model's own price if `supplier` is `None`.
     pub(crate) fn price_at(&mut self, supplier: Option<Price>) {
         let price = match supplier {
             Some(price) => {
@@ -142,7 +146,7 @@ impl CostEstimate {
         }
     }
 
-    /// Takes what quotas and budgets have to hold.
+    /// Updates the spend so that quotas and budgets reserve the worst case.
     fn hold(&mut self, worst: WorstCase) {
         let WorstCase { tokens, money, output_max, choices, .. } = worst;
         if money {
@@ -171,13 +175,14 @@ impl CostEstimate {
         cost.saturating_add(worst.reserve_nano_usd)
     }
 
-    /// Lowers the cap on tool calls so that they take at most half of what `free` leaves beside a response of `output` tokens. One call
-    /// always remains. Returns whether the cap changed.
+    /// Lowers the cap on tool calls so that they cost at most half of what remains of `free` after a response of
+    /// `output` tokens. At least one call is allowed. Returns whether the cap changed.
     pub(crate) fn fit_tool_calls(&mut self, kind: QuotaKind, free: u64, output: u64) -> bool {
         let (Some(tools), Some(cap), Some(worst)) = (&self.tools, self.tool_cap, self.worst) else { return false };
         let least = self.cost_without_capped_tools(&WorstCase { output_max: output.min(worst.output_max), ..worst });
         let allowed = free.saturating_sub(least) / 2;
-        let (mut fits, mut most) = (1, cap.most);
+        let mut fits = 1;
+        let mut most = cap.most;
         while fits < most {
             let middle = most - (most - fits) / 2;
             if tools.capped_nano_usd(ToolCap { most: middle, ..cap }) <= allowed {
@@ -194,7 +199,8 @@ impl CostEstimate {
         is_lower
     }
 
-    /// What the request takes of a session's quota at worst, if each choice writes at most so much.
+    /// Returns the worst-case amount that the request needs from a quota if each choice is capped at `output_max`
+    /// tokens.
     pub(crate) fn needs(&self, kind: QuotaKind, output_max: u64) -> u64 {
         let Some(worst) = self.worst else { return kind.of(self.spend) };
         let output_max = output_max.min(worst.output_max);
@@ -204,9 +210,10 @@ impl CostEstimate {
         self.prompt_tokens.saturating_add(output_max.saturating_mul(worst.choices))
     }
 
-    /// The most that each choice may write so that the request takes no more than this.
+    /// Returns the highest output cap per choice at which the request needs no more than `free`.
     pub(crate) fn output_for(&self, kind: QuotaKind, free: u64) -> u64 {
-        let (mut fits, mut most) = (0, self.output_max_at_worst());
+        let mut fits = 0;
+        let mut most = self.output_max_at_worst();
         while fits < most {
             let middle = most - (most - fits) / 2;
             if self.needs(kind, middle) <= free { fits = middle } else { most = middle - 1 }
@@ -214,17 +221,17 @@ impl CostEstimate {
         fits
     }
 
-    /// What each choice may write at worst.
+    /// Returns the worst-case output tokens per choice.
     pub(crate) fn output_max_at_worst(&self) -> u64 {
         self.worst.map_or(self.output_max, |worst| worst.output_max)
     }
 
-    /// The lowest cap with which each choice may write so much beside its thoughts.
+    /// Returns the lowest cap that allows `output` tokens per choice in addition to reasoning tokens.
     pub(crate) fn beside_thoughts(&self, output: u64) -> u64 {
         self.worst.map_or(output, |worst| output.saturating_add(worst.thoughts))
     }
 
-    /// Has each choice write so much at the most; whether that is less than it was.
+    /// Caps each choice at `output_max` tokens. Returns whether this lowered the cap.
     pub(crate) fn cap_at(&mut self, output_max: u64) -> bool {
         let Some(worst) = self.worst.filter(|worst| output_max < worst.output_max) else { return false };
         if output_max < self.output_max {
@@ -236,14 +243,17 @@ impl CostEstimate {
         true
     }
 
-    /// What each choice may write while others hold a part of the same quota: they will hardly use all that they hold.
+    /// Returns the output allowance per choice while other requests have reserved part of the same quota. Those
+    /// requests are unlikely to use their full reservations.
     pub(crate) fn output_while_held(&self) -> u64 {
         let most = self.output_max_at_worst();
         self.worst.map_or(most, |worst| worst.while_held.saturating_add(worst.thoughts).min(most))
     }
 
-    /// Nobody has said how much it may write, and others run: it holds what answers usually have, or a part of what is left where that is more.
-    /// Else a few such requests would hold a whole budget, of which they use little.
+    /// Caps an uncapped request while other requests are running.
+    ///
+    /// The request reserves the usual allowance, or a fraction of the remaining quota if that is more. Otherwise, a few
+    /// such requests would reserve a whole budget and use little of it.
     fn hold_part_of(&mut self, quotas: impl Iterator<Item = (QuotaKind, u64)>) {
         let least = self.output_while_held();
         let parts = quotas.map(|(kind, free)| self.output_for(kind, free / HELD_PART));
@@ -253,7 +263,8 @@ impl CostEstimate {
     }
 }
 
-/// Works out how much a request may cost a pool at worst; of a prompt that is too long for it, the pool for larger ones.
+/// Estimates the worst-case cost of a request at a pool. If the prompt is too long for the pool, the estimate is for
+/// the pool that serves larger prompts.
 pub(crate) async fn estimate_cost(
     app: &App,
     (caller, session): (&Caller, Option<&Session>),
@@ -262,7 +273,8 @@ pub(crate) async fn estimate_cost(
     mut found: ResolvedModel,
     model: Arc<str>,
 ) -> Result<CostEstimate, Error> {
-    let (head, is_embedding) = (&asked.head, asked.wire.is_embedding());
+    let head = &asked.head;
+    let is_embedding = asked.wire.is_embedding();
     let tokenizer = found.pool.tokenizer;
     let measure = match asked.kind {
         Some(kind) => Some(Box::new(
@@ -271,9 +283,9 @@ pub(crate) async fn estimate_cost(
         None => None,
     };
     if let Some(measure) = measure.as_deref().filter(|measure| measure.kind.cap.is_none()) {
-        return kinds::estimate(app, (caller, session), measure.clone(), (found, model));
+        return endpoints::estimate(app, (caller, session), measure.clone(), (found, model));
     }
-    // Which model it will be is known only when the prompt is counted.
+    // The final model is not known until the prompt is counted.
     let tenants = || {
         caller
             .tenants
@@ -288,7 +300,7 @@ pub(crate) async fn estimate_cost(
         Some(measure) => measure.text_tokens(),
         None => prompt_tokens::count(asked, body, tokenizer).await?,
     };
-    // Each of several prompts has the context to itself, and a provider shortens a conversation by voice as it needs.
+    // Each prompt of a request has the full context, and providers truncate voice conversations as needed.
     let is_spoken = asked.kind.is_some_and(|kind| kind.sent == Sent::Socket);
     let in_context = if is_spoken { 0 } else { prompt_tokens / asked.prompt_count };
     let outline = asked.clone();
@@ -298,19 +310,19 @@ pub(crate) async fn estimate_cost(
     };
     let (thoughts, Surcharges { options, tools, file }) =
         if has_surcharges || of_tokens { pass_off_reactor(body, read).await? } else { (0, Surcharges::default()) };
-    // The first release knows no reservation that quotas count otherwise than rates.
+    // Release 1 does not support reservations that count differently for quotas and rate limits.
     let holds_more = of_tokens && app.admission.has_release(2);
     let is_ours = caller.request_tokens_max.is_some() || of_tokens && !holds_more;
     let mut capped_by = None;
     let output_max = loop {
-        // What becomes a cap does not shrink with what is usual.
+        // An estimate that becomes a cap must not shrink with the typical output.
         let typical_output = if is_ours { typical_output::FIRST } else { found.pool.typical_output.tokens() };
         match found.pool.output_max(in_context, if is_embedding { Some(0) } else { head.output_max }, typical_output) {
             Ok(output_max) if head.output_max.is_none() => break output_max.saturating_add(head.thinking),
             Ok(output_max) => break output_max,
             Err(error) => match app.pools.larger(&found).filter(|_| caller.pass.is_none()) {
                 Some(larger) => found = larger,
-                // Agents ask for the longest answer that any model gives.
+                // Agents request the longest output that any model supports, so cap it instead of rejecting.
                 None => {
                     capped_by = Some("context");
                     break found.pool.output_left(in_context).ok_or(error)?;
@@ -325,13 +337,13 @@ pub(crate) async fn estimate_cost(
     let is_chosen = head.output_max.or(found.pool.default_output).is_some();
     let is_capped = is_chosen || is_ours;
     let (price, target_prices) = match asked.kind {
-        Some(kind) => kinds::prices_of(app, (caller, session), kind, (&model, &found))?,
+        Some(kind) => endpoints::prices_of(app, (caller, session), kind, (&model, &found))?,
         None => prices(app, caller, &model, &found),
     };
     let of_kind = measure.map(|measure| Box::new(OfKind { measure: *measure, price: price.clone() }));
     let price = if is_spoken { price.at_dearest_medium() } else { price };
     let cap = is_capped.then_some(output_max);
-    // Agents name caps that they hardly ever use: rates reserve what is usual, and quotas what may be.
+    // Agents set caps that they rarely reach. Rate limits reserve the typical output, and quotas reserve the maximum.
     let is_large = output_max > typical_output::FIRST && !is_ours && !is_embedding;
     let output_max = if is_large && (holds_more || !of_tokens) {
         output_max.min(found.pool.typical_output.tokens().max(typical_output::FIRST))
@@ -397,7 +409,8 @@ pub(crate) async fn estimate_cost(
                 Some(_) => OUTPUT_WHILE_HELD,
                 None => {
                     let usual = fit.found.pool.typical_output.tokens().saturating_mul(TIMES_USUAL);
-                    // More than what teaches nothing of answers without a cap.
+                    // Stay above `FIRST`: the pool does not learn its typical output from responses with such small
+                    // caps.
                     usual.clamp(2 * typical_output::FIRST, OUTPUT_WHILE_HELD)
                 }
             },
@@ -406,7 +419,7 @@ pub(crate) async fn estimate_cost(
             is_hard: session.is_some(),
             reserve_nano_usd,
         });
-        // What its provider may write is what its session holds: no more, no less.
+        // The provider's output cap must be exactly what the session reserves.
         if (session.is_some() || is_spoken) && !is_embedding {
             fit.cap = fit.worst.map(|worst| worst.output_max);
         } else if cap.is_none() && !is_embedding {
@@ -416,7 +429,7 @@ pub(crate) async fn estimate_cost(
     Ok(fit)
 }
 
-/// The price that a request is admitted by, and those that its calls are charged by where they differ.
+/// Returns the price used for admission, and the per-target prices used for charging if they differ.
 fn prices(app: &App, caller: &Caller, model: &str, found: &ResolvedModel) -> (Price, TargetPrices) {
     if let Some(pass) = &caller.pass {
         return (full_price(pass.price), TargetPrices::default());
@@ -432,7 +445,7 @@ fn has_money_quota(tenant: &TenantLimits) -> bool {
     tenant.quotas.iter().any(|(kind, _)| kind.is_money())
 }
 
-/// What is free of each quota of tokens or money that refuses this caller what is beyond it, and that others hold a part of.
+/// Returns the free amount of each hard token quota or budget of the caller that other requests have partly reserved.
 fn free_beside_others(app: &App, tenants: &[TenantLimits]) -> impl Iterator<Item = (QuotaKind, u64)> {
     tenants.iter().flat_map(|limits| {
         let hard = limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() != QuotaUnit::Requests);
@@ -445,10 +458,11 @@ fn has_budget(session: &Session) -> bool {
     session.tenants.iter().any(|limits| limits.quotas.get(QuotaWindow::Total.money()).is_some())
 }
 
-/// What a request of a session with a budget has to reserve beside its tokens, in nano-USD.
+/// Returns the amount that a request must reserve in addition to its tokens in a session with a budget, in nano-USD.
 ///
 /// # Errors
-/// [`Error::Invalid`] for a model without a price, and for what nobody reserved anything for.
+/// Returns [`Error::Invalid`] if the model has no price, or if the request has an unbounded cost and no reserve is
+/// configured.
 fn session_reserve(
     session: &Session,
     model: &str,
@@ -457,13 +471,13 @@ fn session_reserve(
 ) -> Result<Option<u64>, Error> {
     if !price.is_known() {
         let model = short(model);
-        let word = store::written::word(&model);
+        let word = store::format::word(&model);
         return Err(Error::invalid(
             "model",
             format!(
-                "the model `{model}` has no price, so that a session with a budget cannot use it: set one with \
-                 `gateway price set {word} --input-usd-per-million 3 --output-usd-per-million 15`, or with \
-                 `--free` if it costs nothing"
+                "Model \"{model}\" has no price, so it cannot be used in a session that has a budget. Ask an \
+                 administrator to set a price, e.g. with `gateway model price set {word} --input-price 3 \
+                 --output-price 15`, or with `--free` if the model costs nothing."
             ),
         ));
     }
@@ -473,20 +487,22 @@ fn session_reserve(
         (Some(part), None) => Err(Error::invalid(
             "tools",
             format!(
-                "`{part}` is billed by what the provider does with it, and this session has a budget: leave it out, or \
-                 have the key set something aside for it with `gateway key update KEY --session-reserve-usd 0.5`"
+                "The cost of `{part}` cannot be estimated in advance, and this session has a budget. Remove it from \
+                 the request, or ask an administrator to reserve an amount for it, e.g. with `gateway key update KEY \
+                 --session-reserve-usd 0.5`."
             ),
         )),
     }
 }
 
-/// Whether a quota of these kinds refuses the caller what is beyond it. Rates even out.
+/// Returns whether the caller has a hard quota of a kind that `which` selects. Rate limits are ignored because they
+/// even out over time.
 fn refuses<'a>(tenants: impl Iterator<Item = &'a TenantLimits>, which: impl Fn(QuotaKind) -> bool) -> bool {
     let mut quotas = tenants.flat_map(|tenant| tenant.quotas.iter());
     quotas.any(|(kind, limit)| !limit.soft && which(kind))
 }
 
-/// The output that a caller within a strict allowance may have.
+/// Returns the output cap that keeps a request within the caller's per-request token limit.
 fn within_allowance(caller: &Caller, prompt: u64, output_max: u64, choices: u64) -> Result<u64, Error> {
     let Some(most) = caller.request_tokens_max else { return Ok(output_max) };
     match most.saturating_sub(prompt) / choices.max(1) {

@@ -1,5 +1,7 @@
-//! Counts the tokens of a request that is not sent: Anthropic's `count_tokens`, Gemini's `countTokens`, OpenAI's `input_tokens`. The count is the one
-//! that a request's reservation is made of, and costs no capacity.
+//! Counts a request's tokens without sending it: Anthropic's `count_tokens`, Gemini's `countTokens` and OpenAI's
+//! `input_tokens`.
+//!
+//! The count is the same that a reservation is based on. Counting uses no capacity.
 
 use crate::{credential, pipeline, prompt_tokens, responses};
 use axum::body::Body;
@@ -15,10 +17,10 @@ use http::{Request, Response};
 use std::sync::Arc;
 use store::identity::RouteGroup;
 
-/// Counts.
+/// Counts the input tokens of a request.
 ///
 /// # Errors
-/// As a request that is sent, up to its admission.
+/// Returns an error if an inference request with the same content would fail before admission.
 pub(crate) async fn count(
     app: &App,
     route: Route,

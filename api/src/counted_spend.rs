@@ -1,10 +1,12 @@
-//! What rates count of a call: as expected when it is admitted, and as it was when it has ended. Quotas count all tokens in any case.
+//! Calculates the tokens that rate limits count for a call: the estimate at admission, and the actual usage at
+//! completion. Quotas always count all tokens.
 
 use dialects::chat::Usage;
 use engine::routing::Pool;
 use ledger::model::Spend;
 
-/// What a request takes of this pool's limits, which spends so much and whose prompt has so many tokens by our own count.
+/// Returns the amount that a request is expected to take from the pool's limits. `prompt_tokens` is the gateway's own
+/// count of the input tokens in `spend`.
 pub(crate) fn expected(spend: Spend, prompt_tokens: u64, pool: &Pool) -> Spend {
     let output_tokens = spend.tokens.saturating_sub(prompt_tokens);
     let prompt = spend.tokens - output_tokens;
@@ -13,7 +15,8 @@ pub(crate) fn expected(spend: Spend, prompt_tokens: u64, pool: &Pool) -> Spend {
     Spend { tokens: counted + output_tokens, extra_tokens, output_tokens, ..spend }
 }
 
-/// What a call took that was charged so, where a cached token counts so many percent.
+/// Returns the amount that a completed call takes from the limits. Rate limits count each cached token at
+/// `cached_percent` percent.
 pub(crate) fn used(usage: &Usage, charged: Spend, cached_percent: u8) -> Spend {
     let uncounted =
         usage.cached.min(usage.prompt).min(charged.tokens) * (100 - u64::from(cached_percent.min(100))) / 100;
@@ -27,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_came_out_of_a_cache_counts_as_its_vendor_counts_it_and_in_quotas_whole() {
+    fn cached_tokens_count_as_the_provider_counts_them_and_fully_in_quotas() {
         let usage = Usage { prompt: 100_000, cached: 90_000, completion: 500, ..Usage::default() };
         let charged = Spend { cost_nano_usd: 7, ..Spend::tokens(100_500) };
         for (percent, tokens) in [(0, 10_500), (10, 19_500), (100, 100_500)] {

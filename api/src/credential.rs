@@ -1,4 +1,5 @@
-//! Takes the key out of a request's headers and asks the identity store whose it is. The key itself is never logged.
+//! Extracts the API key from a request's headers and looks up its owner in the identity store. The key itself is never
+//! logged.
 
 use engine::error::Error;
 use http::header::AUTHORIZATION;
@@ -7,13 +8,15 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use store::identity::{Caller, Identity, LookupError, RouteGroup, TEAM_HEADER};
 
-/// What a key says whose requests name their person in the body.
+/// The `people_by` value of a key whose requests specify their end user in the body.
 pub(crate) const IN_BODY: &str = "user";
 
-/// Finds the caller, in memory first, and sees that the key may use these routes. Headers may name the person or the team that pays.
+/// Authenticates the caller, trying the in-memory cache first, and checks that the key may use the route group. Headers
+/// may specify the user or team that pays.
 ///
 /// # Errors
-/// [`Error::NoKey`], [`Error::BadKey`], [`Error::RouteNotAllowed`], [`Error::AddressNotAllowed`] or [`Error::KeysUnavailable`].
+/// Returns [`Error::NoKey`], [`Error::BadKey`], [`Error::RouteNotAllowed`], [`Error::AddressNotAllowed`] or
+/// [`Error::KeysUnavailable`] if the corresponding check fails.
 pub(crate) async fn caller(
     identity: &Identity,
     headers: &HeaderMap,
@@ -38,7 +41,7 @@ pub(crate) fn check_address(caller: Arc<Caller>, client: Option<IpAddr>) -> Resu
     Err(Error::AddressNotAllowed { address })
 }
 
-/// The caller that the key alone makes.
+/// Authenticates the caller from the API key alone.
 pub(crate) async fn of_key(
     identity: &Identity,
     headers: &HeaderMap,
@@ -58,7 +61,7 @@ pub(crate) async fn of_key(
     }
 }
 
-/// The caller as the person or in the team that headers name.
+/// Returns the caller acting as the user, or in the team, that the headers specify.
 pub(crate) async fn payer(identity: &Identity, caller: Arc<Caller>, headers: &HeaderMap) -> Result<Arc<Caller>, Error> {
     let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
     if let Some(name) = caller.people_by().filter(|by| *by != IN_BODY).and_then(text) {
@@ -76,12 +79,12 @@ pub(crate) fn presented(headers: &HeaderMap) -> Option<&str> {
         scheme.eq_ignore_ascii_case("bearer").then(|| key.trim())
     });
     let named = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    // Who sends this one has something else in the others: a proxy's own.
+    // This header takes precedence, because a client that sends it uses the other headers for a proxy's credentials.
     let foreign = named("x-litellm-api-key").map(|key| key.strip_prefix("Bearer ").unwrap_or(key).trim());
     foreign.or(bearer).or_else(|| named("x-api-key")).or_else(|| named("x-goog-api-key")).filter(|key| !key.is_empty())
 }
 
-/// Gemini's clients may put the key into the query.
+/// Returns the API key from the query string, where Gemini clients may put it.
 fn in_query(uri: &Uri) -> Option<&str> {
     let is_geminis = ["/v1beta/models", "/v1/models"].iter().any(|start| uri.path().starts_with(start));
     uri.query()

@@ -1,9 +1,9 @@
-//! Liveness, readiness and metrics, for machines that watch the node. Needs no key.
+//! Liveness, readiness and metrics endpoints for monitoring systems. They require no API key.
 
-use crate::reply::json_response;
+use crate::response_headers::json_response;
 use axum::body::Body;
 use engine::app::App;
-use engine::board::{Health, mode_name};
+use engine::limit_status::{Health, mode_name};
 use engine::metrics::{findings, replicas, targets};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
@@ -11,12 +11,12 @@ use ledger::model::DegradedMode;
 use serde_json::json;
 use store::config::KeyMode;
 
-/// The process runs.
+/// Reports that the process is running.
 pub(crate) fn live() -> Response<Body> {
     json_response(StatusCode::OK, &json!({"status": "alive"}))
 }
 
-/// Requests can be served here.
+/// Reports whether this node can serve requests.
 pub(crate) fn ready(app: &App) -> Response<Body> {
     match reason_not_ready(app) {
         None => json_response(StatusCode::OK, &json!({"status": "ready"})),
@@ -26,7 +26,7 @@ pub(crate) fn ready(app: &App) -> Response<Body> {
     }
 }
 
-/// Both, and how well.
+/// Reports liveness, readiness and any degradation.
 pub(crate) fn health(app: &App) -> Response<Body> {
     let reason = reason_not_ready(app);
     let degraded = scheduling_degraded(app).or_else(|| keys_degraded(app));
@@ -44,7 +44,7 @@ pub(crate) fn health(app: &App) -> Response<Body> {
     json_response(if reason.is_some() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK }, &body)
 }
 
-/// Prometheus's text form.
+/// Returns the metrics in the Prometheus text format.
 pub(crate) async fn metrics(app: &App) -> Response<Body> {
     app.board.refresh().await;
     app.metrics.body_bytes.set(app.bodies.memory.taken() as f64);
@@ -59,8 +59,8 @@ pub(crate) async fn metrics(app: &App) -> Response<Body> {
             response
         }
         Err(cause) => {
-            tracing::error!(%cause, "metrics cannot be written");
-            json_response(StatusCode::INTERNAL_SERVER_ERROR, &json!({"error": "metrics cannot be written"}))
+            tracing::error!(%cause, "failed to encode metrics");
+            json_response(StatusCode::INTERNAL_SERVER_ERROR, &json!({"error": "Failed to encode metrics."}))
         }
     }
 }
@@ -72,7 +72,7 @@ fn scheduling_degraded(app: &App) -> Option<&'static str> {
     modes.into_iter().find(|mode| active.contains(mode)).map(mode_name)
 }
 
-/// The mode that keys are in while their stores are down.
+/// Returns the authentication mode in effect while the key stores are down.
 fn keys_degraded(app: &App) -> Option<&'static str> {
     app.identity.stores_are_down().then(|| match app.identity.mode() {
         KeyMode::FailClosed => "identity_fail_closed",
@@ -85,7 +85,7 @@ fn reason_not_ready(app: &App) -> Option<&'static str> {
         _ if app.is_draining() => Some("draining"),
         _ if app.journal.has_failed() => Some("the usage journal cannot be written"),
         Health::NotReady(reason) => Some(reason),
-        _ if !app.identity.can_serve() => Some("no key store answers and no key is known"),
+        _ if !app.identity.can_serve() => Some("the key store is unavailable and no API keys are cached"),
         Health::Ready | Health::Degraded(_) => None,
     }
 }

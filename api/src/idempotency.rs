@@ -1,20 +1,22 @@
-//! Requests with an `Idempotency-Key`: each key is answered by one request, on whichever nodes its retries come in. The
-//! ledger decides which request that is; the node that serves it keeps the answer on its disk, and the others fetch it there.
+//! Handles requests with an `Idempotency-Key`. Only one request is served per key, whichever nodes receive the retries.
 //!
-//! Stands around the main path (`pipeline.rs`), and only for requests that name a key. Such a request goes on when its
-//! client leaves, since the client may come back for the answer.
+//! The ledger decides which request is served. The node that serves it stores the response on disk, and other nodes
+//! fetch the response from there.
+//!
+//! This module wraps the main path (`pipeline.rs`), but only for requests that have an idempotency key. Such a request
+//! continues after its client disconnects, because the client may retry to get the response.
 
 use crate::{credential, pipeline};
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::Route;
-use engine::answer_store::{AnswerRight, Answers, ClaimResult, CopiedBody, KeyedRequest, StoredAnswer};
 use engine::app::App;
 use engine::body;
 use engine::envelope;
 use engine::error::Error;
 use engine::off_reactor::off_reactor;
 use engine::request_context::RequestContext;
+use engine::response_store::{AnswerRight, Answers, ClaimResult, CopiedBody, KeyedRequest, StoredAnswer};
 use http::header::HeaderValue;
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -22,19 +24,20 @@ use ledger::state::IdempotencyClaim;
 use sha2::{Digest, Sha256};
 use store::identity::RouteGroup;
 
-/// The header that names a key.
+/// The header that contains the idempotency key.
 pub(crate) const KEY: &str = "idempotency-key";
 
-/// The longest key.
+/// The maximum length of an idempotency key.
 const KEY_BYTES_MAX: usize = 255;
 
-/// How often a request asks anew who answers, while others that had its key come to nothing.
+/// The maximum number of attempts to claim a key while other requests with that key end without a response.
 const TRIES_MAX: usize = 20;
 
-/// Serves a request that names a key: itself, or with the answer to the one that came first.
+/// Serves a request that has an idempotency key, or returns the stored response of the first request with that key.
 ///
 /// # Errors
-/// Those of [`pipeline::infer`], [`Error::KeyReused`], [`Error::OutcomeUnknown`] and [`Error::KeysUndecided`].
+/// Returns the errors of [`pipeline::infer`], or [`Error::KeyReused`], [`Error::OutcomeUnknown`] or
+/// [`Error::KeysUndecided`] if the key can be neither claimed nor replayed.
 pub(crate) async fn infer(
     app: &App,
     route: Route,
@@ -42,18 +45,22 @@ pub(crate) async fn infer(
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
     let (mut head, body) = request.into_parts();
-    let (client, group) = (context.arrival.client, RouteGroup::of(&route));
+    let client = context.arrival.client;
+    let group = RouteGroup::of(&route);
     let caller = credential::caller(&app.identity, &head.headers, &head.uri, group, client).await?;
     context.caller = Some(caller.clone());
     let key = head.headers.get(KEY).map_or(&b""[..], HeaderValue::as_bytes);
     if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
-        return Err(Error::invalid("Idempotency-Key", format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes")));
+        return Err(Error::invalid(
+            "Idempotency-Key",
+            format!("The Idempotency-Key header must be 1 to {KEY_BYTES_MAX} bytes long."),
+        ));
     }
-    // People behind one key do not get each other's answers.
+    // End users who share an API key must not receive each other's responses.
     let person = caller.people_by().and(caller.user);
     let key = short_hash(&[&caller.key_id, person.as_ref().map_or(&[], |id| &id[..]), key]);
     let (body, upload) = body::collect_any(&app.bodies, (&route, &head.headers), body, context).await?;
-    // Gemini's streams have two forms under one path.
+    // Gemini streams have two formats under the same path.
     let place = format!("{} {}\n", head.uri.path(), route.is_array);
     let files = upload.as_ref().map_or_else(Vec::new, |upload| upload.digest.to_vec());
     let asked = off_reactor(&body, move |body| short_hash(&[place.as_bytes(), body, &files])).await?;
@@ -67,7 +74,7 @@ pub(crate) async fn infer(
     context.body = Some(body);
     let outcome = pipeline::infer(app, route, Box::new(Request::from_parts(head, Body::empty())), context).await;
     let Some(right) = right else { return outcome };
-    keep(right, outcome, context).await
+    keep(app, right, outcome, context).await
 }
 
 fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
@@ -75,18 +82,18 @@ fn short_hash(parts: &[&[u8]]) -> [u8; 16] {
     std::array::from_fn(|at| hash[at])
 }
 
-/// Whose turn it is.
+/// The result of claiming an idempotency key.
 enum Turn {
-    /// This request's; nothing to keep where there is no ledger.
+    /// This request is to be served. Contains `None` if there is no ledger, in which case nothing is stored.
     AnswerRight(Option<AnswerRight>),
-    /// Another request's, which has answered.
+    /// Another request has already produced the response.
     Answered(StoredAnswer),
 }
 
-/// Finds out who answers under a key, and waits for the answer where it is another request.
+/// Claims the idempotency key, or waits for the response of the request that has claimed it.
 async fn begin(answers: &Answers, keyed: KeyedRequest, context: &RequestContext) -> Result<Turn, Error> {
     let Some(store) = answers.store() else { return Ok(Turn::AnswerRight(None)) };
-    // The request that was asked for its answer and had none.
+    // The last request whose stored response was looked up and not found.
     let mut empty = None;
     for _ in 0..TRIES_MAX {
         let known = store.standing(keyed.key).filter(|claim| empty != Some(claim.request));
@@ -102,7 +109,7 @@ async fn begin(answers: &Answers, keyed: KeyedRequest, context: &RequestContext)
         if asked != keyed.asked {
             return Err(Error::KeyReused);
         }
-        // The ledger still says that it answers: it broke off, or its answer is not kept.
+        // The ledger still has the claim, so that request was interrupted or its response was not stored.
         if empty == Some(request) {
             return Err(Error::OutcomeUnknown);
         }
@@ -110,7 +117,7 @@ async fn begin(answers: &Answers, keyed: KeyedRequest, context: &RequestContext)
             Ok(Some(kept)) => return Ok(Turn::Answered(kept)),
             Ok(None) => empty = Some(request),
             Err(cause) => {
-                tracing::warn!(request_id = %context.arrival.id, cause, "the answer under an idempotency key cannot be fetched");
+                tracing::warn!(request_id = %context.arrival.id, cause, "failed to fetch the stored response for an idempotency key");
                 return Err(Error::OutcomeUnknown);
             }
         }
@@ -118,8 +125,9 @@ async fn begin(answers: &Answers, keyed: KeyedRequest, context: &RequestContext)
     Err(Error::KeysUndecided)
 }
 
-/// Keeps what came of a request. One that cost nothing frees its key, so that a retry runs.
+/// Stores a request's outcome. A failed request that cost nothing releases its key, so that a retry is executed.
 async fn keep(
+    app: &App,
     right: AnswerRight,
     outcome: Result<Response<Body>, Error>,
     context: &RequestContext,
@@ -127,8 +135,9 @@ async fn keep(
     match outcome {
         Ok(response) if response.status().is_success() || context.was_charged => Ok(CopiedBody::wrap(response, right)),
         Err(error) if context.was_charged => {
-            let mut response = envelope::respond(&error, context.family, context.arrival.id);
-            // The same answer would come again.
+            let subject = context.subject(&app.admission, &error);
+            let mut response = envelope::respond_about(&error, &subject, context.family, context.arrival.id);
+            // A retry would receive the same response.
             response.headers_mut().insert("x-should-retry", HeaderValue::from_static("false"));
             let (head, body) = response.into_parts();
             let body = body.collect().await.map_or_else(|_| Bytes::new(), |body| body.to_bytes());

@@ -1,7 +1,8 @@
-//! Begins a request for a model, which came over HTTP or on a WebSocket: its context and its trace, the way that it takes to the pipeline, and its reply.
+//! The entry point for inference requests over HTTP or a WebSocket. It creates the context and trace, chooses the path
+//! to the pipeline, and builds the response.
 
-use crate::early::EarlyReply;
-use crate::{idempotency, pipeline, reply, request_rules, visits};
+use crate::stream_keepalive::EarlyReply;
+use crate::{buyer_requests, idempotency, pipeline, request_rules, response_headers};
 use axum::body::Body;
 use axum::extract::Request;
 use dialects::{Family, Route, Wire};
@@ -26,13 +27,14 @@ pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> E
     context.is_codex = route.wire == Wire::Responses && request.headers().contains_key("x-codex-turn-metadata");
     context.trace = app.traces.begin(request.headers(), context.arrival.id.0, context.arrival.at_us);
     let trace = context.trace.as_ref().map(|trace| trace.id());
-    let (wire, watched) = (route.wire, (context.arrival.id, context.called.clone()));
+    let wire = route.wire;
+    let watched = (context.arrival.id, context.called.clone());
     let watching = app.clone();
     let serving: BoxFuture<'static, Response<Body>> =
-        // A buyer's client may have sent an idempotency key along, which its own gateway answers for.
+        // A buyer's request may carry an idempotency key, which the buyer's own gateway handles.
         if request.headers().contains_key(marketplace::PASS) && route.kind.is_none() {
             Box::pin(async move {
-                let outcome = visits::infer(&app, route, request, &mut context).await;
+                let outcome = buyer_requests::infer(&app, route, request, &mut context).await;
                 finish(&app, &context, outcome)
             })
         } else if request.headers().contains_key(const { HeaderName::from_static(idempotency::KEY) }) {
@@ -50,15 +52,16 @@ pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> E
     EarlyReply::new(watching, watched, wire, serving)
 }
 
-/// A request with an idempotency key goes on when its client leaves, in a task of its own.
+/// Serves a request with an idempotency key in a separate task, so that it continues if the client disconnects.
 async fn infer_once(app: Arc<App>, route: Route, request: Box<Request>, mut context: RequestContext) -> Response<Body> {
-    let (family, id) = (context.family, context.arrival.id);
+    let family = context.family;
+    let id = context.arrival.id;
     let served = tokio::spawn(async move {
         let outcome = idempotency::infer(&app, route, request, &mut context).await;
         finish(&app, &context, outcome)
     });
     served.await.unwrap_or_else(|error| {
-        tracing::error!(request_id = %id, %error, "a handler ended early");
+        tracing::error!(request_id = %id, %error, "a request handler exited without a response");
         envelope::respond(&Error::Internal, family, id)
     })
 }
@@ -68,9 +71,9 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
         && !context.was_sent
     {
         app.metrics.ended(RequestEnd::Refused);
-        engine::unsent::count(app, context, error);
+        engine::unsent_requests::count(app, context, error);
     }
-    reply::finish(app, context, outcome)
+    response_headers::finish(app, context, outcome)
 }
 
 pub(crate) fn context(app: &App, request: &Request, family: Family) -> RequestContext {

@@ -1,39 +1,38 @@
-//! The gateway: HTTP in, admission, upstream calls, settlement.
+//! The gateway's request path: HTTP handling, admission, upstream calls and settlement.
 
-pub mod alerts;
 pub mod batches;
 mod billing;
-pub mod clusters;
+mod buyer_requests;
+mod cors;
+mod cost_estimate;
+mod count_tokens;
 mod counted_spend;
-mod counting;
 mod credential;
-mod early;
-mod fit;
 mod health;
 mod idempotency;
 mod inference;
 mod model_policy;
 mod models;
-mod origins;
-mod outgoing;
 mod pipeline;
 mod prompt_tokens;
-mod quota_room;
+mod quota_shortfall;
 mod referenced_files;
 mod relay;
-mod reply;
+mod reported_body;
+mod request_encoding;
 mod request_rules;
+mod response_headers;
 mod responses;
 mod routes;
 mod scaler;
 mod server;
 mod settlement;
 mod sockets;
+mod stream_keepalive;
 mod target_prices;
 #[cfg(test)]
 mod tests;
 mod tool_costs;
-mod visits;
 
 pub use routes::router;
 pub use server::{Drained, serve};

@@ -48,7 +48,8 @@ pub(crate) fn find(app: &App, caller: &Caller, model: &str) -> Result<ResolvedMo
     Ok(found)
 }
 
-/// Whether any policy for this caller depends on the model, so that an upstream must not choose a model on its own.
+/// Returns whether any policy for this caller depends on the model, in which case an upstream must not choose the
+/// model.
 pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
     !caller.models.is_empty()
         || caller.regions().is_some()
@@ -59,11 +60,14 @@ pub(crate) fn depends_on_model(app: &App, caller: &Caller) -> bool {
         || app.firewall.now().document.as_ref().is_some_and(|document| document.rules.has_model_scopes())
 }
 
-/// Checks a model that the upstream runs alongside the requested model, such as a transcription model or the model of a tool. The
-/// upstream receives `name` unchanged, so it also stands for every configured model that has it as its upstream name. Returns all of them.
+/// Checks a model that the upstream runs alongside the requested model, such as a transcription model or a tool's
+/// model.
+///
+/// The upstream receives `name` unchanged, so the name also refers to every configured model with that upstream name.
+/// Returns all of these models.
 ///
 /// # Errors
-/// [`Error::ModelNotAllowed`] if the caller may use none of them.
+/// Returns [`Error::ModelNotAllowed`] if the caller may use none of the models.
 pub(crate) fn check_secondary(app: &App, caller: &Caller, name: &str) -> Result<Vec<ModelNames>, Error> {
     let has_upstream_name =
         |pool: &Arc<Pool>| pool.targets.iter().any(|target| *target.model_named(&pool.label) == *name);
@@ -79,11 +83,12 @@ pub(crate) fn check_secondary(app: &App, caller: &Caller, name: &str) -> Result<
     }
 }
 
-/// Checks that the caller may still send data over an open realtime connection, which cannot move to another target. Returns the
-/// requested model.
+/// Checks that the caller may still send data over an open realtime connection, which cannot move to another target.
+/// Returns the requested model.
 ///
 /// # Errors
-/// Those of [`find`], [`Error::OutsideRegions`], and [`Error::Rule`] if the target is no longer configured.
+/// Returns the errors of [`find`], [`Error::OutsideRegions`] if the target is outside the caller's regions, and
+/// [`Error::Rule`] if the target is no longer configured.
 pub(crate) fn check_line(app: &App, caller: &Caller, line: &Line) -> Result<ResolvedModel, Error> {
     let requested = find(app, caller, &line.asked)?;
     let target = app.pools.current_target(&line.found, &line.target).ok_or_else(|| Error::Rule {

@@ -1,7 +1,8 @@
-//! The models that a key may use, with their providers and capacity. There may be thousands, so that a list is written without a tree.
+//! Lists the models that an API key may use, with their providers and capacity. There may be thousands of models, so
+//! the list is serialized without building a JSON tree.
 
 use crate::credential;
-use crate::reply::json_response;
+use crate::response_headers::json_response;
 use axum::body::Body;
 use dialects::Family;
 use engine::app::App;
@@ -16,13 +17,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use store::identity::{Caller, RouteGroup};
 
-/// When a model was made, which nobody knows.
+/// A placeholder for a model's creation time, which is unknown.
 const CREATED_AT: &str = "1970-01-01T00:00:00Z";
 
-/// What Gemini's clients may call of a model.
+/// The model methods that Gemini clients may call.
 const METHODS: [&str; 3] = ["generateContent", "streamGenerateContent", "countTokens"];
 
-/// A model in the words of a dialect.
+/// A model's description in each API format.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum ModelView<'a> {
@@ -53,7 +54,7 @@ enum ModelView<'a> {
     },
 }
 
-/// What only this gateway says of a model.
+/// The gateway-specific fields of a model's description.
 #[derive(Serialize)]
 struct Details<'a> {
     provider: &'a str,
@@ -72,7 +73,7 @@ struct Capacity {
     max_context_length: Option<u64>,
 }
 
-/// A list of models in the words of a dialect.
+/// A list of models in each API format.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum List<'a> {
@@ -81,7 +82,7 @@ enum List<'a> {
     Gemini { models: Vec<ModelView<'a>> },
 }
 
-/// `GET /v1/models`.
+/// Handles `GET /v1/models`.
 pub(crate) async fn list(
     app: &App,
     headers: &HeaderMap,
@@ -97,8 +98,10 @@ pub(crate) async fn list(
     let list = match context.family {
         Family::Openai => List::Openai { object: "list", data: models },
         Family::Anthropic => {
-            let (first, last) = (shown.keys().next(), shown.keys().next_back());
-            let (first_id, last_id) = (first.map(AsRef::as_ref), last.map(AsRef::as_ref));
+            let first = shown.keys().next();
+            let last = shown.keys().next_back();
+            let first_id = first.map(AsRef::as_ref);
+            let last_id = last.map(AsRef::as_ref);
             List::Anthropic { data: models, has_more: false, first_id, last_id }
         }
         Family::Gemini => List::Gemini { models },
@@ -106,7 +109,7 @@ pub(crate) async fn list(
     Ok(json_response(StatusCode::OK, &list))
 }
 
-/// `GET /v1/models/{id}`.
+/// Handles `GET /v1/models/{id}`.
 pub(crate) async fn one(
     app: &App,
     headers: &HeaderMap,
@@ -121,13 +124,15 @@ pub(crate) async fn one(
         let limits = app.board.limits(&pool.label).unwrap_or(pool.limits);
         return Ok(json_response(StatusCode::OK, &said(context.family, id, &pool, limits)));
     }
-    // A name that a wildcard pool serves is a model too, though no list can hold it.
+    // A name that a wildcard pool serves is also a model, although it cannot be listed.
     let found = app.pools.find(id).filter(|_| caller.models.allows(id)).ok_or_else(unknown)?;
     Ok(json_response(StatusCode::OK, &said(context.family, id, &found.pool, found.pool.limits)))
 }
 
-/// What a key may ask for, by name: models, aliases, and of those that only a pattern serves the ones that the key itself names. A pattern
-/// is no name, and a menu made of this list would offer it.
+/// Returns the names that a key may request: models, aliases, and names in the key's allow-list that only a pattern
+/// serves.
+///
+/// Patterns are omitted, because a menu built from this list would offer them as models.
 fn shown(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, Arc<Pool>> {
     let is_name = |name: &str| !name.contains('*');
     let pools = app.pools.all().into_iter();
@@ -146,7 +151,7 @@ fn shown(app: &App, caller: &Caller) -> BTreeMap<Arc<str>, Arc<Pool>> {
     models
 }
 
-/// The one of them that has this name.
+/// Returns the pool of the model or alias named `id`, if the caller may use it.
 fn named(app: &App, caller: &Caller, id: &str) -> Option<Arc<Pool>> {
     let alias = app.pools.aliases().get(id).and_then(|stands_for| of_alias(app, caller, id, stands_for));
     alias.or_else(|| app.pools.named(id).filter(|_| caller.models.allows(id)))

@@ -1,23 +1,23 @@
-//! The main path of an inference request, in one place:
-//! identify > read > route > admit > connect > call > relay, and settle when the reply ends.
+//! The main path of an inference request: identify, read, route, admit, connect, call and relay. The call is settled
+//! when the response ends.
 //!
-//! A call that fails before the first byte of an answer goes back to route, which chooses another target or another
-//! model's pool, as long as `attempts.rs` sees one; each call is admitted and settled on its own.
+//! A call that fails before the first response byte returns to the route step. That step chooses another target or
+//! another model's pool, as long as `attempts.rs` finds one. Each call is admitted and settled separately.
 //!
-//! Each step takes what the one before it made, so that none can run too early. What goes wrong is a value of
-//! [`Error`], which `envelope.rs` turns into HTTP. Dropping the future at any point (the client is gone) leaves the
-//! queue, closes the upstream and settles.
+//! Each step consumes the previous step's output, so no step can run too early. Failures are [`Error`] values, which
+//! `envelope.rs` converts to HTTP responses. When the client disconnects, the future is dropped. Dropping it at any
+//! point leaves the queue, closes the upstream connection and settles the call.
 
 mod admit;
-mod around_call;
 mod cache;
 mod call;
+mod call_setup;
 mod connect;
-mod decided;
+mod decision_record;
+mod end_user;
 mod identify;
 mod market;
 mod output_estimate;
-mod person;
 mod policy;
 mod read;
 mod recheck;
@@ -26,11 +26,11 @@ mod route;
 mod verdict;
 
 pub(crate) use crate::model_policy::find;
-pub(crate) use person::take_out as take_out_end_user;
+pub(crate) use end_user::take_out as take_out_end_user;
 
-use crate::fit::CostEstimate;
-use crate::outgoing::{PreparedRequest, Source};
+use crate::cost_estimate::CostEstimate;
 use crate::relay::{self, CacheStep, Line, Terms};
+use crate::request_encoding::{PreparedRequest, Source};
 use crate::responses::StoredConversation;
 use crate::settlement::Call;
 use admit::admit;
@@ -39,8 +39,8 @@ use bytes::Bytes;
 use call::call;
 use connect::{LateRequest, Renewal, renew};
 use dialects::Route;
-use dialects::asked::RequestOutline;
-use dialects::kinds::Attached;
+use dialects::endpoints::Attached;
+use dialects::request_outline::RequestOutline;
 use engine::admission::{Admitted, Session};
 use engine::app::App;
 use engine::attempts::{Attempts, ChosenTarget, FinalFailure, Repeat};
@@ -64,71 +64,71 @@ use std::time::Duration;
 use store::identity::Caller;
 use tokio::time::Instant;
 
-/// A request whose caller is known.
+/// A request whose caller has been authenticated.
 struct IdentifiedRequest {
     route: Route,
     caller: Arc<Caller>,
     headers: HeaderMap,
     uri: Uri,
     body: Body,
-    /// Its files, where they were read before the pipeline began.
+    /// The uploaded files, if they were read before the pipeline started.
     upload: Option<Arc<Upload>>,
-    /// The WebSocket to a provider that it is to go on.
+    /// The provider WebSocket that the request must be sent on.
     line: Option<Arc<Line>>,
 }
 
-/// A request that is understood: for whom, how urgent, of which pool, how large.
+/// A parsed request with its caller, priority, pool and estimated size.
 struct ReadRequest {
     caller: Arc<Caller>,
     presented: Presented,
     original: OriginalRequest,
     /// The policy that turned `original` into `body`, `asked` and `screening`.
     policy: AppliedPolicy,
-    /// The session that it counts in, where its key limits them.
+    /// The session that the request counts toward, if its key has session limits.
     session: Option<Box<Session>>,
-    /// Those that the upstream gets.
+    /// The headers that are forwarded upstream.
     headers: HeaderMap,
     body: Bytes,
     asked: Arc<RequestOutline>,
-    /// The conversation that it is a part of.
+    /// The stored conversation that the request belongs to.
     conversation: Option<Arc<StoredConversation>>,
-    /// Whether a stream is to be a JSON array.
+    /// Whether a stream is formatted as a JSON array.
     is_array: bool,
     priority: Priority,
-    /// How long it waits for capacity, and until when, once it does.
+    /// The maximum wait for capacity. `wait_until` is the resulting deadline, which is set when the wait starts.
     max_wait: Duration,
     wait_until: Option<Instant>,
     fit: CostEstimate,
     attempts: Attempts,
     ahead: PreparedRequest,
     parsing: ParsingCost,
-    /// Set while its admission is being renewed.
+    /// The renewal state, set while the request's admission is being renewed.
     renewal: Option<Box<Renewal>>,
-    /// The connection that it kept during the renewal.
+    /// The connection that the request kept during the renewal.
     checkout: Option<Checkout>,
-    /// What the firewall does with its answer.
+    /// The firewall rules for the response.
     screening: Option<Arc<AnswerRules>>,
-    /// The files of its form.
+    /// The files of a multipart request.
     upload: Option<Arc<Upload>>,
     line: Option<Arc<Line>>,
-    /// What the answer cache does for it.
+    /// The response cache's action for the request.
     cache: Option<Box<CacheStep>>,
-    /// The line of a batch that it is.
+    /// The batch line that the request executes.
     batch: Option<Arc<dyn BatchLine>>,
 }
 
-/// What a request has beside its text.
+/// Returns the non-text input of a request.
 fn attached(upload: Option<&Upload>, line: Option<&Line>) -> Attached {
     upload.map(|upload| upload.attached).or(line.map(|line| line.attached)).unwrap_or_default()
 }
 
 impl ReadRequest {
-    /// Whether its answer is in the cache.
+    /// Returns whether the response is served from the cache.
     fn is_cached(&self) -> bool {
         matches!(self.cache.as_deref(), Some(CacheStep::Hit { .. }))
     }
 
-    /// Whether a provider's batch service is to answer it.
+    /// Returns whether a provider's batch service serves the request.
     fn is_for_service(&self) -> bool {
         self.batch.as_ref().is_some_and(|line| line.service().is_some())
     }
@@ -138,12 +138,12 @@ impl ReadRequest {
         Source { asked, body, conversation: conversation.as_ref(), fit, attempts, headers, parsing }
     }
 
-    /// Whether it is written before it asks for capacity.
+    /// Returns whether the request is encoded before admission.
     fn is_written_ahead(&self) -> bool {
         is_large(&self.body) || self.renewal.is_some() || self.attempts.repeats.has(Repeat::NewAdmission)
     }
 
-    /// Writes it for a target before it asks for capacity.
+    /// Encodes the request for a target before admission.
     async fn write_ahead(&mut self, target: &Target) -> Result<(), Error> {
         if self.is_cached() {
             return Ok(());
@@ -155,47 +155,49 @@ impl ReadRequest {
     }
 }
 
-/// A request that has a target.
+/// A request whose target has been chosen.
 struct RoutedRequest {
     read: Box<ReadRequest>,
     chosen: ChosenTarget,
 }
 
-/// A request that may use capacity.
+/// A request that has been admitted.
 struct ReadyRequest {
     routed: RoutedRequest,
     admitted: Box<Admitted>,
 }
 
-/// A request that gets no capacity.
+/// The outcome for a request that is denied capacity.
 enum Denied {
-    /// Not of suppliers: it is to be routed again.
+    /// Only suppliers are unavailable, so the request is routed again.
     Here(Box<ReadRequest>),
     Everywhere(Box<FinalFailure>),
 }
 
-/// What became of a call.
+/// The outcome of one call.
 enum Turn {
-    /// The upstream answers.
+    /// The upstream is responding.
     Answered(Box<RunningCall>),
-    /// Nothing has gone to the client yet; it is to be routed again.
+    /// The request must be routed again. Nothing has been sent to the client.
     Again(Box<ReadRequest>),
     /// The target did not process the request. It goes to the same target once its admission is renewed.
     Late(Box<LateRequest>),
-    /// No other call would mend it.
+    /// The request failed, and a retry would not help.
     Failed(Box<FinalFailure>),
 }
 
-/// A request that the upstream has begun to answer.
+/// A call whose upstream has started to respond.
 struct RunningCall {
     call: Call,
     answer: Answer,
     terms: Box<Terms>,
 }
 
-/// Serves one request for a model, of whatever kind and dialect. What comes before and after the wait for
-/// capacity has boxes of its own, so that a request that waits is small: thousands may. So has what is large and goes from step to step,
-/// since each `async fn` keeps the room of its arguments twice.
+/// Serves one inference request of any endpoint type and API format.
+///
+/// Thousands of requests may wait for capacity, so the steps before and after the wait are boxed to keep a waiting
+/// future small. Large values that pass between steps are also boxed, because each `async fn` stores its arguments
+/// twice.
 pub(crate) async fn infer(
     app: &App,
     route: Route,
@@ -219,7 +221,7 @@ pub(crate) async fn infer(
             match Box::pin(call(app, ready, context)).await? {
                 Turn::Answered(called) => {
                     let RunningCall { call, answer, terms } = *called;
-                    // The reply settles the call before its last byte.
+                    // The response body settles the call before its last byte.
                     let outcome = Box::pin(relay::relay(&app.client, call, answer, terms)).await;
                     context.was_charged |= outcome.is_err();
                     return outcome;
@@ -232,7 +234,7 @@ pub(crate) async fn infer(
     }
 }
 
-/// Nothing is left to try.
+/// Returns the final failure of a request that has no attempts left.
 fn respond_with_failure(
     app: &App,
     failed: FinalFailure,

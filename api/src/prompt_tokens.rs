@@ -1,20 +1,20 @@
-//! Counts the tokens of a prompt. A turn of a conversation brings little that is new, and what is known is found again in no time, so that
-//! only a prompt with much new text goes to another thread.
+//! Counts the tokens of a prompt. A conversation turn adds little new text and known text is looked up quickly, so only
+//! prompts with much new text are counted on another thread.
 
 use bytes::Bytes;
-use dialects::asked::RequestOutline;
+use dialects::request_outline::RequestOutline;
 use dialects::tokens::{Meter, Tokenizer};
 use engine::error::Error;
 use engine::off_reactor::words_off_reactor;
 use std::sync::Arc;
 
-/// Up to so many bytes what is known is found in a tenth of a millisecond.
+/// The largest body for which known text is looked up inline. The lookup takes up to 0.1 ms at this size.
 const KNOWN_BYTES_MAX: usize = 1 << 20;
 
-/// Counts the prompt of a body.
+/// Counts the input tokens of a request body.
 ///
 /// # Errors
-/// When the node is ending.
+/// Returns an error if the node is shutting down.
 pub(crate) async fn count(asked: &Arc<RequestOutline>, body: &Bytes, tokenizer: Tokenizer) -> Result<u64, Error> {
     if body.len() <= KNOWN_BYTES_MAX
         && let Some(tokens) = asked.count_known_prompt(body, tokenizer)

@@ -1,7 +1,7 @@
-//! What becomes of a request that a quota or a budget has no room for at worst: it makes do with a shorter answer, waits for those that run,
-//! or learns that what is left is spent.
+//! Handles a request whose worst case does not fit into a quota or budget. The request gets a lower output cap, waits
+//! for running requests, or is rejected because the quota is exhausted.
 
-use crate::fit::CostEstimate;
+use crate::cost_estimate::CostEstimate;
 use engine::admission::{Refusal, Shortfall};
 use engine::app::App;
 use engine::routing::typical_output;
@@ -11,24 +11,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The shortest answer that is worth a call, in tokens: the last one of a session may end early.
+/// The shortest response that is worth a call, in tokens. The last response of a session may be cut short.
 const SESSION_OUTPUT_MIN: u64 = 256;
 
-/// How often a request that waits looks at what is left: soon at first.
+/// The initial interval at which a waiting request polls the remaining quota. It grows to `LOOK_MAX`.
 const LOOK: Duration = Duration::from_millis(20);
 const LOOK_MAX: Duration = Duration::from_millis(200);
 
-/// How long a request is to wait that has waited in vain for what others hold. They may end at any time.
+/// The `Retry-After` time for a request that timed out waiting for other reservations, which may be released at any
+/// time.
 const HELD_FOR: Duration = Duration::from_secs(1);
 
-/// Who asks.
+/// The limits and session of a request that needs quota.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asker<'a> {
-    /// The limits that it is held to.
+    /// The limits that apply to the request.
     pub(crate) tenants: &'a [TenantLimits],
-    /// The name of its session, and the limits of that one.
+    /// The name and limits of the request's session.
     pub(crate) session: Option<(&'a Arc<str>, &'a [TenantLimits])>,
-    /// It would rather wait for more money than have its answer cut short, as a line of a batch does.
+    /// Whether the request prefers waiting for more budget to a shortened response, as a batch line does.
     pub(crate) can_wait: bool,
 }
 
@@ -39,10 +40,11 @@ impl Asker<'_> {
     }
 }
 
-/// Makes a refused request ready to ask again: with a shorter answer, or once others have ended. Else it is refused for this reason.
+/// Prepares a rejected request for another admission attempt by lowering its output cap or waiting for other requests
+/// to complete.
 ///
 /// # Errors
-/// The refusal that stands.
+/// Returns the final rejection if the request cannot be made to fit.
 pub(crate) async fn make_room(
     app: &App,
     asker: Asker<'_>,
@@ -57,7 +59,7 @@ pub(crate) async fn make_room(
     let mut pause = LOOK;
     let kind = match dimension {
         Dimension::Quota(kind) if kind.unit() != QuotaUnit::Requests => kind,
-        // It has as many requests in flight as it may: one of them has to end.
+        // The session is at its concurrency limit, so wait for a request to complete.
         _ if is_session => return wait(until, &mut pause).await.then_some(()).ok_or(refusal),
         _ => return Err(refusal),
     };
@@ -66,7 +68,7 @@ pub(crate) async fn make_room(
     let least = if is_session { SESSION_OUTPUT_MIN } else { typical_output::FIRST };
     let (mut before, mut has_waited): (Option<QuotaRoom>, bool) = (None, false);
     loop {
-        // Where nothing is known yet, this node's copy of the ledger is behind.
+        // If the quota is unknown, this node's copy of the ledger is behind.
         let room = app.admission.quota_room(limits, kind);
         if let Some(room) = room.filter(|room| before != Some(*room)) {
             before = Some(room);
@@ -90,15 +92,17 @@ pub(crate) async fn make_room(
                     false => app.admission.spent(scope, kind, room.renewed, Shortfall { left: room.unused, needed }),
                 });
             }
-            let (free, enough) = (room.free(), fit.output_while_held());
+            let free = room.free();
+            let enough = fit.output_while_held();
             let output = fit.output_for(kind, free);
             if room.held == 0 || output >= enough {
-                // Others that wait get a part as well.
+                // Leave part of the quota for other waiting requests.
                 let is_lower = fit.cap_at(if room.held == 0 { output } else { enough });
                 if is_lower && is_session {
                     fit.capped_by = Some(name_of(kind));
                 }
-                // As it was, it was refused: this copy of the ledger is behind, or somebody was quicker.
+                // An unchanged request was already rejected, so wait before retrying. Either this copy of the ledger is
+                // behind or another request came first.
                 return if is_lower || has_fewer_calls || has_waited || wait(until, &mut pause).await {
                     Ok(())
                 } else {
@@ -113,7 +117,8 @@ pub(crate) async fn make_room(
     }
 }
 
-/// What is left of a session beside a request that was admitted, if it uses as much as is expected: money in nano-USD, and tokens.
+/// Returns the session's remaining budget in nano-USD and its remaining tokens, assuming that the admitted request uses
+/// its expected amount.
 pub(crate) fn left(remaining: [Option<u64>; 2], fit: &CostEstimate) -> [Option<u64>; 2] {
     let kinds = [QuotaWindow::Total.money(), QuotaWindow::Total.tokens()];
     std::array::from_fn(|place| {
@@ -131,7 +136,7 @@ async fn wait(until: Instant, pause: &mut Duration) -> bool {
     true
 }
 
-/// The name and the id of the session whose limit it is: it may be one that the request's session is a part of.
+/// Returns the name and ID of the session that owns the limit, which may be a parent of the request's session.
 fn session(app: &App, asker: Asker<'_>, scope: Scope) -> (Arc<str>, String) {
     let own = || (asker.session.map_or_else(|| "shared".into(), |(name, _)| name.clone()), String::new());
     app.admission.named_session(scope).unwrap_or_else(own)
@@ -139,16 +144,16 @@ fn session(app: &App, asker: Asker<'_>, scope: Scope) -> (Arc<str>, String) {
 
 fn spent(which: (Arc<str>, String), kind: QuotaKind) -> Refusal {
     let more = if kind.is_money() { " --budget-usd 5" } else { " --tokens 100000" };
-    ended(which, &format!("has spent its {}", name_of(kind)), more)
+    ended(which, &format!("has reached its `{}` limit", name_of(kind)), more)
 }
 
-/// The last answer of a session: whose it was, and by which id it can go on.
+/// Builds the rejection for an ended session, with its name and the ID needed to extend it.
 fn ended((name, id): (Arc<str>, String), why: &str, more: &str) -> Refusal {
-    let why = format!("it {why}; whoever runs the gateway lets it go on with `gateway session extend {id}{more}`");
+    let why = format!("{why}. To continue, ask an administrator to run `gateway session extend {id}{more}`.");
     Refusal::SessionEnded { name, why }
 }
 
-/// The limit of the key that sets it.
+/// Returns the name of the key setting that defines this session limit.
 fn name_of(kind: QuotaKind) -> &'static str {
     if kind.is_money() { "session_budget_usd" } else { "session_tokens" }
 }

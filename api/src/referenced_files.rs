@@ -1,11 +1,11 @@
 //! Finds files that a request refers to by ID or URL. The provider reads them, so the request's size does not show their cost.
 
-use dialects::asked::RequestOutline;
 use dialects::json::first_elements;
+use dialects::request_outline::RequestOutline;
 use memchr::memmem;
 use serde_json::Value;
 
-/// Members that name a file which the provider fetches.
+/// The JSON fields that refer to a file that the provider fetches.
 const FILES: [&str; 5] = ["file_id", "file_url", "file_uri", "fileUri", "container_upload"];
 
 /// Returns the name of the first field that refers to a file.
@@ -26,7 +26,7 @@ pub(crate) fn find(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> 
     asked.prompts(body).find_map(|(_, raw)| in_message(raw).or_else(|| first_elements(raw).find_map(in_message)))
 }
 
-/// A file by its id or address among parts of messages. What a model gave its tools is no such part.
+/// Finds a file that a message part refers to by ID or URL. Tool call arguments are not searched.
 fn file_by_id(value: &Value) -> Option<&'static str> {
     if let Value::Array(parts) = value {
         return parts.iter().find_map(file_by_id);

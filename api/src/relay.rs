@@ -1,90 +1,90 @@
-//! Brings an upstream's answer to the client, and settles the call before the last byte: as a stream, event by event,
-//! or in one piece.
+//! Relays an upstream response to the client, either event by event or buffered, and settles the call before the last
+//! byte.
 
 mod cached;
 mod deadline;
-mod first;
-mod held;
-mod kinds;
+mod endpoints;
+mod first_event;
+mod held_call;
 mod stream;
 
-use crate::reply::BUFFERING;
+use crate::response_headers::BUFFERING;
 use crate::responses::StoredConversation;
 use crate::settlement::{Call, EndedBy, Ending};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 pub(crate) use cached::{CacheStep, Keeper};
 use dialects::chat::{Answer as WholeAnswer, AnswerSummary, Event, Stop, Usage};
-use dialects::kinds::{Gives, Kind};
-use dialects::openai::answer;
+use dialects::endpoints::{Gives, Kind};
+use dialects::openai::summary;
 use dialects::tokens::Meter;
 use dialects::{Meta, Reader, Turned, Wire, embed, json};
-use engine::board::Board;
+pub(crate) use endpoints::is_sound;
 use engine::envelope;
 use engine::error::Error;
+use engine::limit_status::Board;
 use engine::off_reactor::pass_off_reactor;
 use engine::screening::{AnswerRules, Findings, LateEnd, OutsideStream, Unscreened};
 use engine::upstream::{Answer, Client, OfCloud, passed_back};
-pub(crate) use first::listen;
-pub(crate) use held::{HeldCall, Line, OnLine};
+pub(crate) use first_event::listen;
+pub(crate) use held_call::{HeldCall, Line, OnLine};
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Response, StatusCode};
 use http_body_util::BodyExt;
-pub(crate) use kinds::is_sound;
 use simdutf8::basic::from_utf8;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What the relay needs to know of the request.
+/// The request details that the relay needs.
 pub(crate) struct Terms {
     pub(crate) id: store::usage::RequestId,
-    /// What the client speaks.
+    /// The client's API format.
     pub(crate) client: Wire,
-    /// What the upstream speaks.
+    /// The upstream's API format.
     pub(crate) upstream: Wire,
-    /// What was said otherwise to the upstream than the client said it.
+    /// The parts of the request that were expressed differently for the upstream.
     pub(crate) turned: Turned,
-    /// What a translated reply says beside what the model said.
+    /// The metadata that a translated response contains in addition to the model's output.
     pub(crate) meta: Meta,
-    /// The conversation that the answer is a part of.
+    /// The stored conversation that the response belongs to.
     pub(crate) conversation: Option<Arc<StoredConversation>>,
-    /// Whether embeddings are to be packed.
+    /// Whether embeddings are encoded as base64.
     pub(crate) is_base64: bool,
-    /// Usage was asked for by the gateway alone, so the client does not see it.
+    /// Whether only the gateway requested usage, in which case it is hidden from the client.
     pub(crate) usage_injected: bool,
-    /// Counts the answer where the upstream does not.
+    /// The token counter that is used if the upstream reports no usage.
     pub(crate) meter: Meter,
-    /// When the call has to be over.
+    /// The time by which the call must complete.
     pub(crate) deadline: Instant,
-    /// Says whether a stream may take longer; none where it may not.
+    /// The source of deadline extensions for a stream, or `None` if the deadline is fixed.
     pub(crate) lasts: Option<Arc<dyn Board>>,
-    /// What was read of the answer already.
+    /// The response chunks that have already been read.
     pub(crate) first: Vec<Bytes>,
-    /// What the firewall does with the answer.
+    /// The firewall rules for the response.
     pub(crate) screening: Option<Arc<AnswerRules>>,
-    /// Its kind, where it is no chat and no embedding.
+    /// The endpoint type, unless it is chat or embeddings.
     pub(crate) kind: Option<&'static Kind>,
-    /// What the answer cache does with it.
+    /// The response cache's action for the request.
     pub(crate) cache: Option<Box<CacheStep>>,
-    /// Where it comes over a WebSocket.
+    /// The WebSocket details, if the response arrives on a WebSocket.
     pub(crate) on_line: Option<Box<OnLine>>,
 }
 
-/// Whether an answer is a stream.
+/// Returns whether a response is a successful event stream.
 pub(crate) fn is_stream(reply: &Answer) -> bool {
     reply.status().is_success() && is(reply.headers(), b"text/event-stream")
 }
 
-/// Whether what has these headers is a stream.
+/// Returns whether the headers describe an event stream.
 pub(crate) fn is_stream_of(headers: &HeaderMap) -> bool {
     is(headers, b"text/event-stream")
 }
 
-/// Relays an answer whose head is there.
+/// Relays a response whose headers have arrived.
 ///
 /// # Errors
-/// When an answer in one piece does not come to its end, is too large, or is none.
+/// Returns an error if a non-streaming response is truncated, too large or invalid.
 pub(crate) async fn relay(
     client: &Client,
     mut call: Call,
@@ -106,13 +106,15 @@ pub(crate) async fn relay(
     let is_translated = terms.client != terms.upstream || terms.meta.is_array;
     let is_stream = is(&head.headers, b"text/event-stream");
     let mut response = if is_stream {
-        // Events of pictures and sound have no texts.
+        // Image and audio events contain no text to screen.
         terms.screening.take_if(|_| terms.kind.is_some_and(|kind| kind.gives != Gives::Text));
         let outside = terms.screening.clone().filter(|rules| rules.outside.is_some());
-        let (wire, id, counts) = (terms.client, terms.id, call.findings().map(|findings| findings.counts()));
+        let wire = terms.client;
+        let id = terms.id;
+        let counts = call.findings().map(|findings| findings.counts());
         let content_type = if terms.meta.is_array { "application/json" } else { "text/event-stream; charset=utf-8" };
         let is_array = terms.meta.is_array;
-        // Filters outside look at events; the array is made of what they let go on.
+        // External guardrails inspect events, so the array is built from their output.
         terms.meta.is_array &= outside.is_none();
         let mut relay = stream::Relay::new(client, call, head.status, body, *terms);
         let body = if let (Some(rules), Some(counts)) = (outside, counts) {
@@ -128,9 +130,9 @@ pub(crate) async fn relay(
         }
         response
     } else if is_sound(&terms, &head.headers) {
-        Response::new(kinds::sound(client, call, head.status, body, &terms))
+        Response::new(endpoints::sound(client, call, head.status, body, &terms))
     } else if let Some(kind) = terms.kind.filter(|kind| !kind.is_like_chat()) {
-        Response::new(Box::pin(kinds::whole(client, (call, kind), head.status, body, &terms)).await?)
+        Response::new(Box::pin(endpoints::whole(client, (call, kind), head.status, body, &terms)).await?)
     } else {
         whole(client, call, head.status, body, terms).await?
     };
@@ -171,7 +173,8 @@ async fn whole(
         }
     };
     let mut seen = AnswerSummary::new(terms.meter);
-    let (wire, seed) = (terms.upstream, &terms.meta.id);
+    let wire = terms.upstream;
+    let seed = &terms.meta.id;
     let reader = Reader::new(wire, seed).turning(terms.turned);
     let events = match read(wire, reader, terms.client == wire, &bytes, &mut seen) {
         Ok(events) if terms.client == wire || !events.contains(&Event::Stop(Stop::Malformed)) => events,
@@ -218,7 +221,7 @@ async fn whole(
     Ok(response)
 }
 
-/// An answer as the firewall lets it go on.
+/// Applies the firewall to a response.
 async fn screened(rules: &AnswerRules, answer: Bytes, call: &mut Call) -> Result<Bytes, Error> {
     let Ok(text) = from_utf8(&answer) else { return Ok(answer) };
     let mut findings = Findings::default();
@@ -232,7 +235,7 @@ async fn screened(rules: &AnswerRules, answer: Bytes, call: &mut Call) -> Result
     Ok(outcome?.map_or_else(|| answer.clone(), Bytes::from))
 }
 
-/// Reads a whole answer: what was used, and its events where it is to be translated.
+/// Parses a non-streaming response for its usage, and returns its events for translation.
 fn read(
     wire: Wire,
     mut reader: Reader,
@@ -245,24 +248,27 @@ fn read(
         return if json::is_object(body) { Ok(Vec::new()) } else { Err("is not a JSON object") };
     }
     if is_passed && wire == Wire::Chat {
-        return if answer::read(body, seen) { Ok(Vec::new()) } else { Err("is not a JSON object") };
+        return if summary::read(body, seen) { Ok(Vec::new()) } else { Err("is not a JSON object") };
     }
     let mut events = Vec::new();
     let outcome = reader.answer(body, &mut events);
     events.iter().for_each(|event| seen.note(event));
     match outcome {
-        // What cannot be read of an answer that only passes is the client's to read.
+        // A response that passes through unchanged is left for the client to parse.
         Err("cannot be read") if is_passed && json::is_object(body) => Ok(Vec::new()),
         Err(cause) => Err(cause),
-        Ok(()) if events.iter().any(|event| matches!(event, Event::Failed(_))) && !is_passed => Err("is an error"),
+        Ok(()) if events.iter().any(|event| matches!(event, Event::Failed(_))) && !is_passed => {
+            Err("contains an error instead of a result")
+        }
         Ok(()) => Ok(events),
     }
 }
 
-/// An upstream's own refusal goes on as it is to a client of its dialect, else in the client's words.
+/// Relays an upstream error. It is forwarded unchanged to a client with the same API format, and is translated
+/// otherwise.
 ///
 /// # Errors
-/// When it is neither an answer nor a refusal.
+/// Returns an error if the response is neither a result nor an upstream error.
 pub(crate) async fn refusal(
     client: &Client,
     call: Call,
@@ -282,19 +288,20 @@ pub(crate) async fn refusal(
     };
     call.end(ending);
     if !(status.is_client_error() || status.is_server_error()) {
-        return Err(Error::UpstreamBroken("is neither an answer nor an error"));
+        return Err(Error::UpstreamBroken("contains neither a result nor an error"));
     }
     let mut bytes = bytes.unwrap_or_default();
     if let Some(rules) = &terms.screening {
-        // Errors repeat what is wrong with a request.
+        // Error messages can quote the request.
         let text = String::from_utf8_lossy(&bytes).into_owned();
         bytes = rules.screen(&text, &mut Findings::default()).await?.map_or(bytes, Bytes::from);
     }
     let family = terms.client.family();
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
     let failure = dialects::failure(terms.upstream.family(), http_status, &bytes);
-    let is_foreign = head.extensions.get::<OfCloud>().is_some() && !dialects::refusal::is_in_envelope(family, &bytes);
-    if is_json && !is_foreign && dialects::refusal::is_understood(&failure, terms.upstream, terms.client) {
+    let is_foreign =
+        head.extensions.get::<OfCloud>().is_some() && !dialects::error_body::is_in_envelope(family, &bytes);
+    if is_json && !is_foreign && dialects::error_body::is_understood(&failure, terms.upstream, terms.client) {
         let mut response = Response::new(bytes);
         *response.status_mut() = status;
         *response.headers_mut() = passed_back(&head.headers, false);
@@ -308,25 +315,27 @@ pub(crate) async fn refusal(
     Ok(response)
 }
 
-/// What a refusal says it used. The vendors bill nothing for one and name none; one that does name some has run the model.
+/// Returns the usage that an upstream error reports. Providers normally bill and report nothing for an error, so
+/// reported usage means that the model ran.
 fn named_usage(bytes: &[u8], call: &Call, meter: Meter) -> Usage {
     let mut seen = AnswerSummary::new(meter);
-    let is_read = answer::read(bytes, &mut seen);
+    let is_read = summary::read(bytes, &mut seen);
     if is_read && seen.usage.is_some() { call.usage(&mut seen) } else { Usage::default() }
 }
 
-/// What is wrong with an answer whose model began to call a tool and wrote what nobody can read. Only Gemini's clients have a word for it;
-/// the others try again after an error, and take anything else for the end.
-const NO_CALL: &str = "calls a tool in a way that nobody can read; ask again";
+/// The error for a response that contains a malformed tool call. Only Gemini has a finish reason for this. Other
+/// clients retry after an error and treat anything else as a normal end.
+const NO_CALL: &str = "contains a malformed tool call";
 
-/// Reads a body to its end, within the bounds of size and time. A body that comes in one piece is not copied.
+/// Reads a complete body within the size and time limits. A body that arrives in one chunk is not copied.
 pub(crate) async fn collect(
     client: &Client,
     mut body: reqwest::Body,
     deadline: Instant,
     first_byte_max: Duration,
 ) -> Result<Bytes, Error> {
-    let (mut first, mut all) = (Bytes::new(), BytesMut::new());
+    let mut first = Bytes::new();
+    let mut all = BytesMut::new();
     loop {
         let is_silent = first.is_empty() && all.is_empty();
         let silence_max = if is_silent { first_byte_max.max(client.idle_max) } else { client.idle_max };

@@ -1,16 +1,18 @@
-//! A request as its target takes it. A large one is written before it asks for capacity, which has to be used at once, and once for
-//! each form that its targets need; a small one is written then, in no time, so that it waits in one form. One that came too late by that
-//! counts as large.
+//! Encodes a request for its target.
+//!
+//! Admitted capacity must be used immediately, so a large request is encoded before admission, once for each form that
+//! its targets need. A small request encodes quickly and is encoded after admission, so only one form is in memory
+//! while it waits. A request whose admission expired as a result is then treated as large.
 
-use crate::fit::CostEstimate;
+use crate::cost_estimate::CostEstimate;
 use crate::responses::StoredConversation;
 use bytes::Bytes;
-use dialects::asked::RequestOutline;
 use dialects::chat::Changes;
 use dialects::cloud::{ClaudeHeaders, Cloud};
-use dialects::kinds;
+use dialects::endpoints;
 use dialects::models::Profile;
 use dialects::provider_tools::ToolCap;
+use dialects::request_outline::RequestOutline;
 use dialects::{UpstreamBody, Wire, embed, responses::reply};
 use engine::attempts::Attempts;
 use engine::body::ParsingCost;
@@ -20,26 +22,26 @@ use engine::routing::Target;
 use http::HeaderMap;
 use std::sync::Arc;
 
-/// A request as an upstream takes it.
+/// A request encoded for an upstream.
 #[derive(Clone, Debug)]
 pub(crate) struct Outgoing {
     pub(crate) wire: Wire,
     pub(crate) path: String,
     pub(crate) written: UpstreamBody,
-    /// What a token costs that goes into its vendor's cache.
+    /// The cost of writing a token to the provider's cache, as a percentage of the input price.
     pub(crate) cache_write_percent: [u64; 2],
 }
 
-/// What a reply repeats of its request.
+/// The parts of a request that its response repeats.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EchoedParts {
-    /// Names of tools that are beside functions: of namespaces, and of those whose input is a text.
+    /// The names of tools other than functions: namespaces, and tools that take text input.
     pub(crate) tools: (Vec<String>, Vec<String>),
     pub(crate) echo: Vec<(&'static str, String)>,
     pub(crate) is_base64: bool,
 }
 
-/// A request that is written for its targets.
+/// The inputs for encoding a request for its targets.
 #[derive(Clone, Copy)]
 pub(crate) struct Source<'a> {
     pub(crate) asked: &'a Arc<RequestOutline>,
@@ -47,23 +49,23 @@ pub(crate) struct Source<'a> {
     pub(crate) conversation: Option<&'a Arc<StoredConversation>>,
     pub(crate) fit: &'a CostEstimate,
     pub(crate) attempts: &'a Attempts,
-    /// Those of the client that a provider may get.
+    /// The client's headers that may be forwarded to a provider.
     pub(crate) headers: &'a HeaderMap,
     pub(crate) parsing: &'a ParsingCost,
 }
 
-/// What was written of a large request, to be sent when it has capacity.
+/// The encoded forms of a large request, ready to be sent once it is admitted.
 #[derive(Debug, Default)]
 pub(crate) struct PreparedRequest {
     forms: Vec<(Form, Outgoing)>,
     repeated: Option<EchoedParts>,
 }
 
-/// What decides how a request is written. Targets that are alike in it get the same.
+/// The parameters that determine how a request is encoded. Targets with equal forms share one encoding.
 #[derive(Clone, Debug, PartialEq)]
 struct Form {
     wire: Wire,
-    /// Where a kind of call goes.
+    /// The upstream path for the request's endpoint type.
     path_of_kind: Option<String>,
     profile: Profile,
     model: Arc<str>,
@@ -78,11 +80,17 @@ impl Form {
     fn of(source: Source<'_>, target: &Target) -> Result<Self, Error> {
         let asked = source.asked;
         let model = target.model_named(&source.fit.found.model);
-        let lacks = |kind: &kinds::Kind| Error::NoSuchKind { model: asked.head.model.clone(), kind: kind.name };
+        let lacks = |kind: &endpoints::Kind| Error::NoSuchKind { model: asked.head.model.clone(), kind: kind.name };
         let path_of_kind =
             asked.kind.map(|kind| target.path_of(kind, &model).ok_or_else(|| lacks(kind))).transpose()?;
         let wire = asked.kind.map(|kind| kind.wire).or_else(|| target.wire(asked.wire)).ok_or_else(|| {
-            Error::invalid("model", format!("the provider of the model `{}` has no embeddings", asked.head.model))
+            Error::invalid(
+                "model",
+                format!(
+                    "The provider of model \"{}\" does not support embeddings. Use an embedding model.",
+                    asked.head.model
+                ),
+            )
         })?;
         let (wire, profile) = target.profile(asked.wire, wire, &model);
         Ok(Self {
@@ -99,16 +107,19 @@ impl Form {
         })
     }
 
-    /// Writes the request: the client's own bytes where both speak the same, else a translation.
+    /// Encodes the request. The client's bytes are reused if both sides use the same API format, and are translated
+    /// otherwise.
     async fn write(&self, source: Source<'_>) -> Result<Outgoing, Error> {
-        let (form, asked, body) = (self.clone(), source.asked.clone(), source.body.clone());
+        let form = self.clone();
+        let asked = source.asked.clone();
+        let body = source.body.clone();
         let pool = source.fit.found.pool.clone();
         let parsing = source.parsing.clone();
         let written = pass_off_reactor(source.body, move |_| {
             let Form { wire, profile, ref model, output_max, output_field, has_foreign_seals, ref cloud, .. } = form;
             let changes = Changes { model, output_max, output_field, profile, caching: pool.caching() };
             if let Some(kind) = asked.kind {
-                return Ok(kinds::outgoing(kind, &asked, &body, changes));
+                return Ok(endpoints::outgoing(kind, &asked, &body, changes));
             }
             let write = || dialects::outgoing(&asked, &body, wire, changes);
             let mut written = if wire == asked.wire { write() } else { parsing.during_translation(&body, write) }?;
@@ -144,19 +155,20 @@ impl Form {
 }
 
 impl PreparedRequest {
-    /// Writes a large request for a target, and for those beside it that it may turn to while it waits.
+    /// Encodes a large request for a target, and for the other targets that it may switch to while it waits.
     ///
     /// # Errors
-    /// Why this target cannot take it.
+    /// Returns an error if `target` cannot accept the request.
     pub(crate) async fn write(&mut self, source: Source<'_>, target: &Target) -> Result<(), Error> {
         self.add(source, target).await?;
         if target.own_pool.is_some() {
             for other in &source.fit.found.pool.targets {
-                // One that cannot take it is found out when it is chosen.
+                // An error for another target is reported if that target is chosen.
                 let _ = self.add(source, other).await;
             }
         }
-        let (wire, conversation) = (source.asked.wire, source.conversation.cloned());
+        let wire = source.asked.wire;
+        let conversation = source.conversation.cloned();
         if self.repeated.is_none() && (conversation.is_some() || wire == Wire::Embeddings) {
             self.repeated =
                 Some(pass_off_reactor(source.body, move |body| repeated(wire, conversation.as_deref(), body)).await?);
@@ -167,7 +179,7 @@ impl PreparedRequest {
     async fn add(&mut self, source: Source<'_>, target: &Target) -> Result<(), Error> {
         let form = Form::of(source, target)?;
         if !self.forms.iter().any(|(known, _)| *known == form) {
-            // With another cap none of the others is sent any more.
+            // Forms with a different cap will never be sent.
             self.forms.retain(|(known, _)| known.output_max == form.output_max && known.tool_cap == form.tool_cap);
             let outgoing = form.write(source).await?;
             self.forms.push((form, outgoing));
@@ -175,10 +187,10 @@ impl PreparedRequest {
         Ok(())
     }
 
-    /// The request for its target, now that it has capacity.
+    /// Returns the admitted request, encoded for its target.
     ///
     /// # Errors
-    /// Why this target cannot take it.
+    /// Returns an error if the target cannot accept the request.
     pub(crate) async fn outgoing(&self, source: Source<'_>, target: &Target) -> Result<Outgoing, Error> {
         let form = Form::of(source, target)?;
         match self.forms.iter().find(|(known, _)| *known == form) {

@@ -1,5 +1,8 @@
-//! Rules on what requests say. Each refuses, or notes something for the reply, before capacity is asked for. A rule is a file in
-//! `request_rules/` and a line in [`check`]. One on texts finds them with `dialects::json::texts`, whatever the dialect.
+//! Rules on request content. Each rule runs before admission, and either rejects the request or records something for
+//! the response.
+//!
+//! To add a rule, add a file in `request_rules/` and a line in [`check`]. A rule that inspects text can find it in any
+//! API format with `dialects::json::texts`.
 
 mod firewall;
 mod tags;
@@ -9,16 +12,16 @@ pub(crate) use firewall::{screen_for, screened};
 pub(crate) use tags::tag;
 
 use bytes::Bytes;
-use dialects::asked::RequestOutline;
+use dialects::request_outline::RequestOutline;
 use engine::app::App;
 use engine::error::Error;
 use engine::request_context::RequestContext;
 use std::sync::Arc;
 
-/// Holds a request against all rules.
+/// Checks a request against all rules.
 ///
 /// # Errors
-/// That of the first one that refuses it.
+/// Returns the error of the first rule that rejects the request.
 pub(crate) async fn check(
     app: &App,
     asked: &Arc<RequestOutline>,

@@ -1,5 +1,6 @@
-//! What every reply says beside its body: request id, rate limits, and our own headers.
+//! Adds the headers that accompany every response: the request ID, rate limits and gateway-specific headers.
 
+use crate::reported_body::ReportedBody;
 use axum::body::Body;
 use dialects::Family;
 use engine::app::App;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use store::identity::{Dollars, Tier};
 use store::usage::RequestId;
 
-/// Makes the reply of what came out of the pipeline.
+/// Builds the HTTP response from the pipeline's outcome.
 pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Response<Body>, Error>) -> Response<Body> {
     let mut response = outcome.unwrap_or_else(|error| {
         log(context, &error);
@@ -28,9 +29,13 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
                 app.decisions.refused(context, &error);
             }
         }
-        let spent = context.is_codex.then(|| envelope::spent_for_codex(&error, context.arrival.id)).flatten();
-        spent.unwrap_or_else(|| envelope::respond(&error, context.family, context.arrival.id))
+        let subject = context.subject(&app.admission, &error);
+        let spent = context.is_codex.then(|| envelope::spent_for_codex(&error, &subject, context.arrival.id)).flatten();
+        spent.unwrap_or_else(|| envelope::respond_about(&error, &subject, context.family, context.arrival.id))
     });
+    if let Some(deal) = &context.deal {
+        response = response.map(|body| Body::new(ReportedBody::new(body, deal.clone())));
+    }
     if let Some(trace) = &context.trace {
         note(trace, context, &response);
         response = trace.answered(response);
@@ -50,7 +55,7 @@ pub(crate) fn finish(app: &App, context: &RequestContext, outcome: Result<Respon
     response
 }
 
-/// What the span of a request says.
+/// Records the attributes of the request's trace span.
 fn note(trace: &RequestTrace, context: &RequestContext, response: &Response<Body>) {
     let status = response.status().as_u16();
     let mut attributes = vec![
@@ -64,10 +69,10 @@ fn note(trace: &RequestTrace, context: &RequestContext, response: &Response<Body
     trace.note(("request", context.pool.clone()), attributes, status >= 500);
 }
 
-/// Says to nginx that a stream is not to be gathered before it goes on (nginx.org, `proxy_buffering`).
+/// The header that tells nginx not to buffer a stream (nginx.org, `proxy_buffering`).
 pub(crate) const BUFFERING: HeaderName = named("x-accel-buffering");
 
-/// Puts on the headers that every reply carries, whatever route it is of.
+/// Adds the headers that every response carries on every route.
 pub(crate) fn stamp(headers: &mut HeaderMap, app: &App, id: RequestId) {
     let id = value(id);
     headers.insert(const { named("x-request-id") }, id.clone());
@@ -75,7 +80,7 @@ pub(crate) fn stamp(headers: &mut HeaderMap, app: &App, id: RequestId) {
     headers.insert(const { named("x-tokligence-node") }, app.node.clone());
 }
 
-/// The same, and what clients of a dialect look for.
+/// Adds the common headers, and the request ID header that clients of the API format expect.
 pub(crate) fn stamp_for(headers: &mut HeaderMap, app: &App, id: RequestId, family: Family) {
     stamp(headers, app, id);
     if let Some(name) = family.vendor().request_id {
@@ -84,18 +89,18 @@ pub(crate) fn stamp_for(headers: &mut HeaderMap, app: &App, id: RequestId, famil
     }
 }
 
-/// The name of a header, known when this is compiled.
+/// Creates a header name at compile time.
 const fn named(name: &'static str) -> HeaderName {
     HeaderName::from_static(name)
 }
 
-/// A number, as most headers of ours say one.
+/// Formats a number as a header value.
 fn number(said: u64) -> HeaderValue {
     HeaderValue::from_str(itoa::Buffer::new().format(said)).expect("digits are plain ASCII")
 }
 
-/// What a header says: ids and times, which are short and plain ASCII. Written on the stack first, since a reply has
-/// many.
+/// Formats a short ASCII value, such as an ID or a time, as a header value. It uses a stack buffer because a response
+/// has many headers.
 fn value(said: impl Display) -> HeaderValue {
     let mut text = [0; 64];
     let mut rest = &mut text[..];
@@ -125,8 +130,8 @@ fn log(context: &RequestContext, error: &Error) {
         | Error::KeysUnavailable => {
             tracing::warn!(request_id = %id, key, provider = context.provider.as_deref(), %error, "request failed");
         }
-        // One line sums up bursts of them, those before an open circuit among them.
-        _ => tracing::debug!(request_id = %id, key, %error, "request refused"),
+        // Bursts of rejections, including rejections by an open circuit breaker, are summarized in one log line.
+        _ => tracing::debug!(request_id = %id, key, %error, "request rejected"),
     }
 }
 
@@ -177,22 +182,23 @@ fn ours(headers: &mut HeaderMap, context: &RequestContext, overhead_us: u64) {
     put(const { named("x-tokligence-overhead-us") }, Some(overhead_us));
 }
 
-/// Whole milliseconds; any wait at all is at least one.
+/// Returns the wait in milliseconds, rounded up so that any wait is at least 1 ms.
 fn wait_ms(wait: Duration) -> u64 {
     u64::try_from(wait.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX)
 }
 
-/// Names of the headers of one rate: its limit, what remains, when it is full again.
+/// The header names for one rate limit: the limit, the remaining amount and the reset time.
 type OfRate = [HeaderName; 3];
 
-/// Of requests and of tokens, as the clients of each family look for them.
+/// The header names for the request and token rate limits in each API format.
 static RATES: LazyLock<[[OfRate; 2]; Family::ALL.len()]> =
     LazyLock::new(|| Family::ALL.map(|family| family.vendor().limits.map(|rate| rate.map(named))));
 
 fn rates(headers: &mut HeaderMap, app: &App, context: &RequestContext) {
     let (Some(pool), Some(caller)) = (&context.pool, &context.caller) else { return };
     let rates = app.board.rates(pool, &caller.tenants);
-    let (names, is_moment) = (&RATES[context.family as usize], context.family.vendor().resets_at_moments);
+    let names = &RATES[context.family as usize];
+    let is_moment = context.family.vendor().resets_at_moments;
     for (rate, [limit, remaining, reset]) in [rates.requests, rates.tokens].into_iter().zip(names) {
         let Some(rate) = rate else { continue };
         headers.insert(limit, number(rate.limit));
@@ -201,14 +207,14 @@ fn rates(headers: &mut HeaderMap, app: &App, context: &RequestContext) {
     }
 }
 
-/// The end of a time span that begins now, as Anthropic writes it: RFC 3339.
+/// Returns the time `span` from now. It is displayed in RFC 3339 format, as Anthropic does.
 fn instant(span: Duration) -> jiff::Timestamp {
     let wall_us = base::clock::wall_us().saturating_add(u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
     let seconds = i64::try_from(wall_us.div_ceil(1_000_000)).unwrap_or(i64::MAX);
     jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX)
 }
 
-/// A time span as OpenAI writes it: `12ms`, `1s`, `6m0s`, `1h0m5s`.
+/// A duration that is displayed in OpenAI's format: `12ms`, `1s`, `6m0s`, `1h0m5s`.
 struct Span(Duration);
 
 impl Display for Span {
@@ -226,7 +232,7 @@ impl Display for Span {
     }
 }
 
-/// A reply of ours in JSON.
+/// Builds a JSON response that originates in the gateway.
 pub(crate) fn json_response(status: StatusCode, body: &impl Serialize) -> Response<Body> {
     let text = serde_json::to_vec(body).expect("what this gateway says itself is JSON");
     let mut response = Response::new(Body::from(text));
@@ -240,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_written_as_openai_does() {
+    fn durations_use_openais_format() {
         for (millis, expected) in
             [(0, "0ms"), (12, "12ms"), (1_000, "1s"), (1_001, "2s"), (360_000, "6m0s"), (3_605_000, "1h0m5s")]
         {
@@ -249,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn p3_bill_001_a_commission_is_said_in_dollars() {
+    fn p3_bill_001_a_commission_is_reported_in_dollars() {
         assert_eq!(
             [600_000, 1, 2_000_000_000, 0].map(|nano| Dollars(nano).to_string()),
             ["0.0006", "0.000000001", "2", "0"]
@@ -257,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_is_never_rounded_to_none() {
+    fn a_wait_is_never_rounded_to_zero() {
         assert_eq!((wait_ms(Duration::ZERO), wait_ms(Duration::from_micros(1))), (0, 1));
     }
 }

@@ -1,11 +1,13 @@
-//! The conversations behind OpenAI's Responses: what came before a request is put before it, what came of it is kept, for
-//! every upstream alike, and can be listed and removed. An upstream never has to know a conversation.
+//! Stores conversations for OpenAI's Responses API, in the same way for every upstream.
+//!
+//! Earlier turns are prepended to a request, and its response is stored and can be listed and deleted. Upstreams never
+//! need to store a conversation.
 
 mod owner;
-mod unkept;
+mod store_flag;
 
 use crate::credential;
-use crate::reply::json_response;
+use crate::response_headers::json_response;
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::Wire;
@@ -25,16 +27,16 @@ use std::sync::Arc;
 use store::conversations::{DEPTH_MAX, StoredResponse};
 use store::identity::{Caller, RouteGroup};
 
-/// Items on one page, where the client says nothing, and at most. Source: OpenAI's API reference, "List input items".
+/// The default number of items per page. `PAGE_MAX` is the maximum. Source: OpenAI's API reference, "List input items".
 const PAGE: usize = 20;
 const PAGE_MAX: usize = 100;
 
-/// The conversation that a request is a part of.
+/// The conversation that a request belongs to.
 #[derive(Debug)]
 pub(crate) struct StoredConversation {
-    /// The response that it goes on from.
+    /// The ID of the response that the request continues.
     pub(crate) previous: Option<String>,
-    /// Where to keep what comes of it, if that is wanted.
+    /// The writer that stores the response, if it is to be stored.
     writer: Option<ConversationWriter>,
 }
 
@@ -44,18 +46,19 @@ struct ConversationWriter {
     /// The request as the client sent it.
     body: Bytes,
     seed: String,
-    /// The responses before it in its conversation.
+    /// The IDs of the earlier responses in the conversation.
     before: Vec<String>,
     bytes_max: usize,
-    /// What all kept responses together may take.
+    /// The maximum total size of all stored responses, in bytes.
     total_max: u64,
 }
 
-/// Puts before a request what came before it. Requests of other dialects say all of it themselves.
+/// Prepends the earlier turns to a Responses request. Requests in other API formats already contain the whole
+/// conversation.
 ///
 /// # Errors
-/// [`Error::UnknownPrevious`] where it goes on from what is not kept, [`Error::ResponsesUnavailable`] where that cannot be
-/// known, [`Error::Invalid`] where the conversation has become too long.
+/// Returns [`Error::UnknownPrevious`] if the previous response is not stored, [`Error::ResponsesUnavailable`] if the
+/// store cannot be read, and [`Error::Invalid`] if the conversation is too long.
 pub(crate) async fn load_conversation(
     app: &App,
     wire: Wire,
@@ -79,7 +82,7 @@ async fn continuing(
 ) -> Result<(Bytes, Option<Arc<StoredConversation>>), Error> {
     let wishes = off_reactor(&body, responses::wishes).await??;
     let config = &app.responses_config;
-    // What is known to come to nothing is not promised.
+    // Do not promise to store a response if storing is known to fail.
     let has_room = config.max_total_mb > 0 && body.len() <= config.max_bytes;
     let is_kept = wishes.store && config.store && has_room && !app.identity.database_is_down();
     let store = OwnResponses::new(&app.responses, caller);
@@ -104,7 +107,7 @@ async fn continuing(
     Ok((whole, Some(Arc::new(StoredConversation { previous: wishes.previous, writer }))))
 }
 
-/// A request with all that came before it, and the ids of the responses in that.
+/// Returns the request with all earlier turns prepended, and the IDs of the earlier responses.
 async fn continued(
     app: &App,
     store: &OwnResponses,
@@ -119,8 +122,8 @@ async fn continued(
     let too_long = |message: String| Error::invalid("previous_response_id", message);
     if is_kept && earlier.len() >= DEPTH_MAX {
         return Err(too_long(format!(
-            "this conversation has {DEPTH_MAX} responses, the most that one may have: begin a new one, with what matters of this one as its \
-             `input`, or send `store: false` for one last answer"
+            "This conversation has reached the limit of {DEPTH_MAX} stored responses. Start a new conversation with \
+             a summary as its `input`, or set `store: false` to get one more response."
         )));
     }
     let ids = earlier.iter().map(|kept| kept.id.clone()).collect();
@@ -129,19 +132,19 @@ async fn continued(
         items::continued(body, &before)
     });
     let written = written.await??;
-    // What a client could not send at once it cannot say in parts.
+    // The body size limit applies to the whole conversation, even if it was sent in parts.
     if written.len() > app.bodies.bytes_max {
         return Err(too_long(format!(
-            "with all that was said before, this request has {} bytes, and {} are the most: begin a new conversation, with what matters of \
-             this one as its `input`",
-            written.len(),
-            app.bodies.bytes_max
+            "Including earlier turns, this request is {} bytes, which exceeds the limit of {} bytes. Start a new \
+             conversation with a summary as its `input`.",
+            base::format::count(written.len() as u64),
+            base::format::count(app.bodies.bytes_max as u64)
         )));
     }
     Ok((app.bodies.memory.own(store.key_id, written.into())?, ids))
 }
 
-/// Puts items of kept responses where the client only names them, as Vercel's SDK does.
+/// Replaces item references, which Vercel's SDK sends, with the items from stored responses.
 async fn with_items(app: &App, store: &OwnResponses, body: Bytes) -> Result<Bytes, Error> {
     if memchr::memmem::find(&body, b"item_reference").is_none() {
         return Ok(body);
@@ -174,62 +177,62 @@ async fn with_items(app: &App, store: &OwnResponses, body: Bytes) -> Result<Byte
 }
 
 fn unavailable(cause: &sqlx::Error) -> Error {
-    tracing::warn!(%cause, "responses that are kept cannot be read");
+    tracing::warn!(%cause, "failed to read stored responses");
     Error::ResponsesUnavailable
 }
 
 impl StoredConversation {
-    /// Keeps an answer, and gives `last`, the end of what the client gets, which holds it. One that could not be kept does not say that
-    /// it was.
+    /// Stores a response and returns `last`, the final bytes for the client, which contain the response. If storing
+    /// fails, the returned bytes have `store` set to false.
     pub(crate) async fn keep(self: Arc<Self>, answer: Bytes, last: Bytes) -> Bytes {
         let is_kept = match &self.writer {
             Some(writer) => writer.keep(self.previous.as_deref(), &answer).await,
             None => false,
         };
-        if is_kept { last } else { unkept::without_promise(&answer, last) }
+        if is_kept { last } else { store_flag::without_promise(&answer, last) }
     }
 
-    /// What a response repeats of its request.
+    /// Returns the request fields that the response repeats.
     pub(crate) fn echo(&self, body: &[u8]) -> Vec<(&'static str, String)> {
         responses::reply::echo(body, self.previous.as_deref(), self.keeps())
     }
 
-    /// Whether what comes of the request is to be kept.
+    /// Returns whether the response is to be stored.
     pub(crate) fn keeps(&self) -> bool {
         self.writer.is_some()
     }
 }
 
 impl ConversationWriter {
-    /// A response as it is kept, if it is one.
+    /// Converts a response to its stored form. Returns `None` if it is not a valid response.
     fn kept(&self, previous: Option<&str>, response: &[u8]) -> Option<StoredResponse> {
         let input = items::joined(&items::of_request(&self.body, &self.seed).ok()?);
         let response = String::from_utf8_lossy(response).into_owned();
         Some(StoredResponse { id: items::id(&response)?, previous: previous.map(str::to_owned), input, response })
     }
 
-    /// Keeps a response; where that is not possible, the log says why.
+    /// Stores a response and returns whether that succeeded. Storage failures are logged.
     async fn keep(&self, previous: Option<&str>, response: &[u8]) -> bool {
         let Some(mut kept) = self.kept(previous, response) else { return false };
         if kept.input.len() + kept.response.len() > self.bytes_max {
-            tracing::warn!(id = %kept.id, "a response is not kept: it is larger than responses.max_bytes");
+            tracing::warn!(id = %kept.id, "did not store a response because it is larger than responses.max_bytes");
             return false;
         }
         match self.store.keep(&mut kept, &self.before, self.total_max).await {
             Ok(true) => true,
             Ok(false) => {
-                tracing::warn!(id = %kept.id, "a response is not kept: there is no room for it within responses.max_total_mb");
+                tracing::warn!(id = %kept.id, "did not store a response because responses.max_total_mb has been reached");
                 false
             }
             Err(cause) => {
-                tracing::warn!(id = %kept.id, %cause, "a response is not kept");
+                tracing::warn!(id = %kept.id, %cause, "failed to store a response");
                 false
             }
         }
     }
 }
 
-/// What is asked of a response that is kept.
+/// An operation on a stored response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ResponseQuery {
     Response,
@@ -237,10 +240,10 @@ pub(crate) enum ResponseQuery {
     Removal,
 }
 
-/// `GET` and `DELETE` of `/v1/responses/{id}`, and `GET` of its `input_items`.
+/// Handles `GET` and `DELETE` on `/v1/responses/{id}`, and `GET` on its `input_items`.
 ///
 /// # Errors
-/// [`Error::UnknownResponse`] if the caller has no such response.
+/// Returns [`Error::UnknownResponse`] if the caller has no such response.
 pub(crate) async fn kept(
     app: &App,
     asked: ResponseQuery,
@@ -262,7 +265,7 @@ pub(crate) async fn kept(
             Ok(json_response(StatusCode::OK, &json!({"id": id, "object": "response", "deleted": true})))
         }
         ResponseQuery::Response if value_of(uri, "stream") == Some("true") => {
-            Err(Error::invalid("stream", "a response that is kept comes in one piece"))
+            Err(Error::invalid("stream", "Stored responses cannot be streamed. Remove the `stream` parameter."))
         }
         ResponseQuery::Response => {
             let kept = store.one(id).await.map_err(|cause| unavailable(&cause))?;
@@ -283,16 +286,22 @@ fn page(uri: &Uri, mut all: Vec<String>) -> Result<Response<Body>, Error> {
         all.reverse();
     }
     let limit = value_of(uri, "limit").map_or(Ok(PAGE), str::parse).ok().filter(|n| (1..=PAGE_MAX).contains(n));
-    let limit = limit.ok_or_else(|| Error::invalid("limit", format!("'limit' must be 1 to {PAGE_MAX}")))?;
+    let limit = limit.ok_or_else(|| Error::invalid("limit", format!("`limit` must be between 1 and {PAGE_MAX}.")))?;
     if let Some(after) = value_of(uri, "after") {
         let at = all.iter().position(|item| items::id(item).as_deref() == Some(after));
-        let at = at.ok_or_else(|| Error::invalid("after", format!("no item has the id '{after}'")))?;
+        let at = at.ok_or_else(|| {
+            Error::invalid(
+                "after",
+                format!("Item \"{after}\" was not found. Set `after` to the ID of an item in this list."),
+            )
+        })?;
         all.drain(..=at);
     }
     let has_more = all.len() > limit;
     all.truncate(limit);
     let id = |item: Option<&String>| json!(item.and_then(|item| items::id(item)));
-    let (first, last) = (id(all.first()), id(all.last()));
+    let first = id(all.first());
+    let last = id(all.last());
     let data = items::joined(&all);
     Ok(json_text(format!(
         r#"{{"object":"list","data":{data},"first_id":{first},"last_id":{last},"has_more":{has_more}}}"#

@@ -1,14 +1,16 @@
-//! Every route in one table, and the layers around it in order:
-//! arrival (id, clock) > panics become 500 > route > what is known of the request becomes headers.
+//! The route table and the layers around it.
+//!
+//! The layers run in this order: recording the arrival (ID and time), converting panics to status 500, routing, and
+//! adding response headers from the request context.
 
 use crate::inference::{context, infer};
-use crate::{counting, health, models, origins, reply, responses, scaler, sockets};
+use crate::{cors, count_tokens, health, models, response_headers, responses, scaler, sockets};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::routing::{MethodRouter, get, post, post_service};
-use dialects::kinds::{KINDS, REALTIME, Sent};
+use dialects::endpoints::{KINDS, REALTIME, Sent};
 use dialects::{Family, Route, Wire};
 use engine::app::App;
 use engine::envelope;
@@ -24,10 +26,10 @@ use tower::Service;
 
 type Shared = State<Arc<App>>;
 
-/// The table. Those of operators are merged with it where a listener serves them.
+/// Builds the route table. Admin routes are merged into it on listeners that serve them.
 pub fn router(app: Arc<App>) -> Router {
     let mut table = Router::new();
-    // Some clients add the version to the base address, and some leave it out, whatever stands there.
+    // Some clients append the version to the base URL and others do not, regardless of what the URL contains.
     for base in ["/v1", "", "/v1/v1", "/v1beta/openai"] {
         table = openai_routes(table, &app, base);
     }
@@ -42,7 +44,7 @@ pub fn router(app: Arc<App>) -> Router {
             .route(&at(base, "/models"), get(list_models))
             .route(&at(base, "/models/{*id}"), get(one_model).post(gemini));
     }
-    // Cohere's SDK has its own version in the path.
+    // Cohere's SDK uses its own version in the path.
     for kind in KINDS.into_iter().filter(|kind| kind.name == "rerank") {
         for base in ["/v2", "/v1/v2"] {
             table = table.route(&at(base, kind.path), inference(app.clone(), Route::of_kind(kind)));
@@ -64,7 +66,7 @@ pub fn router(app: Arc<App>) -> Router {
         .with_state(app)
 }
 
-/// A path behind a base address.
+/// Appends a path to a base path.
 fn at(base: &str, path: &str) -> String {
     [base, path].concat()
 }
@@ -74,7 +76,7 @@ fn openai_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Router<
         .route(&at(base, "/chat/completions"), inference(app.clone(), Route::of(Wire::Chat)))
         .route(&at(base, "/embeddings"), inference(app.clone(), Route::of(Wire::Embeddings)));
     if base == "/v1beta/openai" {
-        // Google's has no responses.
+        // Google's OpenAI-compatible API has no Responses endpoint.
         return table;
     }
     let over_http = KINDS.into_iter().filter(|kind| kind.sent != Sent::Socket);
@@ -93,13 +95,15 @@ fn anthropic_routes(table: Router<Arc<App>>, app: &Arc<App>, base: &str) -> Rout
         .route(&at(base, "/messages/count_tokens"), post(count_messages))
 }
 
-/// Whether a request is for a model, not for an operator or for a list: these may be long.
+/// Returns whether a request calls a model. Other requests, such as admin and list requests, may be slow to process.
 pub(crate) fn asks_model(method: &Method, path: &str) -> bool {
     *method == Method::POST && !path.starts_with("/api/")
 }
 
-/// Takes one request through the layers. It is mapped, not awaited: an `async` block keeps the room of what it awaits
-/// twice, and thousands of requests may wait.
+/// Passes a request through the layers.
+///
+/// The future is mapped instead of awaited, because an `async` block stores the awaited future twice and thousands of
+/// requests may be waiting.
 pub(crate) fn enter(
     app: Arc<App>,
     mut router: Router,
@@ -114,12 +118,12 @@ pub(crate) fn enter(
             Ok(Ok(response)) => response,
             Ok(Err(never)) => match never {},
             Err(_) => {
-                tracing::error!(request_id = %arrival.id, "a handler panicked");
+                tracing::error!(request_id = %arrival.id, "a request handler panicked");
                 envelope::respond(&Error::Internal, family, arrival.id)
             }
         };
         if !response.headers().contains_key(const { HeaderName::from_static("x-request-id") }) {
-            reply::stamp(response.headers_mut(), &app, arrival.id);
+            response_headers::stamp(response.headers_mut(), &app, arrival.id);
         }
         close_if_draining(&app, version, &mut response);
         response
@@ -133,7 +137,7 @@ pub(crate) fn close_if_draining(app: &App, version: Version, response: &mut Resp
     }
 }
 
-/// A route of inference: a service, since the future of an axum handler would keep the room of the request several times.
+/// Builds an inference route. It is a service because an axum handler's future would store the request several times.
 fn inference(app: Arc<App>, route: Route) -> MethodRouter<Arc<App>> {
     let serve = move |request| infer(app.clone(), route.clone(), Box::new(request)).map(Ok::<_, Infallible>);
     post_service(tower::service_fn(serve))
@@ -169,10 +173,10 @@ async fn input_items(State(app): Shared, id: Path<String>, request: Request) -> 
 async fn kept(app: &App, asked: responses::ResponseQuery, Path(id): Path<String>, request: Request) -> Response<Body> {
     let mut context = context(app, &request, Family::Openai);
     let outcome = responses::kept(app, asked, &id, request.headers(), request.uri(), &mut context).await;
-    reply::finish(app, &context, outcome)
+    response_headers::finish(app, &context, outcome)
 }
 
-/// `models/MODEL:VERB`.
+/// Handles Gemini's `models/MODEL:VERB` routes.
 async fn gemini(State(app): Shared, id: Result<Path<String>, PathRejection>, request: Request) -> Response<Body> {
     let named =
         id.ok().and_then(|Path(id)| Some((id.rsplit_once(':')?.0.to_owned(), id.rsplit_once(':')?.1.to_owned())));
@@ -194,36 +198,37 @@ async fn gemini(State(app): Shared, id: Result<Path<String>, PathRejection>, req
 
 async fn count(app: &App, route: Route, request: Request) -> Response<Body> {
     let mut context = context(app, &request, route.wire.family());
-    let outcome = counting::count(app, route, request, &mut context).await;
-    reply::finish(app, &context, outcome)
+    let outcome = count_tokens::count(app, route, request, &mut context).await;
+    response_headers::finish(app, &context, outcome)
 }
 
 async fn list_models(State(app): Shared, request: Request) -> Response<Body> {
     let mut context = context(&app, &request, family_of(&request));
     let outcome = models::list(&app, request.headers(), request.uri(), &mut context).await;
-    reply::finish(&app, &context, outcome)
+    response_headers::finish(&app, &context, outcome)
 }
 
 async fn one_model(State(app): Shared, id: Result<Path<String>, PathRejection>, request: Request) -> Response<Body> {
     let mut context = context(&app, &request, family_of(&request));
-    // A name that is no UTF-8 is nobody's; shown as far as it can be read.
+    // A name that is not UTF-8 matches no model. The raw path is used in the error message.
     let id = id.map_or_else(|_| request.uri().path().to_owned(), |Path(id)| id);
     let outcome = models::one(&app, request.headers(), request.uri(), &id, &mut context).await;
-    reply::finish(&app, &context, outcome)
+    response_headers::finish(&app, &context, outcome)
 }
 
 async fn unknown(State(app): Shared, request: Request) -> Response<Body> {
     let mut context = context(&app, &request, family_of(&request));
     context.is_probe = request.method().is_safe();
     if sockets::is_wanted(request.headers()) {
-        return reply::finish(&app, &context, Err(Error::NoWebSocket));
+        return response_headers::finish(&app, &context, Err(Error::NoWebSocket));
     }
-    let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
-    reply::finish(&app, &context, Err(Error::UnknownRoute { method, path }))
+    let method = request.method().to_string();
+    let path = request.uri().path().to_owned();
+    response_headers::finish(&app, &context, Err(Error::UnknownRoute { method, path }))
 }
 
 pub(crate) async fn wrong_method(State(app): Shared, method: Method, request: Request) -> Response<Body> {
-    if let Some(response) = origins::preflight(&request) {
+    if let Some(response) = cors::preflight(&request) {
         return response;
     }
     let mut context = context(&app, &request, family_of(&request));
@@ -232,12 +237,13 @@ pub(crate) async fn wrong_method(State(app): Shared, method: Method, request: Re
         true => Error::NoWebSocket,
         false => Error::MethodNotAllowed { method: method.to_string() },
     };
-    reply::finish(&app, &context, Err(error))
+    response_headers::finish(&app, &context, Err(error))
 }
 
-/// Whose client it is, on routes that several share, and on unknown ones.
+/// Detects the client's API format on shared and unknown routes.
 pub(crate) fn family_of(request: &Request<Body>) -> Family {
-    let (uri, headers) = (request.uri(), request.headers());
+    let uri = request.uri();
+    let headers = request.headers();
     Family::of(uri.path(), uri.query(), |name| headers.contains_key(name))
 }
 
@@ -246,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_take_long_asks_no_model() {
+    fn routes_that_may_take_long_call_no_model() {
         for (method, path, expected) in [
             (Method::POST, "/v1/chat/completions", true),
             (Method::POST, "/v1beta/models/m:generateContent", true),

@@ -1,5 +1,5 @@
-//! How many replicas of a model are wanted, as an external scaler of KEDA says it: gRPC on the port of everything else. Like `/metrics`,
-//! which has the same number, it needs no key.
+//! A KEDA external scaler that reports the desired number of replicas of a model. It serves gRPC on the main port. Like
+//! `/metrics`, which reports the same number, it requires no API key.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where its calls are.
+/// The route of the scaler's gRPC methods.
 pub(crate) const PATH: &str = "/externalscaler.ExternalScaler/{call}";
 
 const METRIC: &str = "replicas-wanted";
@@ -22,40 +22,41 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Codes of gRPC.
+/// gRPC status codes.
 const INVALID_ARGUMENT: u16 = 3;
 const NOT_FOUND: u16 = 5;
 const UNIMPLEMENTED: u16 = 12;
 const UNAVAILABLE: u16 = 14;
 
-/// Answers one call.
+/// Handles one gRPC call.
 pub(crate) async fn answer(app: Arc<App>, call: &str, body: Body) -> Response<Body> {
     let frame = tokio::time::timeout(REQUEST_WITHIN, axum::body::to_bytes(body, REQUEST_BYTES_MAX)).await;
     let metadata = frame.ok().and_then(Result::ok).and_then(|frame| scaler::metadata(&frame, call == "GetMetrics"));
     let Some(model) = metadata.and_then(|mut metadata| metadata.remove("model")) else {
-        return refused(INVALID_ARGUMENT, "the metadata of the trigger must name a model");
+        return refused(INVALID_ARGUMENT, "The trigger's metadata must specify a model.");
     };
     let Some(pool) =
         app.pools.find(&model).filter(|found| found.pool.replicas.is_some()).map(|found| found.pool.label.clone())
     else {
-        return refused(NOT_FOUND, "no model of that name has replicas");
+        return refused(NOT_FOUND, "The model does not exist or has no replicas.");
     };
-    // What a node alone believes must not stop any replica: without an answer KEDA leaves them as they are.
+    // An isolated node must not scale replicas down. KEDA leaves them unchanged if the call fails.
     if !app.board.is_confirmed() {
-        return refused(UNAVAILABLE, "this node has no contact with a majority of the group");
+        return refused(UNAVAILABLE, "This node cannot reach a majority of the cluster.");
     }
     let message = match call {
         "IsActive" => scaler::active(app.replicas.wanted(&pool) > 0),
-        // The autoscaler divides the value by this.
+        // The autoscaler divides the metric value by this target.
         "GetMetricSpec" => scaler::metric(METRIC, 1),
         "GetMetrics" => scaler::metric(METRIC, app.replicas.wanted(&pool)),
         "StreamIsActive" => return served(changes(app, pool)),
-        _ => return refused(UNIMPLEMENTED, "there is no such call"),
+        _ => return refused(UNIMPLEMENTED, "This gRPC method is not implemented."),
     };
     served(stream::iter([message]))
 }
 
-/// Whether any is wanted, at once and whenever that changes, until the node stops.
+/// Streams whether any replica is needed, immediately and after every change, until the node stops or loses its
+/// majority.
 fn changes(app: Arc<App>, pool: Arc<str>) -> impl Stream<Item = Vec<u8>> {
     stream::unfold((app, pool, None), async |(app, pool, said)| {
         while !app.is_draining() && app.board.is_confirmed() {

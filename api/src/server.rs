@@ -1,4 +1,5 @@
-//! The listener: accepts within bounds, speaks HTTP/1 and HTTP/2 on one port, and drains when the node stops.
+//! The listener. It accepts a bounded number of connections, serves HTTP/1 and HTTP/2 on one port, and drains when the
+//! node stops.
 
 mod forwarded;
 mod headers;
@@ -6,7 +7,7 @@ mod idle;
 mod shedding;
 mod socket;
 
-use crate::origins::{self, AllowedOrigins};
+use crate::cors::{self, AllowedOrigins};
 use crate::routes;
 use crate::sockets::{self, Handover};
 use axum::Router;
@@ -14,6 +15,7 @@ use axum::body::Body;
 use engine::app::App;
 use engine::body::WatchedBody;
 use engine::cores::{self, Cores};
+use engine::overload::Stage;
 use engine::rejected_clients::RejectedClients;
 use engine::request_context::Arrival;
 use forwarded::TrustedProxies;
@@ -55,16 +57,16 @@ const EVICT_EVERY: Duration = Duration::from_millis(100);
 /// The maximum time that an evicted HTTP/2 connection without requests can take to acknowledge GOAWAY.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How the last requests ended.
+/// The outcome of draining the listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drained {
-    /// All of them in time.
+    /// All requests completed in time.
     Whole,
-    /// Some were broken off at the time limit.
+    /// Some requests were interrupted at the drain timeout.
     Cut,
 }
 
-/// What connections of a listener share.
+/// The state that a listener's connections share.
 struct ListenerState {
     app: Arc<App>,
     router: Router,
@@ -77,13 +79,16 @@ struct ListenerState {
     stopping: CancellationToken,
     rejected_clients: RejectedClients,
     cores: Cores,
-    /// The node's, for what may take long.
+    /// The node's main runtime, for requests that may be slow to process.
     runtime: Handle,
     tasks: TaskTracker,
 }
 
-/// Serves until `shutdown` is done. Then it is not ready, and still accepts for `drain_notice_ms`; then it stops accepting
-/// and lets running requests finish, for `drain_timeout_ms` at most. Connections of HTTP/1.1 stay on one of `cores`, if there are any.
+/// Serves requests until `shutdown` completes, and then drains.
+///
+/// The node first reports that it is not ready, and keeps accepting connections for `drain_notice_ms`. It then stops
+/// accepting and waits up to `drain_timeout_ms` for running requests. Each HTTP/1.1 connection stays on one of `cores`,
+/// if there are any.
 pub fn serve<'a>(
     app: Arc<App>,
     router: Router,
@@ -123,7 +128,7 @@ pub fn serve<'a>(
         tokio::pin!(notice);
         let take = |stream: TcpStream, client: SocketAddr, slot: OwnedSemaphorePermit| {
             if let Err(cause) = stream.set_nodelay(true) {
-                tracing::debug!(%cause, "no TCP_NODELAY");
+                tracing::debug!(%cause, "failed to set TCP_NODELAY");
             }
             let client = client.ip().to_canonical();
             tasks.spawn(connection(listening.clone(), stream, (client, connections.register(slot, &stopping))));
@@ -135,7 +140,7 @@ pub fn serve<'a>(
             };
             take(stream, client, slot);
         }
-        // Closing the listener resets those who still wait at it, so they are taken first.
+        // Closing the listener resets the connections in its backlog, so accept them first.
         while let Ok(slot) = slots.clone().try_acquire_owned()
             && let Ok((stream, client)) = accept_now(&listener)
         {
@@ -162,7 +167,7 @@ async fn accept(
         match listener.accept().await {
             Ok(accepted) => break accepted,
             Err(cause) => {
-                tracing::warn!(%cause, "cannot accept a connection");
+                tracing::warn!(%cause, "failed to accept a connection");
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
@@ -179,7 +184,7 @@ async fn accept(
     }
 }
 
-/// A connection that waits at the listener, by the kernel's word: the runtime's may be old.
+/// Accepts a pending connection directly from the kernel, because the runtime's readiness state may be stale.
 fn accept_now(listener: &TcpListener) -> std::io::Result<(TcpStream, SocketAddr)> {
     let (stream, client) = socket2::SockRef::from(listener).accept()?;
     stream.set_nonblocking(true)?;
@@ -187,10 +192,10 @@ fn accept_now(listener: &TcpListener) -> std::io::Result<(TcpStream, SocketAddr)
     Ok((TcpStream::from_std(stream.into())?, client))
 }
 
-/// A client, and its place among the connections.
+/// A client's address and its connection slot.
 type Client = (IpAddr, Slot);
 
-/// Hears which version of HTTP a connection speaks, and has it served where that one is.
+/// Detects a connection's HTTP version and serves the connection on the runtime for that version.
 async fn connection(listening: Arc<ListenerState>, stream: TcpStream, client: Client) {
     let mut socket = Socket::new(stream, listening.patience, listening.refusal.clone());
     let stopped = async {
@@ -207,7 +212,8 @@ async fn connection(listening: Arc<ListenerState>, stream: TcpStream, client: Cl
         return serve_to_end(listening, version.map(|version| (version, socket)), client).await;
     };
     let socket = socket.move_to(place.runtime()).map(|socket| (Version::One, socket));
-    let (tasks, runtime) = (listening.tasks.clone(), place.runtime().clone());
+    let tasks = listening.tasks.clone();
+    let runtime = place.runtime().clone();
     let serving = async move {
         serve_to_end(listening, socket, client).await;
         drop(place);
@@ -215,7 +221,7 @@ async fn connection(listening: Arc<ListenerState>, stream: TcpStream, client: Cl
     tasks.spawn_on(serving, &runtime);
 }
 
-/// Serves one connection, and says what was wrong with it.
+/// Serves one connection and logs any error that ends it.
 async fn serve_to_end(listening: Arc<ListenerState>, socket: io::Result<(Version, Socket)>, (client, slot): Client) {
     let outcome = match socket {
         Ok((version, socket)) => serve_requests(&listening, version, socket, client, &slot.activity).await,
@@ -224,13 +230,14 @@ async fn serve_to_end(listening: Arc<ListenerState>, socket: io::Result<(Version
     let Err(cause) = outcome else { return };
     match cause.downcast_ref::<hyper::Error>() {
         Some(error) if is_nonsense(error) => {
-            listening.rejected_clients.log(client, "a client spoke no HTTP", error);
+            listening.rejected_clients.log(client, "a client sent invalid HTTP", error);
         }
-        _ => tracing::debug!(cause, "connection ended"),
+        _ => tracing::debug!(cause, "connection closed"),
     }
 }
 
-/// Each version has a box of its own: a task with room for either would be three times as large while a request waits.
+/// Serves the requests of a connection. Each HTTP version is boxed separately, because a task with room for both would
+/// be three times as large while a request waits.
 async fn serve_requests(
     listening: &Arc<ListenerState>,
     version: Version,
@@ -260,14 +267,13 @@ async fn serve_requests(
             Version::Two => request.map(Body::new),
         };
         let arrival = Arrival { id: shared.app.ids.next(), at_us: base::clock::boot_us(), client: Some(client) };
-        let answer = if shedding::try_start(&shared.app, &request) {
-            Either::Left(respond(&shared, arrival, request))
-        } else {
-            Either::Right(respond_in_turn(shared.clone(), arrival, request))
+        let answer = match shedding::try_start(&shared.app, &request) {
+            Ok(()) => Either::Left(respond(&shared, arrival, request)),
+            Err(stage) => Either::Right(respond_in_turn(shared.clone(), arrival, request, stage)),
         };
         answer.map(|mut answer| {
             if let Some(origin) = origin {
-                origins::allow(origin, answer.headers_mut());
+                cors::allow(origin, answer.headers_mut());
             }
             Ok::<_, Infallible>(answer.map(|body| ResponseBody { body, _stream: stream }))
         })
@@ -317,7 +323,7 @@ fn respond(
     let is_elsewhere = cores::here() > 0 && !routes::asks_model(request.method(), request.uri().path());
     let response = routes::enter(listening.app.clone(), listening.router.clone(), arrival, request);
     if is_elsewhere {
-        // The metrics of thousands of models would hold up every client of this core.
+        // Rendering the metrics of thousands of models would block every client on this core.
         let response = AbortOnDropHandle::new(listening.runtime.spawn(response));
         Either::Left(response.map(|response| response.unwrap_or_else(|_| unavailable())))
     } else {
@@ -330,11 +336,12 @@ fn respond_in_turn(
     listening: Arc<ListenerState>,
     arrival: Arrival,
     request: Request<Body>,
+    stage: Stage,
 ) -> BoxFuture<'static, Response<Body>> {
     let request = Box::new(request);
     Box::pin(async move {
         // The inner box is freed before the request continues to wait for a limit or a provider.
-        let response = match Box::pin(shedding::wait(&listening.app, arrival, *request)).await {
+        let response = match Box::pin(shedding::wait(&listening.app, arrival, *request, stage)).await {
             Ok(request) => respond(&listening, arrival, request),
             Err(response) => return *response,
         };
@@ -342,14 +349,15 @@ fn respond_in_turn(
     })
 }
 
-/// What is said when the node ends before it has an answer.
+/// Returns the response for a request that is still unfinished when the node shuts down.
 fn unavailable() -> Response<Body> {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response
 }
 
-/// Whether a connection ended because of what came over it; otherwise it broke, or one side had enough.
+/// Returns whether a connection ended because of invalid data, as opposed to a network failure or a close by either
+/// side.
 fn is_nonsense(error: &hyper::Error) -> bool {
     let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
     let ended = error.is_timeout() || error.is_canceled() || error.is_closed() || error.is_incomplete_message();

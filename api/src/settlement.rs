@@ -1,23 +1,24 @@
-//! One upstream call from its intent to its end: holds the reservation and the journal's record, and ends both
-//! together, exactly once, whatever becomes of the request. Its [`Gate`] lets the request out to the upstream, or not,
-//! at the last moment (rule g of the ledger).
+//! Tracks one upstream call from its intent to its settlement.
+//!
+//! A call owns the reservation and the journal record, and ends both together exactly once, whatever happens to the
+//! request. Its [`Gate`] decides at the last moment whether the request may be sent upstream (rule g of the ledger).
 
 use crate::billing::Biller;
 use crate::counted_spend;
 use crate::tool_costs::ToolCosts;
 use dialects::chat::{AnswerSummary, Basis, BilledAs, HostedCalls, Units, Usage};
-use dialects::kinds::{Kind, Measure, Told};
+use dialects::endpoints::{Kind, Measure, Told};
 use engine::admission::Admitted;
 use engine::app::App;
 use engine::batch_line::{BatchLine, Booking};
 use engine::circuits::{Circuits, Probe};
 use engine::error::Error;
-use engine::gate::{Gate, Passed};
 use engine::marketplace::{Deal, TAKEN_BACK};
 use engine::metrics::{Metrics, RequestEnd};
 use engine::routing::{CallEnd, PendingAnswer, Pool, Target, Trial};
 use engine::running_calls::RunningCalls;
 use engine::screening::CallFindings;
+use engine::send_gate::{Gate, Passed};
 use engine::traces::{CallTrace, Said};
 use ledger::model::Spend;
 use memchr::memmem;
@@ -29,33 +30,34 @@ use store::usage::{Incomplete, Intent, Open, Settled, Status};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-/// How a call ended.
+/// The way in which a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// The upstream answered to the end. What it says it used is charged: of a refusal of its own that is nothing, as
-    /// with the vendors themselves, unless the refusal names a usage.
+    /// The upstream sent a complete response, and its reported usage is charged. As with the providers' own billing, an
+    /// upstream error costs nothing unless it reports usage.
     Answered { http_status: u16, usage: Usage },
-    /// The answer broke off after so much.
+    /// The response was interrupted after the given usage.
     Cut { http_status: u16, usage: Usage, by: EndedBy },
-    /// The upstream had just closed the connection: nobody read the request.
+    /// The upstream had just closed the connection, so it did not read the request.
     Unread,
-    /// No answer came, and what the upstream did is unknown: the whole reservation is charged.
+    /// No response arrived and the outcome is unknown, so the whole reservation is charged.
     Unknown { by: EndedBy },
 }
 
-/// Who broke a call off.
+/// The party that interrupted a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EndedBy {
-    /// The upstream, which is done with it.
+    /// The upstream, which has stopped working on the call.
     Upstream,
-    /// We, because of the upstream. It may take a moment to see that, and what was reserved stays taken for that long.
+    /// The gateway, because of an upstream problem. The upstream may take a moment to notice, so the reservation is
+    /// kept for that time.
     Us,
-    /// We, because the client left. As above.
+    /// The gateway, because the client disconnected. The reservation is kept as for `Us`.
     Client,
 }
 
 impl EndedBy {
-    /// Who broke off a call that failed so.
+    /// Returns the party that interrupted a call that failed with `error`.
     pub(crate) fn of(error: &Error) -> Self {
         match error {
             Error::UpstreamUnreachable | Error::UpstreamCut | Error::UpstreamClosed => Self::Upstream,
@@ -64,11 +66,11 @@ impl EndedBy {
     }
 }
 
-/// A pool learns from the end of a call what is usual there.
+/// The pool whose typical usage is updated when a call completes.
 #[derive(Debug)]
 pub(crate) struct Learns {
     pub(crate) pool: Arc<Pool>,
-    /// For how many choices it asked; none where its client chose a cap that is small enough to be reserved.
+    /// The number of choices requested, or `None` if the client set a cap that is small enough to reserve in full.
     pub(crate) choices: Option<u64>,
 }
 
@@ -81,67 +83,73 @@ impl Learns {
     }
 }
 
-/// What one upstream call may use, what that costs, and who learns of its end.
+/// The usage limit and price of one upstream call, and the observers that are notified when it completes.
 #[derive(Debug, Default)]
 pub(crate) struct CallTerms {
-    /// Whether its client wants a stream.
+    /// Whether the client requested a stream.
     pub(crate) streamed: bool,
-    /// The tokens of its prompt, as we count them.
+    /// The input tokens according to the gateway's own count.
     pub(crate) prompt_tokens: u64,
-    /// The most that it can have used where the upstream does not say.
+    /// The maximum tokens that the call is assumed to use when the upstream reports no usage.
     pub(crate) used_max: u64,
     pub(crate) price: Price,
-    /// Its provider-run tools, if they affect its cost.
+    /// The call's provider-run tools, if they affect its cost.
     pub(crate) tools: Option<Arc<ToolCosts>>,
     /// Whether items without a price cost the conservative rates.
     pub(crate) is_conservative: bool,
-    /// Its kind, where it is no chat and no embedding; and what is known of one whose size its request tells.
+    /// The endpoint type, unless it is chat or embeddings. `measure` is set if the call's size is known from its
+    /// request.
     pub(crate) kind: Option<&'static Kind>,
     pub(crate) measure: Option<Box<Measure>>,
-    /// Learns what it used, if it is answered to the end.
+    /// The cell that receives the call's usage if the response completes.
     pub(crate) used: Option<Used>,
-    /// Whether its cloud keeps it in one region, and its price takes more for that. No answer says so there.
+    /// Whether the cloud processes the call in one region and the price has a regional surcharge. Cloud responses do
+    /// not report this.
     pub(crate) in_region: bool,
-    /// What a token costs that its vendor puts into a cache; see [`Price::charge`].
+    /// The cost of writing a token to the provider's cache. See [`Price::charge`].
     pub(crate) cache_write_percent: [u64; 2],
-    /// How much a token that came out of a cache counts in rates, in percent; none in groups where rates count what quotas do.
+    /// The percentage at which rate limits count a cached token, or `None` in clusters where rate limits count the same
+    /// tokens as quotas.
     pub(crate) cached_percent: Option<u8>,
-    /// What it is charged where nobody knows its end, instead of what was expected.
+    /// The cost that is charged instead of the expected cost if the call's outcome is unknown.
     pub(crate) worst_nano_usd: Option<u64>,
-    /// The pool that learns from its end what is usual.
+    /// The pool that updates its typical usage from this call.
     pub(crate) learns: Option<Learns>,
-    /// The right to try a target that has fallen silent.
+    /// The permit to test a target that has become unresponsive.
     pub(crate) trial: Option<Arc<Trial>>,
-    /// What the firewall found; none where it does not look.
+    /// The firewall's matches, or `None` if the firewall does not screen the call.
     pub(crate) findings: Option<Box<CallFindings>>,
-    /// Its part in the trace of its request.
+    /// The call's span in the request's trace.
     pub(crate) trace: Option<CallTrace>,
-    /// What is bought or sold with it.
+    /// The marketplace deal, if the call is bought or sold.
     pub(crate) deal: Option<Deal>,
-    /// What admission decided; it is written down with its end.
+    /// The admission decision, which is recorded when the call ends.
     pub(crate) decision: Option<Box<Decision>>,
-    /// The line of a batch that it is.
+    /// The batch line that the call executes.
     pub(crate) batch: Option<Arc<dyn BatchLine>>,
 }
 
 impl CallTerms {
-    /// Whether a provider's batch service has answered it, which says nothing of how its target answers calls.
+    /// Returns whether a provider's batch service served the call, in which case the call reveals nothing about its
+    /// target's health.
     fn is_of_service(&self) -> bool {
         self.batch.as_ref().is_some_and(|line| line.service().is_some())
     }
 }
 
-/// What an answer used, and what its vendor takes for writing a cache, once that is known.
+/// A cell for a response's usage and the provider's cache write cost, which is filled once they are known.
 pub(crate) type Used = Arc<OnceLock<(Usage, [u64; 2])>>;
 
-/// A call that is running. Dropping it ends it: with what was counted where it streams, else as unknown. However it ends,
-/// a call that never passed its gate is void: everything is given back, and there is no usage row.
+/// A running upstream call.
+///
+/// Dropping the call ends it. A stream is then charged its counted usage, and any other call has an unknown outcome. A
+/// call that never passed its gate is always void: its reservation is fully released and no usage record is written.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// Gone once the call has ended.
+    /// The open journal record, or `None` once the call has ended.
     open: Option<Box<Open>>,
     gate: Gate,
-    /// Gone once the upstream has begun to say something.
+    /// The tracker of the target's response time, or `None` once the upstream has started to respond.
     pending: Option<PendingAnswer>,
     terms: Box<CallTerms>,
     metrics: Arc<Metrics>,
@@ -149,19 +157,19 @@ pub(crate) struct Call {
     running: RunningCalls,
     cancel_grace: Duration,
     reserved: u64,
-    /// Whether its end is the end of the client's request.
+    /// Whether the client's request ends when this call ends.
     is_last: bool,
     wait: Duration,
     started_us: u64,
-    /// The last bytes of an answer that is bought.
+    /// The most recent bytes of a response that was bought from a supplier.
     last_heard: Vec<u8>,
-    /// What its provider calls it.
+    /// The provider's own ID for the request.
     id_at_provider: Option<Arc<str>>,
-    /// Whether every build of the group reads a journal that says what it was priced by.
+    /// Whether every build in the cluster can read journal records that include pricing terms.
     notes_terms: bool,
     /// Whether every build of the cluster reads version 9 of the journal.
     notes_all_terms: bool,
-    /// Its supplier asks nothing for it.
+    /// Whether the supplier charges nothing for the call.
     is_free: bool,
 }
 
@@ -179,10 +187,10 @@ impl Call {
         if is_call {
             target.pace.begin(admitted.spend.tokens);
         }
-        // Rates may hold less of a prompt than it has.
+        // Rate limits may reserve fewer input tokens than the prompt has.
         let reserved = admitted.spend.tokens.max(terms.prompt_tokens.saturating_add(admitted.spend.output_tokens));
         let wait = admitted.wait;
-        // One replica that fails says nothing of the others; its checks stand in for a circuit.
+        // A failing replica does not imply that others fail. Replica health checks replace the circuit breaker.
         let circuits = if admitted.replica().is_some() { Circuits::off() } else { app.routing_policy.circuits.clone() };
         let gate = Gate::new(admitted, (target.clone(), probe), circuits);
         Self {
@@ -206,28 +214,28 @@ impl Call {
         }
     }
 
-    /// What the request has to pass on its way out.
+    /// Returns the gate that the request must pass before it is sent.
     pub(crate) fn gate(&self) -> Gate {
         self.gate.clone()
     }
 
-    /// The upstream answers, and may have an id of its own for it.
+    /// Records that the upstream responded, along with the provider's request ID, if any.
     pub(crate) fn has_answer(&mut self, id_at_provider: Option<&str>) {
         self.id_at_provider = id_at_provider.map(Arc::from);
         self.terms.trace.iter_mut().for_each(CallTrace::answered);
     }
 
-    /// The client's request goes on after this call.
+    /// Records that the client's request continues after this call.
     pub(crate) fn is_not_the_last(&mut self) {
         self.is_last = false;
     }
 
-    /// What the firewall found; none where it does not look.
+    /// Returns the firewall's matches, or `None` if the firewall does not screen the call.
     pub(crate) fn findings(&mut self) -> Option<&mut CallFindings> {
         self.terms.findings.as_deref_mut()
     }
 
-    /// What was used, by what was seen of the answer.
+    /// Returns the usage according to the part of the response that was received.
     pub(crate) fn usage(&self, seen: &mut AnswerSummary) -> Usage {
         match self.terms.measure {
             Some(_) => self.told(&seen.told),
@@ -235,41 +243,42 @@ impl Call {
         }
     }
 
-    /// What a call of a kind used whose answer told this.
+    /// Returns the usage of a call to an endpoint type, given what its response reported.
     pub(crate) fn told(&self, told: &Told) -> Usage {
         let price = &self.terms.price;
         let used = |measure: &Measure| measure.used(told, price.goes_by_tokens(), price.goes_by(measure.kind.unit));
         self.terms.measure.as_deref().map(used).unwrap_or_default()
     }
 
-    /// Gives what learns its use.
+    /// Returns a cell that receives the call's usage when the response completes.
     pub(crate) fn tell_use(&mut self) -> Used {
         self.terms.used.insert(Arc::default()).clone()
     }
 
-    /// Its provider names it later than in the head of an answer.
+    /// Records a provider request ID that arrives after the response headers.
     pub(crate) fn named_at_provider(&mut self, id: &str) {
         self.id_at_provider = self.notes_terms.then(|| id.into());
     }
 
-    /// What an upstream says that was used, as far as that can be.
+    /// Limits the usage that an upstream reported to plausible values.
     pub(crate) fn bounded(&self, usage: Usage) -> Usage {
         usage.bounded(self.terms.prompt_tokens, self.terms.used_max)
     }
 
-    /// Compares our own count of the prompt with what the upstream reports.
+    /// Compares the gateway's own input token count with the upstream's count.
     pub(crate) fn compare(&self, seen: &AnswerSummary) {
         if let Some(usage) = &seen.usage {
             self.metrics.counting.compared(seen.written.tokenizer(), self.terms.prompt_tokens, usage.prompt);
         }
     }
 
-    /// Whether it passed.
+    /// Returns whether the request passed the gate.
     pub(crate) fn passed(&self) -> Passed {
         self.gate.lock().passed
     }
 
-    /// The upstream has begun to say something: its target is well, and a probe does not last as long as a stream may.
+    /// Records that the upstream has started to send content. This marks the target as healthy, so that a probe does
+    /// not last for the whole stream.
     pub(crate) fn answer_begins(&mut self) {
         self.answered(true);
         let mut hold = self.gate.lock();
@@ -285,10 +294,10 @@ impl Call {
         }
     }
 
-    /// Looks whether its supplier took back what the answer needs: it costs nothing then.
+    /// Scans the response for the supplier's notice that it reclaimed its capacity, which makes the call free.
     pub(crate) fn hears_its_supplier(&mut self, bytes: &[u8]) {
         if self.terms.deal.as_ref().is_some_and(Deal::is_bought) {
-            // What is left of a sentence that comes in two pieces.
+            // Keep the tail of the previous chunk, because the notice may span two chunks.
             self.last_heard.extend_from_slice(bytes);
             self.is_free |= memmem::find(&self.last_heard, TAKEN_BACK).is_some();
             let kept = self.last_heard.len().saturating_sub(TAKEN_BACK.len());
@@ -296,17 +305,17 @@ impl Call {
         }
     }
 
-    /// Whether it tries a target that had failed.
+    /// Returns whether the call tests a target that had failed.
     pub(crate) fn is_trial(&self) -> bool {
         self.terms.trial.is_some() || self.gate.lock().probe.is_some()
     }
 
-    /// Takes the probe back of a call that never got to the wire.
+    /// Takes back the probe of a call that was never sent.
     pub(crate) fn take_probe(&self) -> Option<Probe> {
         self.gate.lock().probe.take()
     }
 
-    /// Ends the call. To be called before the last byte of the reply is given to the client.
+    /// Ends the call. This must be called before the last byte of the response is sent to the client.
     pub(crate) fn end(mut self, ending: Ending) {
         self.close(ending);
     }
@@ -318,8 +327,7 @@ impl Call {
         }
         self.pending = None;
         let was_taken_back = self.terms.deal.as_ref().is_some_and(Deal::was_taken_back);
-        // Nobody pays for what a buyer was not left to read.
-        // Nor does a buyer for what it can tell no number of: no receipt, no money.
+        // A preempted response is free. A buyer also pays nothing if the usage is unknown, because there is no receipt.
         let is_bought = || self.terms.deal.as_ref().is_some_and(Deal::is_bought);
         let is_unpaid = self.is_free || matches!(ending, Ending::Unknown { .. }) && is_bought();
         let ending = if was_taken_back || is_unpaid { Ending::Unread } else { ending };
@@ -347,18 +355,19 @@ impl Call {
             self.settle(*open, admitted, (&ending, &target), decision);
             return;
         }
-        // One that came too late to its gate asks again, and has a decision then.
+        // A request that reached its gate too late is admitted again and gets a new decision.
         if let Some(mut decision) = decision.filter(|_| passed == Passed::NotYet) {
             let has_left =
                 matches!(ending, Ending::Cut { by: EndedBy::Client, .. } | Ending::Unknown { by: EndedBy::Client });
             decision.facts.end = if has_left { End::Left } else { End::Unreached };
             open.decided(decision);
         }
-        // Dropping what was admitted and never sent gives all of it back.
+        // Dropping an admission that was never used refunds it in full.
         drop(admitted);
         let call = open.intent().call;
         if let Err(cause) = open.void() {
-            tracing::error!(request_id = %call.request, %cause, "the journal cannot be written; a restart charges a call that was never made");
+            tracing::error!(request_id = %call.request, %cause, "failed to write to the usage journal; after a restart, this request will be charged although \
+                it was never sent");
         }
     }
 
@@ -415,7 +424,9 @@ impl Call {
             billed: billed.filter(|_| self.notes_terms && (is_known || terms.measure.is_some())),
         };
         if let Some(line) = &terms.batch {
-            let (price, cache_write_percent, took_us) = (&terms.price, terms.cache_write_percent, settled.latency_us);
+            let price = &terms.price;
+            let cache_write_percent = terms.cache_write_percent;
+            let took_us = settled.latency_us;
             line.booked(&Booking {
                 usage: &usage,
                 cost_nano_usd: used.cost_nano_usd,
@@ -435,7 +446,8 @@ impl Call {
             open.decided(decision);
         }
         if let Err(cause) = open.settle(&settled) {
-            tracing::error!(request_id = %call.request, %cause, "the journal cannot be written; a restart charges the call in full");
+            tracing::error!(request_id = %call.request, %cause, "failed to write to the usage journal; after a restart, this request will be charged its full \
+                reservation");
         }
         if let Some(admitted) = admitted {
             let is_seen = match ending {
@@ -507,7 +519,7 @@ impl Drop for Call {
     }
 }
 
-/// What the decision on a call says of its end.
+/// Returns the call's outcome for its decision record.
 fn called(settled: &Settled, used: Spend, intent: &Intent) -> End {
     End::Called(Called {
         http_status: settled.http_status,
@@ -520,7 +532,7 @@ fn called(settled: &Settled, used: Spend, intent: &Intent) -> End {
     })
 }
 
-/// What the span of a call says.
+/// Ends the call's trace span and records its attributes.
 fn trace_end(trace: CallTrace, intent: &Intent, target: &Target, ending: &Ending, is_stream: bool) {
     let provider = target.dialect.vendor().map_or(target.dialect.name(), |vendor| vendor.name_in_traces);
     let model = target.model_named(&intent.model);
@@ -552,16 +564,16 @@ fn trace_end(trace: CallTrace, intent: &Intent, target: &Target, ending: &Ending
     trace.end(model, attributes, is_stream, is_error);
 }
 
-/// What the end of a call says of its target; nothing when it was never tried.
+/// Returns what the call's outcome implies about its target's health, or `None` if the target was never tried.
 fn call_end(passed: Passed, ending: &Ending, target: &Target) -> Option<CallEnd> {
     Some(match (passed, ending) {
-        // There was no connection.
+        // The connection could not be established.
         (Passed::NotYet, Ending::Unknown { by: EndedBy::Upstream }) => CallEnd::Failed,
         (Passed::NotYet | Passed::TooLate | Passed::Barred | Passed::Unprocessed(_), _) | (_, Ending::Unread) => {
             return None;
         }
         (_, Ending::Answered { http_status: 200..=399, .. }) => CallEnd::Ok,
-        // It takes nobody's requests with this key.
+        // With a rejected provider API key, the target can serve no requests.
         (_, Ending::Answered { http_status: 401 | 500.., .. }) => CallEnd::Failed,
         (_, Ending::Answered { http_status: 403, .. }) if target.forbidden.is_the_keys() => CallEnd::Failed,
         (_, Ending::Answered { .. }) => CallEnd::Refused,
@@ -570,7 +582,7 @@ fn call_end(passed: Passed, ending: &Ending, target: &Target) -> Option<CallEnd>
     })
 }
 
-/// Ends the reservation, after the time that the upstream may take to see that it was left.
+/// Settles the reservation after a grace period in which the upstream can notice the disconnect.
 fn give_back(admitted: Admitted, used: Spend, grace: Duration) {
     match Handle::try_current() {
         Ok(runtime) if !grace.is_zero() => {

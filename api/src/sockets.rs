@@ -1,7 +1,9 @@
-//! WebSockets of clients: the handshake, and what all of them do. Nothing is decided here: each answer on one is a request that goes through
-//! the pipeline, with the headers of the handshake. Source: RFC 6455, 4.2.
+//! The handshake and common behavior of client WebSockets. Source: RFC 6455, 4.2.
+//!
+//! This module makes no admission decisions. Each response on a socket is a request that goes through the pipeline with
+//! the handshake's headers.
 
-mod counted;
+mod metered_connection;
 mod realtime;
 mod responses;
 
@@ -11,7 +13,6 @@ pub(crate) use responses::open as open_responses;
 use crate::{credential, idempotency, inference};
 use axum::body::Body;
 use bytes::Bytes;
-use counted::Counted;
 use dialects::Route;
 use dialects::chat::Keep;
 use dialects::sse::{Judge, Scanner};
@@ -28,6 +29,7 @@ use http::header::{
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use metered_connection::Counted;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -40,24 +42,27 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 use tokio_tungstenite::tungstenite::{self, Message};
 use tokio_util::sync::CancellationToken;
 
-/// How often the key of a socket is looked at.
+/// The interval at which a socket's API key is checked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// After so much silence a client gets a ping, which keeps proxies patient and finds out a client that is gone.
+/// The idle time after which a client receives a ping. Pings keep proxies from timing out and detect disconnected
+/// clients.
 const PING_AFTER: Duration = Duration::from_secs(20);
 
-/// A socket ends between two answers once it is this old, as at OpenAI.
+/// The age at which a socket is closed between two responses, as OpenAI does.
 const LASTS: Duration = Duration::from_secs(3_600);
 
 /// The maximum time that a client can take to acknowledge the close frame. This is one round trip, and a more distant client still receives
 /// the frame.
 const CLOSED_WITHIN: Duration = Duration::from_secs(1);
 
-/// Browsers can set no header, and name their key as a protocol. Source: OpenAI, "Realtime API with WebSocket".
+/// The subprotocol prefix with which browsers send their API key, because they cannot set headers. Source: OpenAI,
+/// "Realtime API with WebSocket".
 const KEY_PROTOCOL: &str = "openai-insecure-api-key.";
 
-/// Stands in the extensions of a request that may become a WebSocket. What serves that runs in the task of its connection afterwards, so that it
-/// counts among connections, and a node that drains waits for it.
+/// A request extension that hands an upgraded WebSocket back to its connection's task.
+///
+/// Running there makes the socket count toward the connection limit, and makes a draining node wait for it.
 #[derive(Clone)]
 pub(crate) struct Handover {
     serving: Arc<Mutex<Option<BoxFuture<'static, ()>>>>,
@@ -69,7 +74,7 @@ impl Handover {
         Self { serving: Arc::default(), stopping }
     }
 
-    /// Serves the WebSocket that the connection has become, if it has.
+    /// Serves the WebSocket, if the connection was upgraded.
     pub(crate) async fn serve(self) {
         let serving = self.serving.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(serving) = serving {
@@ -78,22 +83,22 @@ impl Handover {
     }
 }
 
-/// Whether a request asks for one.
+/// Returns whether a request asks for a WebSocket upgrade.
 pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
     headers.get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 
-/// A client's wish for one.
+/// A client's WebSocket handshake.
 struct Handshake {
     asker: Asker,
     accept: HeaderValue,
-    /// The protocol that is agreed on, where the client offers some.
+    /// The negotiated subprotocol, if the client offered a supported one.
     protocol: Option<HeaderValue>,
     upgrade: OnUpgrade,
     handover: Handover,
 }
 
-/// Who asks on a socket.
+/// The client of a socket, with the details needed to make requests on its behalf.
 #[derive(Clone)]
 struct Asker {
     app: Arc<App>,
@@ -104,7 +109,7 @@ struct Asker {
 
 impl Handshake {
     /// # Errors
-    /// [`Error::Invalid`] where it is none.
+    /// Returns [`Error::Invalid`] if the request is not a valid WebSocket handshake.
     fn of(app: Arc<App>, request: Request<Body>) -> Result<Self, Error> {
         let (mut head, _) = request.into_parts();
         let is_known = head.headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
@@ -113,7 +118,10 @@ impl Handshake {
         let (Some(accept), Some(upgrade), Some(handover)) =
             (accept, head.extensions.remove(), head.extensions.remove())
         else {
-            return Err(Error::invalid("Upgrade", "this is no handshake of a WebSocket of version 13 over HTTP/1.1"));
+            return Err(Error::invalid(
+                "Upgrade",
+                "This endpoint requires a WebSocket handshake (version 13, over HTTP/1.1).",
+            ));
         };
         let offered = head.headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|list| list.to_str().ok());
         let offered: Vec<&str> = offered.flat_map(|list| list.split(',')).map(str::trim).collect();
@@ -140,7 +148,7 @@ impl Handshake {
         })
     }
 
-    /// Says yes with these headers; `serve` gets the socket once the client has that.
+    /// Accepts the handshake with these headers. `serve` receives the socket once the upgrade completes.
     fn accept<F>(
         self,
         group: RouteGroup,
@@ -165,7 +173,8 @@ impl Handshake {
             let stream =
                 Counted { io: TokioIo::new(stream), memory: asker.app.bodies.memory.arriving(key_id), refused: None };
             let stream = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
-            let (now, mut looks) = (Instant::now(), tokio::time::interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY));
+            let now = Instant::now();
+            let mut looks = tokio::time::interval_at(Instant::now() + LOOK_EVERY, LOOK_EVERY);
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             serve(asker, ClientSocket { stream, key_id, stopping, looks, opened: now, last_sent: now }).await;
         };
@@ -177,7 +186,7 @@ impl Handshake {
 }
 
 impl Asker {
-    /// A request with the headers of the handshake, and an id of its own.
+    /// Builds a request with the handshake's headers and a new request ID.
     fn request(&self, body: Bytes) -> Request<Body> {
         let mut request = Request::new(Body::from(body));
         (*request.method_mut(), *request.uri_mut()) = (Method::POST, self.uri.clone());
@@ -190,17 +199,17 @@ impl Asker {
         Arrival { id: self.app.ids.next(), at_us: base::clock::boot_us(), client: self.client }
     }
 
-    /// Takes a request through the pipeline.
+    /// Runs a request through the pipeline.
     fn ask(&self, route: Route, request: Request<Body>) -> impl Future<Output = Response<Body>> + Send + use<> {
         inference::infer(self.app.clone(), route, Box::new(request))
     }
 
-    /// Whose key it is, now.
+    /// Authenticates the socket's API key again and returns the current caller.
     async fn caller(&self, group: RouteGroup) -> Result<Arc<Caller>, Error> {
         credential::caller(&self.app.identity, &self.headers, &self.uri, group, self.client).await
     }
 
-    /// Why its key is good no more, if that is known.
+    /// Returns the error if the socket's API key is known to be no longer valid.
     async fn has_ended(&self, group: RouteGroup) -> Option<Error> {
         self.caller(group).await.err().filter(|error| error.retry_after().is_none())
     }
@@ -216,18 +225,18 @@ struct ClientSocket {
     last_sent: Instant,
 }
 
-/// What happens at a client's socket.
+/// An event on a client's socket.
 enum Heard {
     Text(Bytes),
-    /// It is time to look at its key, and at whether it is to end.
+    /// It is time to check the API key and whether the socket should close.
     Look,
-    /// A message is too large, or there is no room for it now. Nothing more can be read.
+    /// A message is too large or exceeds the available memory. Nothing more can be read.
     TooLarge(Error),
     Gone,
 }
 
 impl ClientSocket {
-    /// What comes next; messages only while it `listens`.
+    /// Waits for the next event. Messages are read only if `listens` is true.
     async fn next(&mut self, listens: bool) -> Heard {
         loop {
             let message = tokio::select! {
@@ -251,12 +260,12 @@ impl ClientSocket {
         }
     }
 
-    /// Whether it is to end as soon as no answer runs.
+    /// Returns whether the socket should close as soon as no response is running.
     fn is_due(&self) -> bool {
         self.stopping.is_cancelled() || self.opened.elapsed() >= LASTS
     }
 
-    /// Whether the client is still there.
+    /// Sends an event, and returns whether the client is still connected.
     async fn send(&mut self, event: impl Into<tungstenite::Utf8Bytes>) -> bool {
         self.last_sent = Instant::now();
         self.stream.send(Message::Text(event.into())).await.is_ok()
@@ -270,12 +279,13 @@ impl ClientSocket {
         self.stream.send(Message::Ping(Bytes::new())).await.is_ok()
     }
 
-    /// Ends it, and waits a moment for the client to say the same: what is unread when a connection closes takes the last events with it.
+    /// Closes the socket and briefly waits for the client's close frame. Closing a connection with unread data would
+    /// discard the last events.
     async fn close(mut self, code: CloseCode, reason: &'static str) {
         let closed = async {
             let _ = self.stream.close(Some(CloseFrame { code, reason: reason.into() })).await;
             while let Some(Ok(_)) = self.stream.next().await {}
-            // The rest of a message that was refused.
+            // Discard the rest of any rejected message.
             let io = &mut self.stream.get_mut().io;
             let _ = tokio::io::AsyncWriteExt::shutdown(io).await;
             let _ = tokio::io::copy(io, &mut tokio::io::sink()).await;
@@ -284,11 +294,11 @@ impl ClientSocket {
     }
 }
 
-/// Cuts server-sent events into the data of each.
+/// A parser that extracts the data of each server-sent event.
 struct Events(Scanner);
 
 impl Events {
-    /// Whoever wrote them has bounded their size.
+    /// Creates a parser without a size limit, because the producer has already limited the size of the events.
     fn new() -> Self {
         Self(Scanner::new(usize::MAX))
     }

@@ -1,10 +1,12 @@
-//! Answers a stream's client before its upstream does. Clients give up when nothing comes for minutes, so one that has waited
-//! for a while gets the head and pings. Until the first words come nothing is lost by that: a call that fails is still made again.
+//! Keeps a streaming client alive until the upstream responds.
 //!
-//! Whoever waits for capacity gets nothing yet, since SDKs come back by themselves after a refusal with its status, not after one that
-//! comes in a stream.
+//! Clients time out after minutes of silence, so a client that has waited for a while receives the response headers and
+//! pings. A call that fails before the first token can still be retried.
+//!
+//! A request that is waiting for capacity receives nothing yet. SDKs automatically retry a rejection that has an HTTP
+//! status, but not a rejection inside a stream.
 
-use crate::reply;
+use crate::response_headers;
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::responses::reply::error_event;
@@ -23,25 +25,25 @@ use std::task::{Context, Poll, ready};
 use store::usage::RequestId;
 use tokio::time::{Instant, Sleep};
 
-/// A request that is served; its reply may begin early.
+/// A future that serves a request and may start the response before the upstream responds.
 pub(crate) struct EarlyReply {
-    /// Gone once there is a reply.
+    /// The waiting client, or `None` once there is a response.
     waiting: Option<WaitingClient>,
     called: CalledFlag,
 }
 
-/// A client that waits for its upstream.
+/// A client that is waiting for the upstream to respond.
 struct WaitingClient {
     serving: BoxFuture<'static, Response<Body>>,
     app: Arc<App>,
     id: RequestId,
     wire: Wire,
-    /// When the client is to get a sign of life; set once an upstream is called.
+    /// The timer for the next ping. It is set once an upstream is called.
     alarm: Option<Pin<Box<Sleep>>>,
 }
 
 impl EarlyReply {
-    /// Watches over a request that is served for a client of this dialect.
+    /// Wraps the future that serves a request for a client that uses the API format `wire`.
     pub(crate) fn new(
         app: Arc<App>,
         (id, called): (RequestId, CalledFlag),
@@ -71,15 +73,15 @@ impl Future for EarlyReply {
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream; charset=utf-8"));
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
-        headers.insert(reply::BUFFERING, HeaderValue::from_static("no"));
-        reply::stamp_for(headers, &waiting.app, waiting.id, waiting.wire.family());
+        headers.insert(response_headers::BUFFERING, HeaderValue::from_static("no"));
+        response_headers::stamp_for(headers, &waiting.app, waiting.id, waiting.wire.family());
         *response.body_mut() = Body::new(EarlyBody::Waiting { waiting, is_new: true });
         Poll::Ready(response)
     }
 }
 
 impl WaitingClient {
-    /// Ready when the client has got nothing for too long.
+    /// Returns `Ready` when the client has been idle long enough to need a ping.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let ping_after = self.app.client.ping_after;
         let alarm = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep(ping_after)));
@@ -89,15 +91,15 @@ impl WaitingClient {
     }
 }
 
-/// The body of a reply that began early.
+/// The body of a response that started before the upstream responded.
 enum EarlyBody {
-    /// There is no answer yet.
+    /// The upstream has not responded yet.
     Waiting { waiting: WaitingClient, is_new: bool },
-    /// The answer is a stream, which goes on.
+    /// The response is a stream, which is forwarded.
     Stream(Body),
-    /// Anything else comes in one event.
+    /// The response is not a stream, and is sent as a single event.
     Whole(BoxFuture<'static, Bytes>),
-    /// Nothing comes any more.
+    /// The body is complete.
     Over,
 }
 
@@ -152,9 +154,9 @@ impl EarlyBody {
     }
 }
 
-/// A reply in one piece as an event of a stream.
+/// Formats a non-streaming response as a stream event.
 fn refusal_event(wire: Wire, status: StatusCode, body: &[u8]) -> String {
-    // An event has one line for its data; no text in JSON has a line break of its own.
+    // The event's data must fit on one line. Replacing line breaks is safe because JSON strings escape them.
     let line = String::from_utf8_lossy(body).replace(['\r', '\n'], " ");
     match (wire, status.is_success()) {
         (Wire::Responses, false) => error_event(&dialects::failure(Family::Openai, status.as_u16(), body), 0),
@@ -168,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_that_comes_late_is_an_event_of_the_clients_dialect() {
+    fn a_late_rejection_is_an_event_in_the_clients_format() {
         let refusal = "{\n\"error\": {\"message\": \"no room\", \"type\": \"server_error\", \"code\": \"overloaded\"}}";
         let event_of = |wire| refusal_event(wire, StatusCode::SERVICE_UNAVAILABLE, refusal.as_bytes());
         assert!(event_of(Wire::Chat).starts_with("data: { \"error\": {\"message\": \"no room\""));

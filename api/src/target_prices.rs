@@ -8,12 +8,14 @@ use std::sync::Arc;
 use store::config::Dialect;
 use store::prices::{Price, Prices};
 
-/// The prices of a pool's targets when a request came; none where all have the model's.
+/// The price at each of a pool's targets when a request arrived. The list is empty if all targets use the model's
+/// price.
 #[derive(Debug, Default)]
 pub(crate) struct TargetPrices(Vec<(Arc<str>, Price)>);
 
 impl TargetPrices {
-    /// Returns the price that a request for `model` is admitted at, which is the highest of its targets', and the price at each target.
+    /// Returns the price that a request for `model` is admitted at, which is the highest target price, and the price at
+    /// each target.
     pub(crate) fn for_request(prices: &dyn Prices, model: &str, found: &ResolvedModel) -> (Price, Self) {
         let targets = &found.pool.targets;
         let own = own_price(prices, model, found);
@@ -43,12 +45,12 @@ impl TargetPrices {
         prices.max_by_key(|price| (price.charge(&sample, [100; 2]).cost_nano_usd, price.is_known())).cloned()
     }
 
-    /// One that nobody has set, if a target has such a one.
+    /// Returns an unset price, if any target has one.
     pub(crate) fn unknown(&self) -> Option<&Price> {
         self.0.iter().map(|(_, price)| price).find(|price| !price.is_known())
     }
 
-    /// What a call of a target is charged; none for a supplier, who has said that.
+    /// Returns the price of a call to `target`. Suppliers have no entry, because they state their own prices.
     pub(crate) fn at(&self, target: &Target) -> Option<&Price> {
         self.0.iter().find(|(name, _)| *name == target.name).map(|(_, price)| price)
     }

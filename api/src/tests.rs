@@ -1,7 +1,8 @@
-//! The gateway as a client sees it: a real listener in front of a scripted upstream, over real sockets.
+//! Tests the gateway from a client's perspective, with a real listener in front of a scripted upstream.
 
+mod charges;
 mod fixture;
-mod settled;
+mod headers;
 mod sockets;
 
 use engine::routing::Pools;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use store::config::{Config, Pool};
 
 #[tokio::test]
-async fn an_answer_in_one_piece_comes_back_with_our_headers() {
+async fn a_non_streaming_response_has_the_gateway_headers() {
     let gateway = Gateway::start().await;
     let reply = gateway.post(chat("plain")).await;
     assert_eq!(reply.status(), 200);
@@ -32,7 +33,7 @@ async fn an_answer_in_one_piece_comes_back_with_our_headers() {
 }
 
 #[tokio::test]
-async fn a_stream_passes_event_by_event_without_the_usage_nobody_asked_for() {
+async fn a_stream_is_relayed_event_by_event_without_unrequested_usage() {
     let gateway = Gateway::start().await;
     let body = chat("stream").replacen('{', r#"{"stream":true,"#, 1);
     let reply = gateway.post(body.clone()).await;
@@ -49,7 +50,7 @@ async fn a_stream_passes_event_by_event_without_the_usage_nobody_asked_for() {
 }
 
 #[tokio::test]
-async fn a_stream_that_breaks_ends_with_an_error_event() {
+async fn an_interrupted_stream_ends_with_an_error_event() {
     let gateway = Gateway::start().await;
     let text = gateway.post(chat("cut").replacen('{', r#"{"stream":true,"#, 1)).await.text().await.unwrap();
     let (first, last) = text.split_once("\n\n").unwrap();
@@ -59,7 +60,7 @@ async fn a_stream_that_breaks_ends_with_an_error_event() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_closes_the_upstream() {
+async fn a_client_disconnect_closes_the_upstream() {
     let gateway = Gateway::start().await;
     let mut reply = gateway.post(chat("endless").replacen('{', r#"{"stream":true,"#, 1)).await;
     assert!(reply.chunk().await.unwrap().is_some());
@@ -69,7 +70,7 @@ async fn a_client_that_leaves_closes_the_upstream() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_before_the_answer_frees_everything() {
+async fn a_disconnect_before_the_response_releases_everything() {
     let gateway = Gateway::start().await;
     let waiting = tokio::time::timeout(Duration::from_millis(300), gateway.post(chat("hang"))).await;
     assert!(waiting.is_err());
@@ -77,7 +78,7 @@ async fn a_client_that_leaves_before_the_answer_frees_everything() {
 }
 
 #[tokio::test]
-async fn upstream_failures_become_envelopes() {
+async fn upstream_failures_become_error_envelopes() {
     let gateway = Gateway::start().await;
     for (model, status, code) in [
         ("refuse", 429, json!("upstream_says")),
@@ -96,7 +97,7 @@ async fn upstream_failures_become_envelopes() {
 }
 
 #[tokio::test]
-async fn a_row_says_what_was_used_and_a_call_never_made_has_none() {
+async fn a_usage_record_reports_usage_and_an_unsent_call_has_none() {
     let gateway = Gateway::start().await;
     for model in ["plain", "refuse", "billed", "html", "nowhere", "garbage"] {
         gateway.post(chat(model)).await;
@@ -124,7 +125,7 @@ async fn a_row_says_what_was_used_and_a_call_never_made_has_none() {
 }
 
 #[tokio::test]
-async fn a_node_whose_journal_failed_is_not_ready_and_calls_nobody() {
+async fn a_node_with_a_failed_journal_is_not_ready_and_calls_no_upstream() {
     let gateway = Gateway::start().await;
     assert_eq!(gateway.get("/health/ready").await.status(), 200);
     gateway.break_journal();
@@ -138,7 +139,7 @@ async fn a_node_whose_journal_failed_is_not_ready_and_calls_nobody() {
 }
 
 #[tokio::test]
-async fn bad_requests_are_refused_in_the_envelope() {
+async fn bad_requests_are_rejected_with_an_error_envelope() {
     let gateway = Gateway::start().await;
     let big = format!(r#"{{"model":"plain","messages":[{{"content":"{}"}}]}}"#, "a ".repeat(200_000));
     for (body, status, code) in [
@@ -159,7 +160,7 @@ async fn bad_requests_are_refused_in_the_envelope() {
 }
 
 #[tokio::test]
-async fn who_shows_no_good_key_is_refused() {
+async fn a_request_without_a_valid_key_is_rejected() {
     let gateway = Gateway::start().await;
     for key in ["", "tok_wrong", "Bearer"] {
         let reply = gateway.post_as(key, chat("plain")).await;
@@ -192,7 +193,7 @@ async fn models_are_listed_with_provider_and_capacity() {
 }
 
 #[tokio::test]
-async fn the_loopback_answers_plain_and_streamed_within_the_cap() {
+async fn the_loopback_responds_within_the_cap_with_and_without_streaming() {
     let gateway = Gateway::start().await;
     let body = r#"{"model":"loop","messages":[{"role":"user","content":"one two"}]}"#;
     let reply: Value = serde_json::from_str(&gateway.post(body.to_owned()).await.text().await.unwrap()).unwrap();
@@ -208,7 +209,7 @@ async fn the_loopback_answers_plain_and_streamed_within_the_cap() {
 }
 
 #[tokio::test]
-async fn a_stopping_node_finishes_what_it_began_and_takes_no_more() {
+async fn a_stopping_node_finishes_running_requests_and_accepts_no_more() {
     let mut gateway = Gateway::start().await;
     let mut reply = gateway.post(chat("late").replacen('{', r#"{"stream":true,"#, 1)).await;
     assert!(reply.chunk().await.unwrap().is_some());
@@ -222,7 +223,7 @@ async fn a_stopping_node_finishes_what_it_began_and_takes_no_more() {
 }
 
 #[tokio::test]
-async fn unknown_routes_answer_in_the_callers_dialect() {
+async fn unknown_routes_respond_in_the_callers_format() {
     let gateway = Gateway::start().await;
     let body: Value = serde_json::from_str(&gateway.get("/v1/nothing").await.text().await.unwrap()).unwrap();
     assert_eq!(body["error"]["code"], "unknown_url");
@@ -238,8 +239,8 @@ async fn unknown_routes_answer_in_the_callers_dialect() {
 }
 
 #[test]
-fn openais_own_servers_get_the_cap_by_its_newer_name() {
-    // Source: openai 3.72.0, `completion_create_params.py`; Ollama and others know `max_tokens` only.
+fn openai_servers_get_the_output_cap_under_its_newer_name() {
+    // Source: openai 3.72.0, `completion_create_params.py`. Ollama and others support only `max_tokens`.
     for (base_url, expected) in [
         ("https://api.openai.com/v1", "max_completion_tokens"),
         ("https://east.openai.azure.com/openai/v1", "max_completion_tokens"),
@@ -253,8 +254,8 @@ fn openais_own_servers_get_the_cap_by_its_newer_name() {
 }
 
 #[test]
-fn clients_hear_of_an_answer_before_they_give_up() {
-    // Sources: OpenAI's and Anthropic's SDKs wait 600 s for an answer; Claude Code 300 s for the next byte.
+fn clients_get_a_keepalive_before_they_time_out() {
+    // Sources: OpenAI's and Anthropic's SDKs wait 600 s for a response. Claude Code waits 300 s for the next byte.
     let upstream = Config::default().upstream;
     assert!(upstream.first_byte_timeout_ms < 600_000);
     assert!(upstream.ping_interval_ms < 300_000 && upstream.idle_timeout_ms >= 300_000);

@@ -2,7 +2,7 @@
 //! estimate for calls that the response does not report.
 
 use dialects::chat::{Basis, MediaTokens, SubCall, ToolKind, Units, Usage};
-use dialects::kinds::{IMAGE_INPUT_TOKENS, KINDS, Kind, Unit, image_output_tokens};
+use dialects::endpoints::{IMAGE_INPUT_TOKENS, KINDS, Kind, Unit, image_output_tokens};
 use dialects::provider_tools::{ProviderTool, ToolCap};
 use engine::app::App;
 use engine::price_lookup::{own_secondary_price, secondary_list_price};
@@ -33,7 +33,7 @@ pub(crate) struct ToolCosts {
 #[derive(Debug)]
 struct PricedTool {
     tool: ProviderTool,
-    /// The explicit or imported price of the model that it calls.
+    /// The explicit or imported price of the model that the tool calls.
     own_price: Option<Price>,
     /// The reservation for one call.
     call_nano_usd: u64,
@@ -161,7 +161,8 @@ impl ToolCosts {
         }
     }
 
-    /// Adds what only the request says about the tools that ran. A model whose tokens the response omits is charged its reservation.
+    /// Adds the details of executed tools that only the request specifies. A model whose tokens the response omits is
+    /// charged its reservation.
     pub(crate) fn complete(&self, usage: &mut Usage) {
         let container_gb = self.find(ToolKind::CodeExecution).and_then(|priced| priced.tool.container_gb);
         usage.hosted.code_runs = usage.hosted.code_runs.saturating_mul(container_gb.unwrap_or(1));

@@ -1,4 +1,4 @@
-# What Prometheus of docker-compose.yml reads: every node.
+# Prometheus configuration for docker-compose.yml. It scrapes all three nodes.
 global:
   scrape_interval: 5s
 scrape_configs:

@@ -30,8 +30,8 @@ Three nodes are up: http://127.0.0.1:8081 :8082 :8083 (logs: data/cluster/n1.log
 
   export TOKLIGENCE_ENDPOINT=$endpoint TOKLIGENCE_ADMIN_KEY=\$(cat $key)
   $bin/gateway cluster status
-  $bin/gateway key create --name try
-  $bin/gateway pool set loopback --rps 5
+  $bin/gateway key create try
+  $bin/gateway model limits update loopback --rps 5
 
   curl http://127.0.0.1:8082/v1/chat/completions -H "Authorization: Bearer KEY" -H "Content-Type: application/json" \\
     -d '{"model": "loopback", "messages": [{"role": "user", "content": "hello"}]}'

@@ -70,7 +70,7 @@ tar --create --gzip --file "$OUT/$NAME.tar.gz" --directory "$TREE" --sort=name -
 MARKET=tokligence-marketplace-$VERSION-$MACHINE-linux
 mkdir -p "$TREE/$MARKET/bin"
 strip --strip-all -o "$TREE/$MARKET/bin/tokligence-marketplace" "$BUILT/tokligence-marketplace"
-cp docs/marketplace.md LICENSE "$TREE/$MARKET"
+cp docs/routing/marketplace.md LICENSE "$TREE/$MARKET"
 tar --create --gzip --file "$OUT/$MARKET.tar.gz" --directory "$TREE" --sort=name --owner=0 --group=0 --numeric-owner \
     --mtime="@$SOURCE_DATE_EPOCH" "$MARKET"
 

@@ -53,7 +53,7 @@ def notices(packages: list[dict[str, Any]]) -> str:
             texts.setdefault(text, []).append(f"{package['name']} {package['version']}")
     listed = "\n".join(f"{package['name']} {package['version']}: {package['license'] or 'see below'}" for package in packages)
     parts = [f"Tokligence Gateway is under the Apache License 2.0. It is made with these crates, under their own licences:\n\n{listed}\n"]
-    vocabularies = pathlib.Path("tokenizer/data/LICENSE").read_text(encoding="utf-8").strip()
+    vocabularies = pathlib.Path("crates/core/tokenizer/data/LICENSE").read_text(encoding="utf-8").strip()
     texts.setdefault(vocabularies, []).append("vocabularies of tokens")
     for text, names in texts.items():
         parts.append(f"{'=' * 80}\n{', '.join(dict.fromkeys(names))}\n{'=' * 80}\n{text}\n")

@@ -15,4 +15,4 @@ if [ -z "$(printf %s "$notes" | tr -d '[:space:]')" ]; then
     exit 1
 fi
 # Links of that page start in its folder.
-printf '# What to do when you upgrade\n%s\n' "$notes" | sed 's#](\([a-z-]*\.md\)#](docs/\1#g'
+printf '# What to do when you upgrade\n%s\n' "$notes" | sed 's#](\([a-z0-9/-]*\.md\)#](docs/\1#g'

@@ -1,8 +1,8 @@
-//! The harness's own reading of the machine's boot clock, the one that gateway and upstream stamp with.
+//! The harness's access to the machine's boot clock, which the gateway and the upstream also use for timestamps.
 
 use std::time::Duration;
 
-/// Microseconds since boot. Source: `clock_gettime(2)`, `CLOCK_BOOTTIME`.
+/// Returns the microseconds since boot. Source: `clock_gettime(2)`, `CLOCK_BOOTTIME`.
 pub(crate) fn boot_us() -> u64 {
     #[cfg(target_os = "linux")]
     let id = rustix::time::ClockId::Boottime;
@@ -11,12 +11,12 @@ pub(crate) fn boot_us() -> u64 {
     micros(id)
 }
 
-/// Microseconds of the wall clock since the Unix epoch, as reply headers carry them.
+/// Returns the wall clock time in microseconds since the Unix epoch. Response headers use this clock.
 pub(crate) fn wall_us() -> u64 {
     micros(rustix::time::ClockId::Realtime)
 }
 
-/// The time since an earlier stamp of [`boot_us`].
+/// Returns the time elapsed since a timestamp from [`boot_us`].
 pub(crate) fn since(earlier_us: u64) -> Duration {
     Duration::from_micros(boot_us().saturating_sub(earlier_us))
 }

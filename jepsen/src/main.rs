@@ -1,8 +1,7 @@
-//! `tokligence-jepsen`: drives real gateways through faults, records every operation, and judges the history.
+//! `tokligence-jepsen` runs real gateways under injected faults, records every operation, and checks the history.
 //!
-//! It imports nothing of the gateway: HTTP and process control only.
+//! The harness imports no gateway code. It uses only HTTP and process control.
 
-mod chance;
 mod checker;
 mod client;
 mod clock;
@@ -12,6 +11,7 @@ mod generator;
 mod history;
 mod nemesis;
 mod report;
+mod rng;
 mod run;
 mod selftest;
 mod workload;
@@ -160,10 +160,11 @@ fn run(args: RunArgs) -> anyhow::Result<Verdict> {
     Ok(verdict)
 }
 
-/// Moves the harness into a network of its own, if that is asked for and possible. Gives why it is not, where nobody insists.
+/// Moves the harness into a private network namespace if that is requested and possible. In automatic mode, returns the
+/// reason for falling back to proxies.
 ///
 /// # Errors
-/// When it was asked for alone, and is impossible.
+/// Returns an error if namespaces were explicitly requested and are unavailable.
 fn connected(choice: fabric::Choice) -> anyhow::Result<Option<(String, String)>> {
     if choice == fabric::Choice::Proxies || fabric::is_inside() {
         return Ok(None);
@@ -173,7 +174,7 @@ fn connected(choice: fabric::Choice) -> anyhow::Result<Option<(String, String)>>
     Ok(Some(("namespaces".to_owned(), format!("{reason}; TCP proxies instead"))))
 }
 
-/// Runs what is broken, one after another. Valid: all of it came out as it must.
+/// Runs the sabotaged gateways one after another. The verdict is valid if every run had the expected result.
 fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
     let skipped = connected(args.fabric)?;
     let bin_dir = bin_dir(args.bin_dir)?;
@@ -220,17 +221,18 @@ fn self_test(args: SelfTestArgs) -> anyhow::Result<Verdict> {
     Ok(all)
 }
 
-/// Runs a plan, and leaves nothing behind, also when it is broken off.
+/// Runs a plan and cleans up afterward, even if the run is interrupted.
 fn drive(plan: &run::Plan) -> anyhow::Result<Verdict> {
     // A self-test drives several plans; only the first installs the provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let bar = ProgressBar::new(plan.time.as_secs());
     bar.set_style(ProgressStyle::with_template("{elapsed_precise} [{bar:40}] {pos}/{len} s {msg}")?);
     say(&format!("seed {}, report in {}\n", plan.seed, plan.out.display()))?;
-    // Threads that start children must live as long as these: the kernel kills a child when its starter's thread ends.
+    // Threads that spawn children must outlive them, because the kernel kills a child when its parent thread exits.
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let verdict = runtime.block_on(async {
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             verdict = run::run(plan, &bar) => verdict,
             _ = interrupt.recv() => anyhow::bail!("interrupted"),
@@ -238,7 +240,7 @@ fn drive(plan: &run::Plan) -> anyhow::Result<Verdict> {
         }
     });
     bar.finish_and_clear();
-    // Children die with the tasks that hold them; then their files can go.
+    // Dropping the tasks kills the child processes that they own. Their files can be removed after that.
     runtime.shutdown_timeout(Duration::from_secs(5));
     let _ = std::fs::remove_dir_all(plan.out.join("nodes"));
     let _ = std::fs::remove_dir_all(db::temporary_dir());
@@ -277,7 +279,7 @@ fn plan(args: RunArgs) -> anyhow::Result<run::Plan> {
     let is_upgraded = nemesis::named(&args.nemesis)?.iter().flatten().any(|nemesis| nemesis.name == "upgrade");
     let mut workloads = workload::named(&args.workload)?;
     if args.workload == "all" && is_upgraded && binaries.previous.is_some() {
-        // The group begins with the previous build, which makes no keys with sessions.
+        // The cluster starts on the previous build, which cannot create keys with sessions.
         workloads.retain(|workload| workload.name != "session");
     }
     Ok(run::Plan {

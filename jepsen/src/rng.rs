@@ -1,13 +1,15 @@
-//! Seeded randomness: SplitMix64, so that a seed means the same run on every machine and with every version of a crate.
+//! Seeded random numbers. The `SplitMix64` algorithm is implemented here so that a seed produces the same run on every
+//! machine and with every dependency version.
 
 use std::time::Duration;
 
-/// A stream of numbers that its seed decides.
+/// A deterministic stream of random numbers.
 #[derive(Clone, Debug)]
 pub(crate) struct Chance(u64);
 
 impl Chance {
-    /// The stream of a seed and a name: each user of chance has its own, so that one more draw here moves nothing there.
+    /// Creates the stream for a seed and a name. Each consumer has a separate stream, so an extra draw by one consumer
+    /// does not affect the others.
     pub(crate) fn of(seed: u64, name: &str) -> Self {
         let mut chance = Self(seed);
         for byte in name.bytes() {
@@ -16,7 +18,7 @@ impl Chance {
         chance
     }
 
-    /// The next number.
+    /// Returns the next number in the stream.
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -25,29 +27,29 @@ impl Chance {
         z ^ (z >> 31)
     }
 
-    /// One of `low..=high`.
+    /// Returns a random number in `low..=high`.
     pub(crate) fn within(&mut self, low: u64, high: u64) -> u64 {
         let span = high.saturating_sub(low).saturating_add(1);
         if span == 0 { self.next() } else { low + self.next() % span }
     }
 
-    /// True once in `n` times.
+    /// Returns `true` with a probability of 1 in `n`.
     pub(crate) fn one_in(&mut self, n: u64) -> bool {
         self.next().is_multiple_of(n.max(1))
     }
 
-    /// A duration between two, in milliseconds.
+    /// Returns a random duration between `low` and `high` milliseconds.
     pub(crate) fn millis(&mut self, low: u64, high: u64) -> Duration {
         Duration::from_millis(self.within(low, high))
     }
 
-    /// One of them; `None` of none.
+    /// Returns a random element of the slice, or `None` if the slice is empty.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> Option<&'a T> {
         let last = u64::try_from(from.len()).ok()?.checked_sub(1)?;
         from.get(usize::try_from(self.within(0, last)).ok()?)
     }
 
-    /// Puts them in an order of chance.
+    /// Shuffles the items in place.
     pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             let other = self.within(0, last as u64);
@@ -61,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_and_a_name_decide_the_stream() {
+    fn a_seed_and_a_name_determine_the_stream() {
         let stream = |seed, name| {
             let mut chance = Chance::of(seed, name);
             (0..4).map(|_| chance.next()).collect::<Vec<_>>()

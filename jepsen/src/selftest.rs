@@ -1,25 +1,26 @@
-//! The self-test: gateways that are broken on purpose, each of which must be found invalid by the checker that guards what
-//! was broken, and the same build with nothing broken, which must not. What no run of real processes can show is named
-//! with the test that does.
+//! The self-test, which runs gateways with deliberate defects (sabotages).
+//!
+//! The checker for the broken guarantee must detect each defect. The same build without a defect must pass. For a
+//! defect that no run of real processes can expose, the self-test names the test that covers it.
 
-/// How what is broken comes to be seen.
+/// The way in which a sabotage is detected.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Seen {
-    /// In a run: a finding of this checker is invalid.
+    /// A run detects the sabotage through an invalid finding of a specific checker.
     Run {
         nodes: u64,
         time_s: u64,
         seed: u64,
         workload: &'static str,
         nemesis: &'static str,
-        /// Findings whose names begin so.
+        /// The name prefix of the expected finding.
         checker: &'static str,
     },
-    /// By a test of the ledger crate alone.
+    /// Only the named test in the ledger crate detects the sabotage.
     Test(&'static str),
 }
 
-/// Something broken on purpose, by the name that the test build knows it by.
+/// A deliberate defect, identified by its name in the test build.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sabotage {
     pub(crate) name: &'static str,
@@ -27,7 +28,7 @@ pub(crate) struct Sabotage {
     pub(crate) seen: Seen,
 }
 
-/// The build with nothing broken goes by this name.
+/// The sabotage name that selects the build without any defect.
 pub(crate) const NOTHING: &str = "nothing";
 
 const fn run(
@@ -39,7 +40,7 @@ const fn run(
     Seen::Run { nodes, time_s, seed: 6, workload, nemesis, checker }
 }
 
-/// Everything that is tried. In a self-test every node's boot clock stands elsewhere, as on machines of their own.
+/// All sabotages. In a self-test, every node's boot clock has a different offset, as on separate machines.
 pub(crate) const SABOTAGES: [Sabotage; 16] = [
     Sabotage {
         name: NOTHING,
@@ -59,7 +60,7 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     Sabotage {
         name: "rule-c",
         about: "a lease runs from the reply, not from the sending",
-        seen: Seen::Test("schedules::with_rule_c_off_a_late_reply_makes_a_lease_longer_than_the_ledger_gave"),
+        seen: Seen::Test("schedules::with_rule_c_off_a_late_reply_extends_a_lease_beyond_its_grant"),
     },
     Sabotage {
         name: "rule-d",
@@ -123,7 +124,8 @@ pub(crate) const SABOTAGES: [Sabotage; 16] = [
     },
 ];
 
-/// Whether a run came out as it must, and what it said. `invalid` names its safety violations and missed timing bounds.
+/// Returns whether a run had the expected result, and a description of the result. `invalid` lists the run's safety
+/// violations and missed timing bounds.
 pub(crate) fn judge(sabotage: &Sabotage, checker: &str, invalid: &[String]) -> (bool, String) {
     let named = invalid.iter().find(|name| name.starts_with(checker));
     let is_so = match sabotage.name {
@@ -143,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_broken_must_be_found_by_its_own_checker_and_the_true_build_by_none() {
+    fn each_sabotage_is_caught_by_its_checker_and_the_real_build_passes() {
         let of = |name: &str| SABOTAGES.iter().find(|sabotage| sabotage.name == name).unwrap();
         let found = ["curve waves tokens".to_owned()];
         assert!(judge(of("rule-a"), "curve", &found).0);

@@ -1,4 +1,4 @@
-//! What a run leaves behind when it is broken off: nothing.
+//! Tests that an interrupted run leaves nothing behind.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// A stand-in for every program of a run: it tells its arguments and stays, without a sign that it is ready, so that the
+/// A stub for every program of a run. The stub prints its arguments and sleeps without becoming ready, so that the
 /// harness waits for it.
 const STAND_IN: &str = "#!/bin/sh\necho \"$@\"\nexec sleep 600\n";
 
@@ -18,7 +18,7 @@ fn stand_in(dir: &Path, name: &str) {
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Process ids whose command line or open working file names the directory.
+/// Returns the IDs of the processes whose standard output goes to a file in the directory.
 fn processes_of(dir: &Path) -> Vec<u32> {
     let dir = dir.to_string_lossy().into_owned();
     let mut found = Vec::new();
@@ -58,7 +58,7 @@ fn broken_off_by(signal: &str) {
     }
 }
 
-/// A run of stand-ins that is under way.
+/// Starts a run with stub programs and waits until its upstream has started.
 fn begin(root: &Path, report: &str) -> (std::process::Child, std::path::PathBuf) {
     begin_with(root, report, &["--fabric", "proxies"])
 }
@@ -81,13 +81,14 @@ fn begin_with(root: &Path, report: &str, args: &[&str]) -> (std::process::Child,
 }
 
 #[test]
-fn two_runs_side_by_side_do_not_meet() {
+fn two_concurrent_runs_do_not_conflict() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().canonicalize().unwrap();
     stand_in(&root, "gatewayd");
     stand_in(&root, "scripted-upstream");
-    let (mut one, mut other) = (begin(&root, "one"), begin(&root, "other"));
-    // What a process was told to listen on.
+    let mut one = begin(&root, "one");
+    let mut other = begin(&root, "other");
+    // Returns the addresses that a run's upstream received as arguments.
     let addresses = |out: &Path| -> Vec<String> {
         let told = std::fs::read_to_string(out.join("nodes").join("upstream.log")).unwrap_or_default();
         told.split_whitespace().filter(|word| word.starts_with("127.")).map(str::to_owned).collect()
@@ -103,20 +104,20 @@ fn two_runs_side_by_side_do_not_meet() {
     until("the second one is gone", || processes_of(&other.1).is_empty());
 }
 
-/// The network namespaces of all processes that the filter lets through, by what `/proc` calls them.
+/// Returns the `/proc` names of the network namespaces of all processes that match the filter.
 fn namespaces(of: impl Fn(u32) -> bool) -> BTreeSet<PathBuf> {
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
     let ids = processes.filter_map(|entry| entry.file_name().to_string_lossy().parse::<u32>().ok());
     ids.filter(|id| of(*id)).filter_map(|id| std::fs::read_link(format!("/proc/{id}/ns/net")).ok()).collect()
 }
 
-/// The network devices that this process sees.
+/// Returns the network devices that are visible to this process.
 fn devices() -> BTreeSet<String> {
     let devices = std::fs::read_to_string("/proc/self/net/dev").unwrap();
     devices.lines().filter_map(|line| Some(line.split_once(':')?.0.trim().to_owned())).collect()
 }
 
-/// Whether this machine lets the harness make namespaces; it says so itself.
+/// Returns whether the harness can create namespaces on this machine, based on the harness's own error message.
 fn can_make_namespaces(root: &Path) -> bool {
     let args = ["run", "--nodes", "3", "--time", "1", "--fabric", "namespaces", "--bin-dir", "nowhere", "--out"];
     let tried =
@@ -125,7 +126,7 @@ fn can_make_namespaces(root: &Path) -> bool {
 }
 
 #[test]
-fn two_runs_in_namespaces_do_not_meet_and_leave_no_namespace_no_device_and_no_process() {
+fn namespaced_runs_do_not_conflict_and_leave_no_namespace_device_or_process() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().canonicalize().unwrap();
     stand_in(&root, "gatewayd");
@@ -133,16 +134,19 @@ fn two_runs_in_namespaces_do_not_meet_and_leave_no_namespace_no_device_and_no_pr
     if !can_make_namespaces(&root) {
         return;
     }
-    let (own, before) = (namespaces(|id| id == std::process::id()), devices());
+    let own = namespaces(|id| id == std::process::id());
+    let before = devices();
     let args = ["--nodes", "3", "--fabric", "namespaces"];
-    let (mut one, mut other) = (begin_with(&root, "one", &args), begin_with(&root, "other", &args));
+    let mut one = begin_with(&root, "one", &args);
+    let mut other = begin_with(&root, "other", &args);
     let of = |out: &Path| {
         let processes = processes_of(out);
         namespaces(|id| processes.contains(&id))
     };
-    // One for each node, and the one that the harness and the upstream are in.
+    // Each node has one namespace, and the harness shares another with the upstream.
     until("both runs have their namespaces", || of(&one.1).len() == 4 && of(&other.1).len() == 4);
-    let (of_one, of_other) = (of(&one.1), of(&other.1));
+    let of_one = of(&one.1);
+    let of_other = of(&other.1);
     assert!(of_one.is_disjoint(&of_other) && of_one.is_disjoint(&own));
     for (run, signal) in [(&mut one.0, "-INT"), (&mut other.0, "-KILL")] {
         assert!(Command::new("kill").args([signal, &run.id().to_string()]).status().unwrap().success());

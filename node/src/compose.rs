@@ -1,24 +1,24 @@
-//! The one place where a node is put together: identity, journal, admission, gateway, listener.
+//! Assembles a node from its components: identity, journal, admission, gateway and listener.
 //!
-//! Everything below takes what it needs as an argument; nothing finds its own parts. What is opened first is closed
-//! last.
+//! This is the only place that wires components together. Each component receives its dependencies as arguments.
+//! Components are closed in the reverse order of opening.
 
 use crate::config::Config;
 use crate::daemon::DataDir;
+use admin::background::alerts;
+use admin::oidc::Issuers;
+use admin::{Admin, AdminKey, Capacity};
 use anyhow::Context;
 use api::Drained;
-use api::alerts;
 use batches::Batches;
 use console::Door;
 use engine::admission::{Admission, Options};
-use engine::doubles::Doubles;
-use engine::issuers::Issuers;
+use engine::duplicate_instances::Doubles;
 use engine::marketplace::Marketplace;
 use engine::metrics::Metrics;
 use engine::webhook::Webhook;
 use engine::{App, Arrival, Cores, Parts};
 use jobs::Jobs;
-use operator::{Admin, AdminKey, Capacity};
 use raft::config::ModelsFrom;
 use raft::group::Settings;
 use raft::{Group, Replica};
@@ -34,19 +34,19 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-/// How long a node that stops waits for its database: what is not there by then is in the journal.
+/// The maximum time that a stopping node waits for its database. Unwritten records remain in the journal.
 const DATABASE_WAIT: Duration = Duration::from_secs(5);
 
 /// The maximum time that the leadership transfer can take: 20 round trips at the largest supported distance (150 ms). After that, the other
 /// nodes hold an election.
 const HAND_OVER_WAIT: Duration = Duration::from_secs(3);
 
-/// A node whose parts stand, before it takes requests.
+/// An assembled node that does not accept requests yet.
 pub(crate) struct Node {
     app: Arc<App>,
     admin: Admin,
     batches: Batches,
-    /// Who is let into the console.
+    /// The authentication for the console.
     door: Door,
     group: Group<Replica>,
     identity: Identity,
@@ -58,13 +58,13 @@ pub(crate) struct Node {
     data: DataDir,
 }
 
-/// A node that takes requests.
+/// A node that is accepting requests.
 pub(crate) struct Serving {
     app: Arc<App>,
     address: SocketAddr,
     stop_accepting: CancellationToken,
     server: JoinHandle<Drained>,
-    /// The lines of batches, and until when after a stop they may run.
+    /// The task that runs batch requests, and the time that it may keep running after shutdown starts.
     lines: (JoinHandle<()>, Duration),
     identity: Identity,
     group: Group<Replica>,
@@ -72,14 +72,16 @@ pub(crate) struct Serving {
 }
 
 impl Node {
-    /// Opens what the node stands on. The listener comes first: a taken port is found before anything is started.
+    /// Opens the node's components. The listener is bound first, so that a port conflict is detected before anything
+    /// starts.
     ///
     /// # Errors
-    /// One sentence on what cannot be opened.
+    ///
+    /// Returns an error if a component cannot be opened.
     pub(crate) async fn open(config: Config, data: DataDir, jobs: Jobs) -> anyhow::Result<Self> {
         let Config { raft, api, .. } = config;
-        store::seal::install(&api.seal).map_err(anyhow::Error::msg)?;
-        for name in operator::SETTING_FILES {
+        store::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
+        for name in admin::SETTING_FILES {
             let path = data.path().join(name);
             store::private_file::seal_anew(&path).with_context(|| path.display().to_string())?;
         }
@@ -98,7 +100,10 @@ impl Node {
         .await?;
         if identity.while_up(identity.database().is_being_filled()).await.unwrap_or(false) {
             let name = identity.database().name();
-            anyhow::bail!("the move into {name} is not over: let `gateway database move` end, or type it again");
+            anyhow::bail!(
+                "the move to database {name} is incomplete; wait for `gateway database move` to finish, or run it \
+                 again"
+            );
         }
         let sync_every = Duration::from_millis(api.usage.sync_interval_ms);
         let journal_options = JournalOptions {
@@ -117,7 +122,7 @@ impl Node {
         let is_first_life = !data.path().join("raft").exists() && !raft.cluster.join;
         let group = Group::start(disk.on(Settings { jobs: jobs.clone(), ..Settings::from(&raft) }), replica).await?;
         if is_first_life {
-            api::clusters::refuse_second(&identity, &group).await.map_err(anyhow::Error::msg)?;
+            admin::background::cluster_fencing::refuse_second(&identity, &group).await.map_err(anyhow::Error::msg)?;
         }
         let issuers = Issuers::of(&api.issuers).map_err(anyhow::Error::msg)?;
         if !issuers.is_empty() {
@@ -126,12 +131,12 @@ impl Node {
         let doubles = Doubles::default();
         doubles.set(Doubles::COPIED_DATA, data.was_copied());
         raft::metrics::register(metrics.registry(), &group)?;
-        api::clusters::follow(identity.clone(), (*group).clone(), doubles.clone());
-        let life = raft::starts::next(data.path()).context("the node's starts cannot be counted")?;
+        admin::background::cluster_fencing::follow(identity.clone(), (*group).clone(), doubles.clone());
+        let life = raft::incarnation::next(data.path()).context("failed to update the node's start counter")?;
         let file = data.path().join("prices.json");
         let prices = PriceBook::start(&api, identity.clone(), file, metrics.registry())?.await;
-        // What was added before has its limits in the ledger, too.
-        let (served, _) = api.with(&operator::added_models(data.path()));
+        // Models that were added earlier also have their limits in the ledger.
+        let (served, _) = api.with(&admin::added_models(data.path()));
         let options = Options { data_dir: data.path().to_owned(), ..options(&raft, &served, life) };
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await?;
         let capacity = Arc::new(Capacity::new(ledger));
@@ -189,24 +194,25 @@ impl Node {
         })
     }
 
-    /// What operators change.
+    /// Returns the handle through which operators make changes.
     pub(crate) fn admin(&self) -> Admin {
         self.admin.clone()
     }
 
-    /// The key store.
+    /// Returns the key store.
     pub(crate) fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// Begins to take requests, those of HTTP/1.1 on `cores`.
+    /// Starts accepting requests. HTTP/1.1 requests are served on `cores`.
     ///
     /// # Errors
-    /// When the node cannot serve.
+    ///
+    /// Returns an error if the node cannot start serving.
     pub(crate) fn serve(self, cores: Cores) -> anyhow::Result<Serving> {
         let Self { app, admin, batches, door, group, identity, journal, listener, http, kept, responses_hours, data } =
             self;
-        let address = listener.local_addr().context("the listener has no address")?;
+        let address = listener.local_addr().context("failed to get the address of the HTTP listener")?;
         let jobs = app.jobs();
         let database = identity.database();
         Shipper::new(journal, database.clone()).start(jobs);
@@ -221,11 +227,11 @@ impl Node {
         let of_traces = app.clone();
         let server = async move {
             let calendar = admin.calendar().clone();
-            let operators = operator::router(admin);
+            let operators = admin::router(admin);
             let pages = console::router::<Arrival>(operators.clone(), door, calendar);
             let router = api::router(app.clone()).merge(batches.router()).merge(operators).merge(pages);
             debug_assert_eq!(
-                operator::paths_without_rule(&router),
+                admin::paths_without_rule(&router),
                 [""; 0],
                 "every route needs a rule in the route table"
             );
@@ -245,18 +251,18 @@ impl Node {
 }
 
 impl Serving {
-    /// The address that the listener is bound to.
+    /// Returns the address that the listener is bound to.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Waits until the node cannot go on, and says why.
+    /// Waits until the node cannot continue, and returns the reason.
     pub(crate) async fn ended(&mut self) -> String {
         let mut fatal = self.group.fatal();
         tokio::select! {
             ended = &mut self.server => match ended {
-                Ok(_) => "the listener ended".to_owned(),
-                Err(error) => format!("the listener failed: {error}"),
+                Ok(_) => "the HTTP listener stopped".to_owned(),
+                Err(error) => format!("the HTTP listener failed: {error}"),
             },
             panic = self.app.jobs().fatal() => panic,
             reason = fatal.wait_for(Option::is_some) => {
@@ -270,33 +276,41 @@ impl Serving {
         }
     }
 
-    /// Has another node lead, since all others wait for a leader. Then it is not ready, takes no new requests, lets the running ones finish,
-    /// ships what they used, and closes everything. No wait is without an end.
+    /// Shuts the node down gracefully.
+    ///
+    /// Leadership is transferred first, because all other nodes depend on a leader. The node then reports not ready,
+    /// stops accepting requests, lets running requests finish, ships their usage, and closes its components. Every wait
+    /// has a timeout.
     pub(crate) async fn drain(mut self) {
         self.hand_over().await;
         self.stop_accepting.cancel();
         let (served, lines) = tokio::join!(&mut self.server, tokio::time::timeout(self.lines.1, &mut self.lines.0));
         if lines.is_err() {
-            tracing::warn!("some lines of batches took longer than drain_timeout_ms; other nodes send them again");
+            tracing::warn!(
+                "some batch requests did not finish within `http.drain_timeout_ms`; other nodes will retry them"
+            );
         }
         match served {
             Ok(Drained::Whole) => {}
-            Ok(Drained::Cut) => tracing::warn!("some requests were broken off: they took longer than drain_timeout_ms"),
-            Err(error) => tracing::error!(%error, "the listener failed"),
+            Ok(Drained::Cut) => tracing::warn!(
+                "some requests were interrupted because they did not finish within `http.drain_timeout_ms`"
+            ),
+            Err(error) => tracing::error!(%error, "the HTTP listener failed"),
         }
         if tokio::time::timeout(DATABASE_WAIT, self.app.flush_traces()).await.is_err() {
-            tracing::warn!("the collector takes no traces now; the last ones are lost");
+            tracing::warn!("the trace collector is unavailable; the remaining traces were dropped");
         }
         self.app.decisions.write_counted();
         if tokio::time::timeout(DATABASE_WAIT, self.app.jobs().stop()).await.is_err() {
             tracing::warn!(
-                "the database takes no usage rows now; they are in the journal, and go there after the next start"
+                "the database is not accepting usage records; they are saved in the journal and will be written after \
+                 the next start"
             );
         }
         if tokio::time::timeout(DATABASE_WAIT, self.identity.database().close()).await.is_err() {
-            tracing::warn!("the database does not end its connections in time");
+            tracing::warn!("timed out while closing the database connections");
         }
-        // The others may have chosen this node again.
+        // The other nodes may have elected this node again.
         self.hand_over().await;
         self.group.shutdown().await;
     }
@@ -304,8 +318,12 @@ impl Serving {
     async fn hand_over(&self) {
         match tokio::time::timeout(HAND_OVER_WAIT, self.group.hand_over()).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "the leadership was not handed over; the others will elect"),
-            Err(_) => tracing::warn!("the leadership was not handed over in time; the others will elect"),
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "failed to transfer leadership; the other nodes will elect a new leader")
+            }
+            Err(_) => {
+                tracing::warn!("timed out while transferring leadership; the other nodes will elect a new leader")
+            }
         }
     }
 }
@@ -323,10 +341,11 @@ fn revealed(name: &str, secret: &Secret) -> anyhow::Result<String> {
     secret.reveal().map_err(|error| anyhow::anyhow!("identity.{name}: {error}"))
 }
 
-/// Where the database is: the configured one, or a file in the data directory.
+/// Returns the configured database URL, or the URL of a SQLite file in the data directory.
 ///
 /// # Errors
-/// When the secret that names it cannot be read.
+///
+/// Returns an error if the secret that contains the URL cannot be read.
 pub fn database_address(config: &store::config::Config, data_dir: &std::path::Path) -> anyhow::Result<String> {
     Ok(match address("database_url", &config.identity.database_url)?.as_str() {
         "" => format!("sqlite:{}", data_dir.join("identity.db").display()),
@@ -339,9 +358,10 @@ fn address(name: &str, secret: &Secret) -> anyhow::Result<String> {
 }
 
 fn listen(address: &str) -> anyhow::Result<TcpListener> {
-    let parsed: SocketAddr = address.parse().with_context(|| format!("http.listen: {address} is not an address"))?;
+    let parsed: SocketAddr =
+        address.parse().with_context(|| format!("http.listen: {address} is not a valid IP address and port"))?;
     net::bind(parsed).map_err(|error| match error.kind() {
-        std::io::ErrorKind::AddrInUse => anyhow::anyhow!("http.listen: {address} is taken by another process"),
-        _ => anyhow::Error::new(error).context(format!("http.listen: cannot listen on {address}")),
+        std::io::ErrorKind::AddrInUse => anyhow::anyhow!("http.listen: {address} is already in use by another process"),
+        _ => anyhow::Error::new(error).context(format!("http.listen: failed to listen on {address}")),
     })
 }

@@ -1,20 +1,20 @@
-//! The configuration of a node, from three layers: defaults < `config/<env>/gateway.toml` < the environment, and the
-//! few flags of the command line above them.
+//! Loads a node's configuration. In increasing precedence, the layers are the defaults, `config/<env>/gateway.toml`,
+//! the environment, and a few command-line flags.
 //!
-//! This is the only place that reads configuration. Each crate's struct is plain data; here it is found, merged, checked,
-//! and every problem is shown at once with the layer that it comes from.
+//! This is the only module that reads configuration. Each crate's configuration struct is plain data. This module
+//! finds, merges and validates the values, and reports all problems together, each with its layer.
 
 mod certificates;
-mod first_names;
 mod layer;
-mod lines;
+mod legacy_keys;
+mod line_index;
 mod schema;
 mod syntax;
 
 pub use certificates::check as check_certificates;
 
 use layer::Setting;
-pub use lines::Lines;
+pub use line_index::Lines;
 use schema::Schema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -28,32 +28,32 @@ use tracing_subscriber::EnvFilter;
 /// The documented file that `gatewayd config default` prints.
 pub const DEFAULT_FILE: &str = include_str!("../config/default.toml");
 
-/// The file of dev mode, for when there is none in the working directory.
+/// The dev mode configuration, used when the working directory has no configuration file.
 pub const DEV_FILE: &str = include_str!("../config/dev/gateway.toml");
 
-/// Everything a node is configured by.
+/// The complete configuration of a node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
-    /// The node and its group.
+    /// The settings of the node and its cluster.
     #[serde(flatten)]
     pub raft: raft::config::Config,
-    /// The gateway.
+    /// The gateway settings.
     #[serde(flatten)]
     pub api: store::config::Config,
-    /// What is written to standard error.
+    /// The settings for logging to standard error.
     pub log: Log,
-    /// The short way to switch `provider.marketplace` on.
+    /// The shorthand for enabling `provider.marketplace`.
     pub marketplace: Marketplace,
 }
 
-/// `[log]`: what is written to standard error.
+/// The `[log]` section, which configures logging to standard error.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
-    /// One JSON object per line, or lines for people.
+    /// The format of log lines.
     pub format: LogFormat,
-    /// What to log, in the syntax of `RUST_LOG`, which beats it.
+    /// The log filter, in `RUST_LOG` syntax. `RUST_LOG` takes precedence if it is set.
     pub level: String,
 }
 
@@ -63,26 +63,26 @@ impl Default for Log {
     }
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LogFormat {
     /// One JSON object per line.
     #[default]
     Json,
-    /// Lines for people.
+    /// Human-readable lines.
     Human,
 }
 
-/// `[marketplace]`: the same as `provider.marketplace.enabled`.
+/// The `[marketplace]` section, a shorthand for `provider.marketplace.enabled`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Marketplace {
-    /// Whether this gateway takes part.
+    /// Whether this gateway participates in the marketplace.
     pub enabled: bool,
-    /// The same; a node without an account takes no part then, and starts all the same.
+    /// Like `enabled`, except that a node without an account still starts and does not participate.
     pub marketplace_enabled: bool,
-    /// Off: nothing of this gateway is sold, whatever is published.
+    /// Whether this gateway may sell capacity. If false, nothing is sold, even if it is published.
     pub enable_provider: bool,
 }
 
@@ -92,16 +92,16 @@ impl Default for Marketplace {
     }
 }
 
-/// Where a value comes from.
+/// The source of a configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Layer {
-    /// Nobody set it.
+    /// The built-in default.
     Default,
-    /// A file.
+    /// A configuration file.
     File(PathBuf),
     /// An environment variable.
     Variable(String),
-    /// A flag of the command line.
+    /// A command-line flag.
     Flag(&'static str),
 }
 
@@ -116,16 +116,16 @@ impl fmt::Display for Layer {
     }
 }
 
-/// One thing that is wrong, and in which layer.
+/// A configuration problem and the layer that caused it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Where the value comes from.
+    /// The source of the value.
     pub layer: Layer,
-    /// The line of a file.
+    /// The line number, if the value comes from a file.
     pub line: Option<usize>,
-    /// The key, with its section; empty where it is the whole file.
+    /// The key, including its section. Empty if the problem concerns the whole file.
     pub key: String,
-    /// What is wrong.
+    /// A description of the problem.
     pub message: String,
 }
 
@@ -149,36 +149,38 @@ impl fmt::Display for Fault {
     }
 }
 
-/// What a configuration is read from, lowest layer first.
+/// The inputs of a configuration, in increasing precedence.
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
-    /// The file: its path, for messages, and its text.
+    /// The path of the configuration file, used in messages, and its contents.
     pub file: Option<(PathBuf, String)>,
-    /// The environment; names that begin with `TOKLIGENCE_` set keys, and those of vendors and clouds complete them.
+    /// The environment variables. Names that start with `TOKLIGENCE_` set keys, and provider and cloud variables
+    /// supplement them.
     pub environment: Vec<(OsString, OsString)>,
-    /// Flags: the flag's name, the key, the value.
+    /// The command-line flags, each as (flag name, key, value).
     pub flags: Vec<(&'static str, &'static str, String)>,
 }
 
-/// A configuration that is in order.
+/// A validated configuration.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The values.
+    /// The merged configuration values.
     pub config: Config,
-    /// Where each key that somebody set comes from.
+    /// The source of each key that was set explicitly.
     pub origin: BTreeMap<String, Layer>,
-    /// Where keys stand in the file.
+    /// The line numbers of the keys in the file.
     pub lines: Lines,
 }
 
 impl Loaded {
-    /// What the node serves with, and what is hardly meant.
+    /// Returns warnings about settings that are valid but probably unintended.
     pub fn advice(&self) -> Vec<Fault> {
         let is_without_account =
             self.config.marketplace.marketplace_enabled && !self.config.api.provider.marketplace.enabled;
         let no_account = is_without_account.then(|| {
             let message =
-                "nothing is bought or sold: there is no account yet, and `gateway marketplace enable` makes one";
+                "the marketplace is inactive because this gateway has no account; run `gateway marketplace enable` to \
+                 create one";
             base::Problem::new("marketplace.marketplace_enabled", message)
         });
         let advice = self.config.api.advice().into_iter().chain(no_account);
@@ -190,27 +192,37 @@ impl Loaded {
     }
 }
 
-/// Merges the layers and checks the result.
+/// Merges the layers and validates the result.
 ///
 /// # Errors
-/// Every problem of every layer.
+///
+/// Returns an error if any layer is invalid. The error lists every problem.
 pub fn load(sources: &Sources) -> Result<Loaded, Vec<Fault>> {
     load_with(sources, |_| Ok(()))
 }
 
-/// Merges the layers, lets `prepare` complete what no layer says, and checks the result.
+/// Merges the layers, lets `prepare` fill in values that no layer sets, and validates the result.
 ///
 /// # Errors
-/// Every problem of every layer, and that of `prepare`.
+///
+/// Returns an error if any layer is invalid or `prepare` fails. The error lists every problem.
 pub fn load_with(
     sources: &Sources,
     prepare: impl FnOnce(&mut Config) -> Result<(), Fault>,
+) -> Result<Loaded, Vec<Fault>> {
+    load_with_origin(sources, |config, _| prepare(config))
+}
+
+/// Like [`load_with`], but `prepare` also receives the layer of every key that was set explicitly.
+pub(crate) fn load_with_origin(
+    sources: &Sources,
+    prepare: impl FnOnce(&mut Config, &BTreeMap<String, Layer>) -> Result<(), Fault>,
 ) -> Result<Loaded, Vec<Fault>> {
     let schema = Schema::of_config();
     let mut faults = Vec::new();
     let mut settings = Vec::new();
     if let Some((path, text)) = &sources.file {
-        // Of a file that cannot be read nothing else is known.
+        // If the file cannot be parsed, no further problems can be determined.
         settings = layer::file(path, text, &schema, &mut faults).map_err(|fault| vec![fault])?;
     }
     let variables = layer::environment(&sources.environment, &settings, &schema, &mut faults);
@@ -228,7 +240,7 @@ pub fn load_with(
     });
     settings.iter().for_each(|setting| name_commands(&setting.value));
     let (mut config, origin) = merge(settings);
-    faults.extend(prepare(&mut config).err());
+    faults.extend(prepare(&mut config, &origin).err());
     switch_marketplace(&mut config, &origin);
     let says_dialect = |label: &str| {
         let key = ["provider", "local", label, "dialect"].map(str::to_owned);
@@ -244,7 +256,7 @@ pub fn load_with(
     if faults.is_empty() { Ok(Loaded { config, origin, lines }) } else { Err(placed(faults, &lines)) }
 }
 
-/// Lets the commands run that give secrets: those of the configuration, and no others.
+/// Allows the secret commands that appear in the configuration to run. No other commands are allowed.
 fn name_commands(value: &Value) {
     match value {
         Value::String(text) => Secret::name_command(text),
@@ -254,7 +266,7 @@ fn name_commands(value: &Value) {
     }
 }
 
-/// Of the switches of the marketplace that counts which a later layer sets; of one layer, the one beside all else that is said of it.
+/// Resolves the marketplace switches. The highest layer wins. Within a layer, `provider.marketplace.enabled` wins.
 fn switch_marketplace(config: &mut Config, origin: &BTreeMap<String, Layer>) {
     let height = |key: &str| match origin.get(key) {
         None | Some(Layer::Default) => 0,
@@ -262,34 +274,37 @@ fn switch_marketplace(config: &mut Config, origin: &BTreeMap<String, Layer>) {
         Some(Layer::Variable(_)) => 2,
         Some(Layer::Flag(_)) => 3,
     };
-    let (short, market) = (&config.marketplace, &mut config.api.provider.marketplace);
+    let short = &config.marketplace;
+    let market = &mut config.api.provider.marketplace;
     let has_account = !market.api_key.is_empty() || !market.consent.is_empty();
     let switches = [
         ("provider.marketplace.enabled", market.enabled),
         ("marketplace.enabled", short.enabled),
         ("marketplace.marketplace_enabled", short.marketplace_enabled && has_account),
     ];
-    // The first of the highest: `max_by_key` gives the last.
+    // `max_by_key` returns the last maximum, so reverse the order to get the first.
     let said = switches.into_iter().rev().max_by_key(|(key, _)| height(key));
     market.enabled = said.is_some_and(|(_, is_on)| is_on);
     market.sells = short.enable_provider;
 }
 
-/// Adds the lines in which the faults of the file stand.
+/// Adds line numbers to the faults that come from the file.
 fn placed(mut faults: Vec<Fault>, lines: &Lines) -> Vec<Fault> {
     if faults.iter().any(|fault| matches!(fault.layer, Layer::File(_))) {
         let lines = lines.find();
         for fault in faults.iter_mut().filter(|fault| matches!(fault.layer, Layer::File(_))) {
-            fault.line = lines::line_of(&lines, &fault.key);
+            fault.line = line_index::line_of(&lines, &fault.key);
         }
     }
     faults
 }
 
-/// Finds the file: `--config` names it or its directory, else it is `config/<env>/gateway.toml`.
+/// Finds and reads the configuration file. `--config` specifies the file or its directory, and the default is
+/// `config/<env>/gateway.toml`.
 ///
 /// # Errors
-/// When it cannot be read.
+///
+/// Returns an error if the file cannot be read.
 pub fn find_file(config: Option<&Path>, env: &str) -> Result<(PathBuf, String), Fault> {
     let path = match config {
         None => file_of(&Path::new("config").join(env)),
@@ -301,25 +316,28 @@ pub fn find_file(config: Option<&Path>, env: &str) -> Result<(PathBuf, String), 
     };
     let wrong = |why: String| Fault::new(&Layer::File(path.clone()), "", why);
     let bytes = std::fs::read(&path).map_err(|cause| {
-        let mend = if config.is_none() { "; name the file with --config" } else { "" };
-        wrong(format!("cannot be read: {cause}{mend}"))
+        let advice = if config.is_none() { "; use --config to specify the configuration file" } else { "" };
+        wrong(format!("failed to read the file: {cause}{advice}"))
     })?;
     let text = String::from_utf8(bytes).map_err(|error| {
         let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
         let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        Fault { line: Some(line), ..wrong("is not UTF-8 text: save the file as UTF-8".to_owned()) }
+        Fault { line: Some(line), ..wrong("the file is not valid UTF-8; save it with UTF-8 encoding".to_owned()) }
     })?;
     Ok((path, text))
 }
 
-/// The file of a folder; the first ones were called `.ini`.
+/// Returns the path of the configuration file in a directory, falling back to the legacy `gateway.ini`.
 fn file_of(folder: &Path) -> PathBuf {
-    let (today, first) = (folder.join("gateway.toml"), folder.join("gateway.ini"));
+    let today = folder.join("gateway.toml");
+    let first = folder.join("gateway.ini");
     if !today.exists() && first.exists() { first } else { today }
 }
 
-/// A value of the right type may still mean nothing (a policy that does not exist). Each setting is read alone, over
-/// the defaults, so that all such problems are found and each belongs to its key.
+/// Checks that a setting can be deserialized.
+///
+/// A value of the right type can still be invalid, such as an unknown policy. Each setting is deserialized alone on top
+/// of the defaults, so that every such problem is found and attributed to its key.
 fn readable(setting: &Setting) -> Result<(), Fault> {
     if let Value::Array(tables) = &setting.value {
         for (at, table) in (1..).zip(tables) {
@@ -371,7 +389,7 @@ fn merge(settings: Vec<Setting>) -> (Config, BTreeMap<String, Layer>) {
     (tree.try_into().expect("each setting was read alone before"), origin)
 }
 
-/// The key that says the same in another unit; a pool has one of the two.
+/// Returns the key for the same limit in the other unit. A pool has only one of the two keys.
 fn other_unit(key: &str) -> Option<&'static str> {
     match key {
         "max_rps" => Some("max_rpm"),
@@ -385,7 +403,7 @@ fn other_unit(key: &str) -> Option<&'static str> {
 fn own_problems(config: &Config) -> Vec<base::Problem> {
     let mut problems = store::time_rules::check(&config.api);
     if let Err(cause) = EnvFilter::builder().parse(&config.log.level) {
-        let message = format!("`{}` is not a filter of log lines, as `info,api=debug`: {cause}", config.log.level);
+        let message = format!("`{}` is not a valid log filter (e.g. `info,api=debug`): {cause}", config.log.level);
         problems.push(base::Problem::new("log.level", message));
     }
     problems
@@ -409,7 +427,7 @@ fn put(tree: &mut Table, path: &[String], value: Value) {
     }
 }
 
-/// The layer of a key, or of the first key set in the table that it names.
+/// Returns the layer of a key. For a table, returns the layer of the first key that is set in the table.
 fn origin_of(origin: &BTreeMap<String, Layer>, full: &str) -> Layer {
     // An array of tables is set as a whole.
     let key = [".targets[", ".rates[", ".set[", ".publish["]
@@ -427,7 +445,7 @@ fn origin_of(origin: &BTreeMap<String, Layer>, full: &str) -> Layer {
     found.cloned().unwrap_or(Layer::Default)
 }
 
-/// Writes a path as TOML would, with quotes where they are needed.
+/// Formats a path as a TOML key, with quotes where needed.
 fn key_of(path: &[String]) -> String {
     let words = path.iter().map(|word| {
         let bare = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');

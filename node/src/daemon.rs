@@ -1,9 +1,9 @@
-//! `gatewayd`: its command line, from the arguments to the exit code. What it runs is put together in `compose.rs`.
+//! The `gatewayd` command line, from argument parsing to the exit code. The node itself is assembled in `compose.rs`.
 
 mod data_dir;
 mod dev;
 mod dev_models;
-mod files;
+mod file_limit;
 mod log;
 mod migrate;
 mod ready;
@@ -14,7 +14,7 @@ pub(crate) use data_dir::DataDir;
 
 use crate::compose::Node;
 use crate::config::{self, Config, DEFAULT_FILE, Fault, Loaded, Sources};
-use crate::manual;
+use crate::man_pages;
 use anyhow::Context;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use engine::{CoreThreads, Cores};
@@ -23,13 +23,13 @@ use std::io::{Write, stderr, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// The exit code of a start that cannot succeed: a taken port, a broken configuration, a data directory in use.
+/// The exit code for a failed start, such as a port conflict, an invalid configuration or a locked data directory.
 const CANNOT_START: u8 = 2;
 
-/// The exit code of a node that served and did not end in good order.
+/// The exit code of a node that started serving but did not shut down cleanly.
 const BROKE_OFF: u8 = 1;
 
-/// The gateway's daemon: one endpoint in front of every model, with limits that hold exactly.
+/// Run the Tokligence Gateway server: one API for all your LLM providers, with rate limits and budgets.
 #[derive(Debug, Parser)]
 #[command(name = "gatewayd", version, arg_required_else_help = true)]
 pub struct Command {
@@ -39,65 +39,66 @@ pub struct Command {
 
 #[derive(Debug, Subcommand)]
 enum Run {
-    /// Run one node on loopback that needs nothing else: makes its keys, answers by a built-in model.
+    /// Start a local development gateway with generated keys and a built-in test model.
     Dev(dev::DevArgs),
-    /// Run a node as configured.
+    /// Start a gateway node from a configuration file.
     Serve(FileArgs),
-    /// Bring the database to this version's form, and end; a node that starts does so by itself.
+    /// Apply database migrations and exit. Nodes also apply them automatically at startup.
     Migrate(FileArgs),
-    /// Show or check configuration.
+    /// Print the default configuration or validate a configuration file.
     Config {
         #[command(subcommand)]
         show: Show,
     },
-    /// Write the man pages of this program.
+    /// Generate man pages for gatewayd.
     #[command(hide = true)]
     Man {
-        /// Into which folder.
+        /// Output directory.
         dir: PathBuf,
     },
 }
 
 #[derive(Debug, Subcommand)]
 enum Show {
-    /// Print the documented file with every key and its default.
+    /// Print a configuration file that documents every key and its default value.
     Default,
-    /// Print every problem with the layer that it is in; exit 2 when there is one.
+    /// Validate the configuration and list each problem with its location. Exits with code 2 if there are errors.
     Check(FileArgs),
 }
 
 /// Which configuration a node, or a command on its data, goes by.
 #[derive(Clone, Debug, Args)]
 pub struct FileArgs {
-    /// The configuration file, or a directory that holds ENV/gateway.toml [default: config].
+    /// Path to the configuration file, or to a directory that contains ENV/gateway.toml, where ENV is the value of
+    /// --env. Defaults to the `config` directory.
     #[arg(long, value_name = "DIR_OR_FILE")]
     config: Option<PathBuf>,
-    /// Which environment's file: dev, test, live.
+    /// Environment to load the configuration for, e.g. dev, test or live.
     #[arg(long, env = "TOKLIGENCE_ENV", default_value = "live")]
     env: String,
 }
 
-/// What is about to run: a checked configuration, the locked data directory, and whether dev mode adds its own.
+/// The inputs for running a node: a validated configuration, the locked data directory and any dev mode additions.
 struct Plan {
     config: Config,
     data: DataDir,
-    /// What dev mode says once it serves.
+    /// The banner that dev mode prints once the node is serving.
     dev: Option<dev::Banner>,
-    /// The files that the configuration came from, where it did.
+    /// The location of the configuration file, if the configuration came from a file.
     files: Option<FileArgs>,
 }
 
-/// Runs the command of the process's arguments.
+/// Runs the command given by the process arguments.
 pub fn main() -> ExitCode {
     forbid_crash_dumps();
     let outcome = match Command::parse().run {
         Run::Config { show: Show::Default } => print(DEFAULT_FILE),
         Run::Config { show: Show::Check(args) } => {
-            args.load().and_then(|loaded| check(&loaded)).and_then(|()| print("the configuration is in order\n"))
+            args.load().and_then(|loaded| check(&loaded)).and_then(|()| print("The configuration is valid.\n"))
         }
         Run::Migrate(args) => migrate::run(&args),
         Run::Man { dir } => {
-            let written = manual::write(Command::command(), &dir);
+            let written = man_pages::write(Command::command(), &dir);
             written.map(|()| ExitCode::SUCCESS).map_err(|error| vec![format!("{}: {error}", dir.display())])
         }
         Run::Serve(args) => args.load().and_then(|loaded| {
@@ -111,14 +112,14 @@ pub fn main() -> ExitCode {
         Err(sentences) => sentences,
     };
     for sentence in sentences {
-        // Standard error is the last resort: when it is closed nothing can be reported.
+        // If standard error is closed, there is nowhere to report the failure.
         let _ = writeln!(stderr(), "gatewayd: {sentence}");
     }
     ExitCode::from(CANNOT_START)
 }
 
 impl FileArgs {
-    /// Reads and checks it, one sentence for each problem.
+    /// Loads and validates the configuration. On failure, returns one message per problem.
     pub fn load(&self) -> Result<Loaded, Vec<String>> {
         let file = config::find_file(self.config.as_deref(), &self.env).map_err(|fault| vec![fault.to_string()])?;
         let sources = Sources { file: Some(file), environment: std::env::vars_os().collect(), flags: Vec::new() };
@@ -126,11 +127,11 @@ impl FileArgs {
     }
 }
 
-/// Looks into the files that a configuration names, and at what is hardly meant.
+/// Checks the files that the configuration refers to, and warns about settings that are probably unintended.
 fn check(loaded: &Loaded) -> Result<(), Vec<String>> {
     let (faults, warnings) = config::check_certificates(loaded);
     for warning in warnings.into_iter().chain(loaded.advice()) {
-        // As with errors: when standard error is closed nothing can be reported.
+        // If standard error is closed, there is nowhere to report the warning.
         let _ = writeln!(stderr(), "gatewayd: warning: {warning}");
     }
     if faults.is_empty() { Ok(()) } else { Err(sentences(faults)) }
@@ -140,7 +141,7 @@ fn sentences(faults: Vec<Fault>) -> Vec<String> {
     faults.iter().map(Fault::to_string).collect()
 }
 
-/// An error with its causes; some say the cause below them themselves.
+/// Formats an error and its causes as one message, skipping causes that the message already includes.
 fn one(error: anyhow::Error) -> Vec<String> {
     let mut sentence = String::new();
     for said in error.chain().map(ToString::to_string).filter(|said| !said.is_empty()) {
@@ -159,30 +160,31 @@ fn print(text: &str) -> Result<ExitCode, Vec<String>> {
 
 fn run(plan: Plan) -> Result<ExitCode, Vec<String>> {
     log::start(&plan.config.log).map_err(one)?;
-    // Installed once, here: with two providers compiled in, rustls would not choose one by itself.
+    // Two crypto providers are compiled in, so rustls cannot choose a default automatically.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let files_max = files::raise_limit();
-    let threads = CoreThreads::start().context("cannot start the threads for connections").map_err(one)?;
+    let files_max = file_limit::raise_limit();
+    let threads = CoreThreads::start().context("failed to start the connection threads").map_err(one)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("gatewayd")
         .build()
-        .context("cannot start the runtime")
+        .context("failed to start the async runtime")
         .map_err(one)?;
-    // Boxed: tokio would have all of it compiled once for each of its ways to block.
+    // Boxing prevents tokio from compiling the whole future once for each of its blocking strategies.
     let serving: LocalBoxFuture<'_, anyhow::Result<ExitCode>> = Box::pin(serve(plan, files_max, threads.cores()));
     let outcome = runtime.block_on(serving).map_err(one);
     drop(threads);
-    // Blocking work left over (a disk that hangs) must not keep a stopped node alive.
-    // This waits only for local threads, so distance does not matter.
+    // Leftover blocking work, such as I/O on a hung disk, must not keep a stopped node alive. This waits only for local
+    // threads, so network distance does not matter.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     outcome
 }
 
-/// Serves until a signal or a fault ends it.
+/// Serves requests until a signal arrives or a fatal error occurs.
 ///
 /// # Errors
-/// When it cannot start; from then on the exit code says so.
+///
+/// Returns an error if the node cannot start. Later failures are reported through the exit code.
 async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::Result<ExitCode> {
     let jobs = jobs::Jobs::default();
     let stop = signal::Stop::listen(plan.dev.is_some(), &jobs)?;
@@ -191,7 +193,7 @@ async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::
     let node_id = plan.config.raft.node.id;
     let reload = plan.files.map(|files| reload::Reload::new(files, plan.config.clone()));
     let wanted = plan.config.api.http.max_connections;
-    let connections = files::connections(wanted, files_max);
+    let connections = file_limit::connections(wanted, files_max);
     plan.config.api.http.max_connections = connections;
     let node = Node::open(plan.config, plan.data, jobs.clone()).await?;
     let key = if plan.dev.is_some() { Some(dev::key(node.identity(), &data_dir).await?) } else { None };
@@ -201,16 +203,17 @@ async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::
     let mut serving = node.serve(cores)?;
     let ready = ready::Ready::write(&data_dir, serving.address(), node_id)?;
     tracing::info!(address = %serving.address(), node_id, version = env!("CARGO_PKG_VERSION"), "serving");
-    // Does nothing where no supervisor waits for it.
+    // This is a no-op if no supervisor is waiting for the notification.
     if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
-        tracing::warn!(%error, "systemd was not told that the node serves");
+        tracing::warn!(%error, "failed to notify systemd that the node is ready");
     }
     if connections < wanted {
         tracing::warn!(
             connections,
             wanted,
             open_files = files_max,
-            "fewer clients than http.max_connections fit the limit of open files: raise that (`ulimit -n`, LimitNOFILE)"
+            "the open file limit is too low for `http.max_connections`, so fewer connections will be accepted; raise \
+             it with `ulimit -n` or LimitNOFILE"
         );
     }
     if let (Some(banner), Some(key)) = (plan.dev, key) {
@@ -218,11 +221,11 @@ async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::
     }
     let broke_off = tokio::select! {
         () = stop.first() => {
-            tracing::info!("stopping: running requests may finish");
+            tracing::info!("shutting down; waiting for in-flight requests to finish");
             false
         }
         cause = serving.ended() => {
-            tracing::error!(cause, "the node cannot go on");
+            tracing::error!(cause, "the node is exiting because of a fatal error");
             true
         }
     };
@@ -236,19 +239,22 @@ async fn serve(mut plan: Plan, files_max: Option<u64>, cores: Cores) -> anyhow::
             Ok(ExitCode::SUCCESS)
         }
         () = stop.second() => {
-            tracing::warn!("second signal: stopped at once");
+            tracing::warn!("received a second signal; exiting immediately");
             Ok(ExitCode::from(BROKE_OFF))
         }
     }
 }
 
-/// The memory of a node holds keys that are in use, and so would a dump of it.
+/// Disables core dumps, because a dump would contain the keys that are in the node's memory.
 fn forbid_crash_dumps() {
     #[cfg(target_os = "linux")]
     {
         use rustix::process::{DumpableBehavior, set_dumpable_behavior};
         if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
-            let _ = writeln!(stderr(), "gatewayd: a crash may leave a dump of memory, with keys in it: {error}");
+            let _ = writeln!(
+                stderr(),
+                "gatewayd: warning: failed to disable core dumps, so a crash could write API keys to disk: {error}"
+            );
         }
     }
 }
@@ -258,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_cause_is_said_once() {
+    fn each_cause_is_printed_once() {
         let refused = || std::io::Error::other("connection refused");
         let twice = anyhow::Error::new(refused()).context("cannot open the database a: connection refused");
         assert_eq!(one(twice), ["cannot open the database a: connection refused"]);

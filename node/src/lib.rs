@@ -1,9 +1,8 @@
-//! The two programs: `gatewayd`, the daemon, and `gateway`, the command line. Both are thin; what they are made of
-//! stands here, and the work is done in the crates below.
+//! The shared code of the `gatewayd` daemon and the `gateway` CLI. Both programs are thin layers over the other crates.
 
 mod compose;
 pub mod config;
 pub mod daemon;
-pub mod manual;
+pub mod man_pages;
 
 pub use compose::database_address;

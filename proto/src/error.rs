@@ -1,18 +1,18 @@
-//! Why bytes are not an entry.
+//! Errors from decoding a log entry.
 
-/// Why bytes are not an entry. A node that meets one in its log leaves the Raft group.
+/// An error from decoding a log entry. A node that encounters this error in its log leaves the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The envelope is of a version that this build does not know.
+    /// The envelope has a version that this build does not support.
     #[error("the log holds an entry in envelope version {0}; this node knows version 1")]
     Version(u8),
-    /// The bytes are not those that were written.
+    /// The checksum does not match, so the bytes are corrupt.
     #[error("an entry of the log fails its checksum")]
     Checksum,
-    /// The bytes are intact, but they are no entry.
+    /// The bytes do not form a valid entry, although no corruption was detected.
     #[error("an entry of the log is malformed: {0}")]
     Malformed(String),
-    /// The entry is intact and holds a kind of event, a field or a value that this build does not know.
+    /// The entry is intact but contains an event type, field or value that this build does not recognize.
     #[error("the log holds an event of a newer version; upgrade this node")]
     UnknownEvent,
 }

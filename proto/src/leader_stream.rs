@@ -1,4 +1,4 @@
-//! A node's message to the leader and the leader's to a node, to protobuf and back.
+//! Protobuf conversions for the messages between a node and the leader.
 
 use crate::report::{caller_amounts_from, caller_amounts_to};
 use crate::{DecodeError, malformed, peer, required};

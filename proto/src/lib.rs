@@ -1,16 +1,18 @@
-//! How an entry of the ledger stands in the log, and what nodes say to each other: protobuf in a versioned, checksummed envelope. What an entry means is
-//! in `ledger`; where it is stored and sent, in `raft`. The messages and how they evolve: `proto/ledger.proto`.
+//! The wire format of ledger entries and peer messages: protobuf in a versioned, checksummed envelope.
 //!
-//! Every node must read an entry alike or stop. So nothing unknown is ever skipped: [`decode`] refuses a kind of event,
-//! a field or an enum value that this build does not know.
+//! The `ledger` crate defines the meaning of an entry, and the `raft` crate stores and replicates entries. See
+//! `proto/ledger.proto` for the messages and the rules for evolving them.
+//!
+//! Every node must either decode an entry identically or stop, so unknown data is never skipped. [`decode`] rejects any
+//! event type, field or enum value that this build does not recognize.
 
 mod error;
-mod hidden;
 mod leader_stream;
 mod limits;
 mod messages;
 mod op;
 mod outcome;
+mod redacted_debug;
 mod replicas;
 mod report;
 pub mod scaler;
@@ -22,16 +24,16 @@ pub use messages::peer;
 use messages::ledger as pb;
 use prost::Message;
 
-/// The envelope's version.
+/// The version of the envelope format.
 const VERSION: u8 = 1;
 
-/// Length of the envelope's head: version and CRC.
+/// The length in bytes of the envelope header, which contains the version and the CRC.
 const HEAD: usize = 5;
 
-/// Writes an entry as the log holds it. Equal entries give equal bytes.
+/// Encodes an entry in the log format. Equal entries produce equal bytes.
 ///
-/// Shape: version (1 byte, now 1), CRC-32 (ISO-HDLC) of all that follows (4 bytes, little endian), protobuf message
-/// `tokligence.ledger.v1.Entry`.
+/// The layout is the version (1 byte, currently 1), the CRC-32 (ISO-HDLC) of all following bytes (4 bytes, little
+/// endian), and the protobuf message `tokligence.ledger.v1.Entry`.
 pub fn encode(entry: &ledger::entry::Entry) -> Vec<u8> {
     let message = pb::Entry::from(entry);
     let mut bytes = Vec::with_capacity(HEAD + message.encoded_len());
@@ -42,16 +44,17 @@ pub fn encode(entry: &ledger::entry::Entry) -> Vec<u8> {
     bytes
 }
 
-/// How many bytes an operation adds to an entry.
+/// Returns the number of bytes that an operation adds to an encoded entry.
 pub fn length_of(op: &ledger::entry::Op) -> usize {
     let length = pb::Op::from(op).encoded_len();
     1 + prost::length_delimiter_len(length) + length
 }
 
-/// Reads what [`encode`] wrote.
+/// Decodes an entry that was written by [`encode`].
 ///
 /// # Errors
-/// Anything but an intact entry of which this build knows every part; the caller leaves the Raft group.
+/// Returns an error if the entry is corrupt, is malformed, or contains anything that this build does not recognize. The
+/// caller then leaves the Raft group.
 pub fn decode(bytes: &[u8]) -> Result<ledger::entry::Entry, DecodeError> {
     let (&version, rest) = bytes.split_first().ok_or_else(|| malformed("no bytes"))?;
     if version != VERSION {
@@ -62,7 +65,7 @@ pub fn decode(bytes: &[u8]) -> Result<ledger::entry::Entry, DecodeError> {
         return Err(DecodeError::Checksum);
     }
     let message = pb::Entry::decode(body).map_err(|e| DecodeError::Malformed(e.to_string()))?;
-    // Protobuf drops fields it does not know. Ours are written in one way only, so what was dropped shows in the length.
+    // Protobuf silently drops unknown fields. Our encoding is canonical, so a length mismatch reveals a dropped field.
     if message.encoded_len() != body.len() {
         return Err(DecodeError::UnknownEvent);
     }
@@ -73,7 +76,7 @@ fn malformed(what: &str) -> DecodeError {
     DecodeError::Malformed(what.to_owned())
 }
 
-/// The message that proto3 makes optional and the ledger does not.
+/// Unwraps a message field that is optional in proto3 but required by the ledger.
 fn required<T>(message: Option<T>, name: &str) -> Result<T, DecodeError> {
     message.ok_or_else(|| DecodeError::Malformed(format!("{name} is missing")))
 }

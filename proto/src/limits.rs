@@ -1,4 +1,4 @@
-//! Limits and tenants, to protobuf and back.
+//! Protobuf conversions for limits and tenants.
 
 use crate::{DecodeError, malformed, pb, required};
 use ledger::model::{
@@ -61,7 +61,7 @@ impl From<&TenantLimits> for pb::TenantLimits {
     }
 }
 
-/// The one quota that the first release knew: hard, of tokens in a day.
+/// Returns the tenant's hard daily token quota, which is the only quota that the first release supported.
 fn day_tokens(limits: &TenantLimits) -> Option<u64> {
     limits.quotas.get(QuotaWindow::Day.tokens()).filter(|limit| !limit.soft).map(|limit| limit.most)
 }
@@ -70,14 +70,14 @@ fn quota(kind: QuotaKind, limit: QuotaLimit) -> pb::Quota {
     pb::Quota { kind: pb::QuotaKind::from(kind).into(), most: limit.most, soft: limit.soft }
 }
 
-/// Messages number the kinds as the ledger does, from 1 on.
+/// Protobuf numbers the quota kinds in the same order as the ledger, but starting at 1.
 impl From<QuotaKind> for pb::QuotaKind {
     fn from(kind: QuotaKind) -> Self {
         Self::try_from(i32::from(kind.number()) + 1).unwrap_or_default()
     }
 }
 
-/// A value that has no name here was written by a newer version.
+/// Decodes a quota kind. An unrecognized value was written by a newer version.
 pub(crate) fn quota_kind(kind: i32) -> Result<QuotaKind, DecodeError> {
     let number = usize::try_from(kind).map_err(|_| DecodeError::UnknownEvent)?;
     let place = number.checked_sub(1).ok_or_else(|| malformed("a quota's kind is missing"))?;
@@ -94,7 +94,7 @@ impl From<DegradedMode> for pb::DegradedMode {
     }
 }
 
-/// A value that has no name here was written by a newer version.
+/// Decodes a degraded mode. An unrecognized value was written by a newer version.
 pub(crate) fn degraded_mode(mode: i32) -> Result<DegradedMode, DecodeError> {
     match pb::DegradedMode::try_from(mode).map_err(|_| DecodeError::UnknownEvent)? {
         pb::DegradedMode::Unspecified => Err(malformed("a degraded mode is missing")),
@@ -155,7 +155,7 @@ impl TryFrom<pb::Scope> for Scope {
     type Error = DecodeError;
 
     fn try_from(scope: pb::Scope) -> Result<Self, DecodeError> {
-        // A value that has no name here was written by a newer version.
+        // An unrecognized value was written by a newer version.
         let kind = match pb::ScopeKind::try_from(scope.kind).map_err(|_| DecodeError::UnknownEvent)? {
             pb::ScopeKind::Unspecified => return Err(malformed("a scope's kind is missing")),
             pb::ScopeKind::Key => ScopeKind::Key,
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_without_a_name_is_of_a_newer_version() {
+    fn an_unknown_kind_indicates_a_newer_version() {
         assert_eq!(refused(5, 16), DecodeError::UnknownEvent);
         assert_eq!(refused(-1, 16), DecodeError::UnknownEvent);
     }

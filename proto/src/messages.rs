@@ -1,5 +1,6 @@
-//! The messages and services of `proto/*.proto` as prost and tonic write them. They stand here as text, made by `make proto`, so
-//! that a build needs no compiler of protocols.
+//! The messages and services that prost and tonic generate from `proto/*.proto`.
+//!
+//! `make proto` generates the code, which is checked in so that a build does not need a protobuf compiler.
 
 pub(crate) mod ledger;
 pub mod peer;

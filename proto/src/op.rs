@@ -1,4 +1,4 @@
-//! Entries and their operations, to protobuf and back.
+//! Protobuf conversions for entries and their operations.
 
 use crate::limits::{degraded_mode, quota_kind};
 use crate::pb::{self, op::Kind};
@@ -160,11 +160,13 @@ impl From<&Op> for pb::Op {
                 Kind::Exhausted(pb::Exhausted { scope: Some(scope.into()), kind: pb::QuotaKind::from(*kind).into() })
             }
             Op::SetFirewall { rules: FirewallRules { number, hash, acts }, by } => {
-                let (hash, by) = (hash.to_vec(), by.as_ref().to_owned());
+                let hash = hash.to_vec();
+                let by = by.as_ref().to_owned();
                 Kind::SetFirewall(pb::SetFirewall { number: *number, hash, acts: *acts, by })
             }
             Op::SetModels { models: ModelList { number, hash }, by } => {
-                let (hash, by) = (hash.to_vec(), by.as_ref().to_owned());
+                let hash = hash.to_vec();
+                let by = by.as_ref().to_owned();
                 Kind::SetModels(pb::SetModels { number: *number, hash, by })
             }
             Op::HearProvider { pool, request_us_max, report } => {
@@ -405,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_of_the_firewall_have_a_whole_hash() {
+    fn firewall_rules_need_a_full_length_hash() {
         let of = |bytes| {
             Op::try_from(pb::Op {
                 kind: Some(Kind::SetFirewall(pb::SetFirewall { hash: vec![1; bytes], ..Default::default() })),
@@ -416,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn an_op_without_its_required_messages_is_refused() {
+    fn an_op_without_its_required_messages_is_rejected() {
         let kinds = [
             Kind::SetPool(pb::SetPool::default()),
             Kind::ChangePool(pb::ChangePool::default()),

@@ -1,4 +1,4 @@
-//! What operations gave, to protobuf and back.
+//! Protobuf conversions for the outcomes of operations.
 
 use crate::{DecodeError, peer, required};
 use ledger::entry::{Hold, Outcome, ReplicaId, Retry};
@@ -103,7 +103,8 @@ impl From<Dimension> for peer::Dimension {
     }
 }
 
-/// The quotas, by their numbers. Two other limits came between them.
+/// The quota dimensions, indexed by quota kind number. Their protobuf values are not contiguous, because two other
+/// limits lie between them.
 const QUOTAS: [peer::Dimension; QuotaKind::ALL.len()] = [
     peer::Dimension::TokensPerDay,
     peer::Dimension::TokensPerMonth,

@@ -1,4 +1,4 @@
-//! What of a message with a secret is shown.
+//! `Debug` implementations that omit secrets from messages.
 
 use crate::peer::Setting;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What the log says of replicas, to protobuf and back.
+//! Protobuf conversions for the replica data in log entries.
 
 use crate::pb::{self, replica_check::Found, replicas::Change};
 use crate::{DecodeError, malformed, required};
@@ -109,8 +109,9 @@ mod tests {
     use ledger::model::{PoolId, Scope, ScopeKind, Spend};
 
     #[test]
-    fn what_is_said_of_replicas_reads_back_as_it_was() {
-        let (team, replica) = (Scope { kind: ScopeKind::Team, id: [7; 16] }, ReplicaId(3));
+    fn replica_data_round_trips() {
+        let team = Scope { kind: ScopeKind::Team, id: [7; 16] };
+        let replica = ReplicaId(3);
         let terms = ReplicaTerms { kv_percent: 90, prompt_tokens_per_sec: 4, wait_aim_us: 5 };
         let reading = Reading { slots: Some(1), kv_tokens: Some(2), running: Some(0), waiting: 4, kv_used: Some(5) };
         let checked = |found| ReplicaChange::Checked(ReplicaCheck { replica, found, began: Stamp(8), ended: 9 });
@@ -130,7 +131,9 @@ mod tests {
             team: Some(team),
             avoided: vec![ReplicaId(1)],
         };
-        let (who, spend, tenants) = (LeaseId::default(), Spend::tokens(21), [].into());
+        let who = LeaseId::default();
+        let spend = Spend::tokens(21);
+        let tenants = [].into();
         let place = Op::Place { who, seq: 1, pool: PoolId(2), spend, tenants, replica, need: need.into() };
         let ops = changes.into_iter().map(|change| Op::Replicas { pool: "m".into(), change }).chain([place]).collect();
         let entry = Entry { proposer_term: 1, stamp: Stamp(2), ops };

@@ -1,4 +1,4 @@
-//! What nodes report, to protobuf and back.
+//! Protobuf conversions for node reports.
 
 use crate::pb;
 use ledger::entry::{Amounts, End, LeaseId, PoolReport, RateReport, Refund, Report, SliceReduction};
@@ -33,7 +33,8 @@ impl From<pb::Amounts> for Amounts {
 impl From<&CallerAmounts> for pb::CallerAmounts {
     fn from(amounts: &CallerAmounts) -> Self {
         let Spend { tokens, cost_nano_usd, extra_tokens, output_tokens } = amounts.spend;
-        let (requests, permits) = (amounts.requests, amounts.permits);
+        let requests = amounts.requests;
+        let permits = amounts.permits;
         Self { tokens, cost_nano_usd, extra_tokens, requests, permits, output_tokens }
     }
 }
@@ -45,7 +46,9 @@ impl From<pb::CallerAmounts> for CallerAmounts {
     }
 }
 
-/// Nodes of earlier releases know tokens only, and get nothing else in the groups that have them.
+/// Encodes caller amounts, using the plain token field if there are only tokens.
+///
+/// Nodes of earlier releases support only tokens, and receive no other amounts in a cluster that includes such nodes.
 pub(crate) fn caller_amounts_to(amounts: CallerAmounts) -> (u64, Option<pb::CallerAmounts>) {
     if amounts.is_of_tokens() { (amounts.spend.tokens, None) } else { (0, Some((&amounts).into())) }
 }
@@ -139,7 +142,8 @@ impl From<pb::PoolReport> for PoolReport {
 
 impl From<&Refund> for pb::Refund {
     fn from(refund: &Refund) -> Self {
-        let (slot, [tokens, requests, input_tokens, output_tokens]) = (refund.slot, refund.units);
+        let slot = refund.slot;
+        let [tokens, requests, input_tokens, output_tokens] = refund.units;
         Self { slot, tokens, requests, input_tokens, output_tokens }
     }
 }

@@ -1,51 +1,53 @@
-//! The messages of an external scaler of KEDA, as far as the gateway reads and writes them, each in its frame of gRPC.
+//! The gRPC-framed messages of a KEDA external scaler, limited to the fields that the gateway reads and writes.
 //!
-//! Source: `pkg/scalers/externalscaler/externalscaler.proto` of kedacore/keda.
+//! Source: `pkg/scalers/externalscaler/externalscaler.proto` in kedacore/keda.
 
 use prost::Message;
 use std::collections::BTreeMap;
 
-/// `ScaledObjectRef`.
+/// KEDA's `ScaledObjectRef` message.
 #[derive(Message)]
 struct ScaledObject {
     #[prost(btree_map = "string, string", tag = "3")]
     metadata: BTreeMap<String, String>,
 }
 
-/// `GetMetricsRequest`.
+/// KEDA's `GetMetricsRequest` message.
 #[derive(Message)]
 struct MetricsRequest {
     #[prost(message, optional, tag = "1")]
     object: Option<ScaledObject>,
 }
 
-/// `IsActiveResponse`.
+/// KEDA's `IsActiveResponse` message.
 #[derive(Message)]
 struct Active {
     #[prost(bool, tag = "1")]
     result: bool,
 }
 
-/// `GetMetricSpecResponse` and `GetMetricsResponse`.
+/// KEDA's `GetMetricSpecResponse` and `GetMetricsResponse` messages.
 #[derive(Message)]
 struct Metrics {
     #[prost(message, repeated, tag = "1")]
     metrics: Vec<Metric>,
 }
 
-/// `MetricSpec` and `MetricValue`.
+/// KEDA's `MetricSpec` and `MetricValue` messages.
 #[derive(Message)]
 struct Metric {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(int64, tag = "2")]
     value: i64,
-    /// The same, as later releases of KEDA would rather have it.
+    /// The value as a floating-point number, which later KEDA releases prefer.
     #[prost(double, tag = "3")]
     fraction: f64,
 }
 
-/// The `metadata` of the trigger that a request is about; none where it is no such request. That of `GetMetrics` has it one level down.
+/// Returns the trigger `metadata` from a request frame, or `None` if the frame is not a valid request.
+///
+/// Set `is_of_metrics` for a `GetMetrics` request, which nests the metadata one level deeper.
 pub fn metadata(frame: &[u8], is_of_metrics: bool) -> Option<BTreeMap<String, String>> {
     let (&[0, ..], message) = frame.split_first_chunk::<5>()? else { return None };
     let object =
@@ -53,17 +55,17 @@ pub fn metadata(frame: &[u8], is_of_metrics: bool) -> Option<BTreeMap<String, St
     object.map(|object| object.metadata)
 }
 
-/// The answer to `IsActive`.
+/// Encodes the response to `IsActive`.
 pub fn active(result: bool) -> Vec<u8> {
     frame(&Active { result })
 }
 
-/// The answer to `GetMetricSpec` or `GetMetrics`.
+/// Encodes the response to `GetMetricSpec` or `GetMetrics`.
 pub fn metric(name: &str, value: u32) -> Vec<u8> {
     frame(&Metrics { metrics: vec![Metric { name: name.to_owned(), value: value.into(), fraction: value.into() }] })
 }
 
-/// Shape: a byte that says it is not compressed, its length in four bytes, the message.
+/// Encodes a gRPC frame: a zero byte (uncompressed), the length in four bytes, and the message.
 fn frame(message: &impl Message) -> Vec<u8> {
     let length = u32::try_from(message.encoded_len()).unwrap_or(u32::MAX);
     [&[0][..], &length.to_be_bytes(), &message.encode_to_vec()].concat()

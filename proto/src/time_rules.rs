@@ -1,4 +1,4 @@
-//! Rules by time, to protobuf and back.
+//! Protobuf conversions for time rules (scheduled limits).
 
 use crate::limits::quota_kind;
 use crate::pb::{self, TimedValueKind, time_rules::Change, timed_subject::Subject};
@@ -151,7 +151,7 @@ impl TryFrom<pb::TimedKind> for TimedKind {
     type Error = DecodeError;
 
     fn try_from(of: pb::TimedKind) -> Result<Self, DecodeError> {
-        // A value that has no name here was written by a newer version.
+        // An unrecognized value was written by a newer version.
         let kind = TimedValueKind::try_from(of.kind).map_err(|_| DecodeError::UnknownEvent)?;
         if kind != TimedValueKind::Quota && of.quota != 0 {
             return Err(malformed("a value names a quota that it is none of"));
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_of_its_kind_and_of_something() {
+    fn a_value_needs_a_matching_kind_and_a_subject() {
         let of = || Some(pb::TimedSubject { subject: Some(Subject::Pool("m".to_owned())) });
         let kind = |kind: TimedValueKind| Some(pb::TimedKind { kind: kind.into(), quota: 0 });
         let whole = |kind, amount| pb::TimedSetting { of: of(), kind, rate: None, amount };

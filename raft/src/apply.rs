@@ -1,7 +1,7 @@
-//! Applies committed entries to the machine, and makes and takes its snapshots: openraft's state machine.
+//! The openraft state machine: applies committed entries to a [`Machine`], and creates and installs its snapshots.
 //!
-//! The machine, the place it has reached and the membership stand under one lock, so that a reader or a snapshot never
-//! sees one without the others. The lock is held for one entry at a time.
+//! One lock protects the machine, the last applied log position and the membership, so that readers and snapshots
+//! always see them in a consistent state. The lock is held for one entry at a time.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -12,11 +12,11 @@ use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 
 use crate::fault::Fault;
-use crate::machine::{Machine, Stop};
 use crate::snapshot::Snapshots;
+use crate::state_machine::{Machine, Stop};
 use crate::types::{Entry, LogId, Reply, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// The machine and how far it has come.
+/// The state machine, with the last applied log position and the membership at that position.
 #[derive(Debug)]
 struct State {
     machine: Box<dyn Machine>,
@@ -24,7 +24,7 @@ struct State {
     members: StoredMembership,
 }
 
-/// The machine as openraft and readers share it.
+/// A handle to the state machine that is shared between openraft and readers.
 #[derive(Clone, Debug)]
 pub(crate) struct Applier {
     state: Arc<RwLock<State>>,
@@ -33,52 +33,54 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    /// A machine that has applied nothing; openraft restores the newest snapshot into it.
+    /// Wraps a state machine that has not applied any entries. openraft later restores the latest snapshot into it.
     pub(crate) fn new(machine: Box<dyn Machine>, snapshots: Snapshots, fault: Fault) -> Self {
         let state = State { machine, applied: None, members: StoredMembership::default() };
         Self { state: Arc::new(RwLock::new(state)), snapshots, fault }
     }
 
-    /// Reads from the machine; no entry is applied meanwhile.
+    /// Calls `read` with the state machine. No entry is applied until `read` returns.
     pub(crate) fn with_machine<T>(&self, read: impl FnOnce(&dyn Machine) -> T) -> T {
-        // After a panic inside apply the node's part has ended; what stands there may still be looked at.
+        // A panic while applying an entry makes the node leave the cluster, but the state can still be inspected.
         read(&*self.state.read().unwrap_or_else(PoisonError::into_inner).machine)
     }
 
-    /// Where snapshots stand.
+    /// Returns the snapshot directory.
     pub(crate) fn snapshots(&self) -> &Snapshots {
         &self.snapshots
     }
 
-    /// The index of the last entry that was applied.
+    /// Returns the index of the last applied entry.
     pub(crate) fn applied(&self) -> Option<u64> {
         self.state.read().unwrap_or_else(PoisonError::into_inner).applied.map(|id| id.index)
     }
 
-    /// The members, as the applied entries made them.
+    /// Returns the membership as of the last applied entry.
     pub(crate) fn members(&self) -> StoredMembership {
         self.state.read().unwrap_or_else(PoisonError::into_inner).members.clone()
     }
 
-    /// The state as it is now, and what it covers.
+    /// Returns an in-memory snapshot of the current state, with the log position and membership that it covers.
     pub(crate) fn capture(&self) -> io::Result<Snapshot> {
-        let state = self.state.read().map_err(|_| self.failed("taking a snapshot", "an entry panicked"))?;
+        let state =
+            self.state.read().map_err(|_| self.failed("taking a snapshot", "applying a log entry caused a panic"))?;
         let meta = SnapshotMeta { last_log_id: state.applied, last_membership: state.members.clone() };
         Ok(Snapshot { meta, snapshot: state.machine.snapshot() })
     }
 
-    /// Applies one entry, which must be the next.
+    /// Applies one entry, which must be the next entry in the log.
     pub(crate) fn apply_one(&self, entry: Entry) -> io::Result<Reply> {
         let id = entry.log_id;
-        let mut state = self.state.write().map_err(|_| self.stopped(id, "an earlier entry panicked"))?;
+        let mut state = self.state.write().map_err(|_| self.stopped(id, "an earlier log entry caused a panic"))?;
         let state = &mut *state;
         let applied = match entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(payload) => {
                 let machine = &mut state.machine;
-                let (term, index) = (id.leader_id.term, id.index);
+                let term = id.leader_id.term;
+                let index = id.index;
                 let outcome = catch_unwind(AssertUnwindSafe(|| machine.apply(term, index, &payload.0)))
-                    .unwrap_or_else(|panic| Err(Stop::new(format!("it panicked: {}", panic_message(&*panic)))));
+                    .unwrap_or_else(|panic| Err(Stop::new(format!("panic: {}", panic_message(&*panic)))));
                 Some(outcome.map_err(|Stop(reason)| self.stopped(id, &reason))?)
             }
             EntryPayload::Membership(members) => {
@@ -91,14 +93,14 @@ impl Applier {
     }
 
     fn stopped(&self, id: LogId, reason: &str) -> io::Error {
-        io::Error::other(self.fault.end(format!("entry {} cannot be applied: {reason}", id.index)))
+        io::Error::other(self.fault.end(format!("failed to apply log entry {}: {reason}", id.index)))
     }
 
     fn failed(&self, doing: &str, error: impl std::fmt::Display) -> io::Error {
         io::Error::other(self.fault.end(format!("{doing} failed: {error}")))
     }
 
-    /// Encodes the state as it is now and writes it to disk.
+    /// Encodes the current state and writes it to disk.
     fn take_snapshot(&self) -> io::Result<Snapshot> {
         let taken = self.capture()?;
         let written = self.snapshots.write(&taken.meta, &taken.snapshot);
@@ -106,23 +108,26 @@ impl Applier {
         Ok(taken)
     }
 
-    /// Takes the machine back, or forward, to a snapshot.
+    /// Replaces the state with a snapshot, which can be older or newer than the current state.
     pub(crate) fn restore(&self, meta: &SnapshotMeta, body: &[u8]) -> io::Result<()> {
-        let mut state = self.state.write().map_err(|_| self.failed("restoring a snapshot", "an entry panicked"))?;
+        let mut state = self
+            .state
+            .write()
+            .map_err(|_| self.failed("restoring a snapshot", "applying a log entry caused a panic"))?;
         state.machine.restore(body).map_err(|stop| self.failed("restoring a snapshot", stop))?;
         state.applied = meta.last_log_id;
         state.members = meta.last_membership.clone();
         Ok(())
     }
 
-    /// Runs what blocks on the disk where it holds up nobody.
+    /// Runs disk I/O on the blocking thread pool, so that it does not delay other tasks.
     async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let applier = self.clone();
         let done = tokio::task::spawn_blocking(move || work(&applier)).await;
-        done.unwrap_or_else(|error| Err(self.failed("a snapshot", error)))
+        done.unwrap_or_else(|error| Err(self.failed("a snapshot task", error)))
     }
 }
 
@@ -157,7 +162,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
         let meta = meta.clone();
         self.blocking(move |applier| {
             let fail = |error| applier.failed("writing a snapshot", error);
-            // At start openraft hands back the very one that stands on disk.
+            // At startup, openraft installs the snapshot that is already on disk, so there is no need to rewrite it.
             if !applier.snapshots.newest_is(&meta).map_err(fail)? {
                 applier.snapshots.write(&meta, &body).map_err(fail)?;
             }
@@ -184,5 +189,5 @@ impl RaftSnapshotBuilder<TypeConfig> for Applier {
 
 fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("without a message")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }

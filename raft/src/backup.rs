@@ -1,17 +1,18 @@
-//! A backup of a group: the state of one member at one place in the log, in one file.
+//! Cluster backups. A backup is a single file that contains one member's state at one log position.
 //!
-//! File layout: magic (8 bytes), version (4), cluster id (16), CRC-32 of version and cluster id (4), then a snapshot as
-//! `snapshot.rs` writes it, with checksums of its own. Numbers are little endian. The machine's digest stands in the state.
+//! File layout, with sizes in bytes: magic (8), version (4), cluster ID (16), CRC-32 of the version and cluster ID (4),
+//! then a snapshot in the format of `snapshot.rs`, which has its own checksums. Numbers are little-endian. The state
+//! machine's digest is part of the encoded state.
 //!
-//! Version 2 has files beside the state, before the snapshot: their number (4), then for each the length of its name (4), that of its
-//! content (8), both, and the CRC-32 of both lengths, the name and the content (4).
+//! Version 2 stores additional files before the snapshot. The file count (4) comes first. Each file consists of the
+//! name length (4), the content length (8), the name, the content, and the CRC-32 of these four fields (4).
 
-use crate::machine::{Machine, Stop};
 use crate::snapshot;
+use crate::state_machine::{Machine, Stop};
 use crate::types::{NodeId, Snapshot};
 use std::collections::BTreeMap;
 
-/// Contents by name.
+/// File contents, keyed by file name.
 type Files = BTreeMap<String, Vec<u8>>;
 
 const MAGIC: &[u8; 8] = b"TKGWBACK";
@@ -23,18 +24,18 @@ const VERSION_WITH_FILES: u32 = 2;
 pub struct Backup {
     pub(crate) cluster_id: [u8; 16],
     pub(crate) snapshot: Snapshot,
-    /// What the log does not have and a cluster needs all the same, by names that whoever puts it here understands.
+    /// Additional files that the cluster needs but that are not in the log. The caller defines what their names mean.
     pub files: Files,
 }
 
 impl Backup {
-    /// The same with these files.
+    /// Returns this backup with its additional files replaced by `files`.
     #[must_use]
     pub fn with(self, files: Files) -> Self {
         Self { files, ..self }
     }
 
-    /// The file's content.
+    /// Encodes the backup as the contents of a backup file.
     pub fn encode(&self) -> Vec<u8> {
         let version = if self.files.is_empty() { VERSION } else { VERSION_WITH_FILES };
         let mut named = version.to_le_bytes().to_vec();
@@ -45,53 +46,58 @@ impl Backup {
         [MAGIC, &named[..], &crc, &files, &fixed, &header, &body].concat()
     }
 
-    /// Reads a file.
+    /// Decodes the contents of a backup file.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns an error if the file is not a backup, is truncated or corrupt, or has an unsupported format version.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let cut = || "it is too short for a backup".to_owned();
+        let cut = || "the file is too short to be a backup".to_owned();
         let (magic, rest) = bytes.split_first_chunk::<8>().ok_or_else(cut)?;
         if magic != MAGIC {
-            return Err("it is no backup of a cluster".to_owned());
+            return Err("the file is not a cluster backup".to_owned());
         }
         let (named, rest) = rest.split_first_chunk::<20>().ok_or_else(cut)?;
         let (crc, rest) = rest.split_first_chunk::<4>().ok_or_else(cut)?;
         if u32::from_le_bytes(*crc) != crc32fast::hash(named) {
-            return Err("its head does not match its checksum".to_owned());
+            return Err("the backup header does not match its checksum".to_owned());
         }
         let (version, cluster_id) = named.split_first_chunk::<4>().ok_or_else(cut)?;
         let version = u32::from_le_bytes(*version);
         let (files, rest) = match version {
             VERSION => (BTreeMap::new(), rest),
             VERSION_WITH_FILES => decode_files(rest)?,
-            _ => return Err(format!("it has version {version}, this build reads up to {VERSION_WITH_FILES}")),
+            _ => {
+                return Err(format!(
+                    "the backup has format version {version}, but this release supports only versions up to \
+                 {VERSION_WITH_FILES}"
+                ));
+            }
         };
         let cluster_id = cluster_id.try_into().map_err(|_| cut())?;
-        let snapshot = snapshot::decode(rest).map_err(|why| format!("its snapshot {why}"))?;
+        let snapshot = snapshot::decode(rest).map_err(|why| format!("the snapshot in the backup {why}"))?;
         Ok(Self { cluster_id, snapshot, files })
     }
 
-    /// The cluster that it was taken of.
+    /// Returns the ID of the cluster that was backed up.
     pub fn cluster_id(&self) -> [u8; 16] {
         self.cluster_id
     }
 
-    /// Term and index of the last entry that it covers.
+    /// Returns the term and index of the last log entry that the backup covers.
     pub fn last(&self) -> (u64, u64) {
         self.snapshot.meta.last_log_id.map_or((0, 0), |id| (id.leader_id.term, id.index))
     }
 
-    /// Who was in the group, and where they were reached.
+    /// Returns the ID and address of each cluster member at the time of the backup.
     pub fn members(&self) -> Vec<(NodeId, String)> {
         let nodes = self.snapshot.meta.last_membership.membership().nodes();
         nodes.map(|(&id, node)| (id, node.addr.clone())).collect()
     }
 
-    /// Takes the state up into a machine.
+    /// Restores the backed-up state into `machine`.
     ///
     /// # Errors
-    /// When the machine cannot read it.
+    /// Returns an error if the state machine cannot decode the state.
     pub fn restore_into<M: Machine>(&self, machine: &mut M) -> Result<(), Stop> {
         machine.restore(&self.snapshot.snapshot)
     }
@@ -111,9 +117,9 @@ fn encode_files(files: &Files) -> Vec<u8> {
     bytes
 }
 
-/// The files, and what comes after them.
+/// Decodes the additional files, and returns them with the remaining bytes.
 fn decode_files(bytes: &[u8]) -> Result<(Files, &[u8]), String> {
-    let cut = || "it is too short for a backup".to_owned();
+    let cut = || "the file is too short to be a backup".to_owned();
     let (count, mut rest) = bytes.split_first_chunk::<4>().ok_or_else(cut)?;
     let mut files = BTreeMap::new();
     for _ in 0..u32::from_le_bytes(*count) {
@@ -125,7 +131,7 @@ fn decode_files(bytes: &[u8]) -> Result<(Files, &[u8]), String> {
         let (crc, after) = after.split_first_chunk::<4>().ok_or_else(cut)?;
         let name = std::str::from_utf8(&whole[12..name_end]).unwrap_or_default().to_owned();
         if u32::from_le_bytes(*crc) != crc32fast::hash(whole) {
-            return Err("one of its files does not match its checksum".to_owned());
+            return Err("a file in the backup does not match its checksum".to_owned());
         }
         files.insert(name, whole[name_end..].to_vec());
         rest = after;
@@ -150,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_reads_back_as_it_was_written() {
+    fn a_backup_round_trips() {
         let read = Backup::decode(&backup().encode()).unwrap();
         assert_eq!((read.cluster_id(), read.last(), read.members()), ([7; 16], (3, 9), Vec::new()));
         assert_eq!(read.snapshot.snapshot, b"the state");
@@ -160,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_that_was_cut_or_changed_anywhere_is_refused() {
+    fn a_truncated_or_corrupted_backup_is_rejected() {
         for bytes in [backup().encode(), with_files().encode()] {
             for at in 0..bytes.len() {
                 let mut changed = bytes.clone();

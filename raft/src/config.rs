@@ -1,6 +1,6 @@
-//! What a node must know about its group: who it is, where its data lies, whom it talks to, and the timings.
+//! Cluster configuration: the node's ID, data directory, peers and timeouts.
 //!
-//! Plain values with defaults. Reading files and the environment is not done here but in `node/src/config.rs`.
+//! This module defines only plain values and their defaults. `node/src/config.rs` reads the files and the environment.
 
 use base::Problem;
 use serde::{Deserialize, Serialize};
@@ -10,45 +10,46 @@ use std::path::PathBuf;
 
 use crate::network::TlsFiles;
 
-/// How long a lease lasts. Not configurable: the ledger computes with it, so that it must be the same on every node.
+/// The duration of a lease. It is not configurable, because the ledger's calculations require the same value on every
+/// node.
 const LEASE_MS: u64 = 2_500;
 
-/// The longest that one contact with the leader and one commit take when all is well: two round trips of up to 300 ms. It only bounds
-/// `election_ms_max`, and nothing times out by it.
+/// The maximum time for one contact with the leader and one commit in a healthy cluster: two round trips of up to 300
+/// ms. This value only bounds `election_ms_max`, and is not used as a timeout.
 const CONTACT_AND_COMMIT_MS: u64 = 600;
 
-/// Everything this crate is configured by.
+/// The configuration of this crate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
-    /// Who this node is.
+    /// The node's identity and storage settings.
     pub node: Node,
-    /// How other nodes reach it.
+    /// The settings for connections between nodes.
     pub peer: Peer,
-    /// The group and its timings.
+    /// The cluster's initial members and timeouts.
     pub cluster: Cluster,
 }
 
-/// `[node]`: who this node is.
+/// The `[node]` section: the node's identity and storage settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Node {
-    /// The node's id in the group, from 1. Never used again once the node was removed.
+    /// The node's ID in the cluster, starting at 1. The ID of a removed node is never reused.
     pub id: u64,
-    /// Where the log, the snapshots, the journal and the embedded database lie.
+    /// The directory that contains the log, the snapshots, the journal and the embedded database.
     pub data_dir: PathBuf,
-    /// Where models may be changed.
+    /// The sources that can change the model configuration.
     pub models: ModelsFrom,
 }
 
-/// Where models may be changed.
+/// The sources that can change the model configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ModelsFrom {
-    /// In the nodes' files, and by command for all nodes.
+    /// Models can be changed in each node's configuration file, or for all nodes with a command.
     #[default]
     Cluster,
-    /// In the nodes' files alone.
+    /// Models can be changed only in each node's configuration file.
     File,
 }
 
@@ -58,22 +59,22 @@ impl Default for Node {
     }
 }
 
-/// `[peer]`: the listener for the other nodes.
+/// The `[peer]` section: settings for connections between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Peer {
-    /// Address of the gRPC listener. A group of one does not open it.
+    /// The address of the gRPC listener. A single-node cluster does not open this listener.
     pub listen: String,
-    /// `ID=HOST:PORT` of members that this node reaches elsewhere than where the group knows them: behind a translated
-    /// address, or through a proxy.
+    /// Address overrides (`ID=HOST:PORT`) for members that this node cannot reach at their registered address, e.g.
+    /// because they are behind NAT or a proxy.
     pub via: Vec<String>,
-    /// Whether the nodes prove to each other who they are.
+    /// The TLS mode, which determines whether nodes authenticate each other.
     pub tls: Tls,
-    /// PEM file with this node's certificate; its name is the node's id.
+    /// The PEM file that contains this node's certificate. The name in the certificate identifies the node by its ID.
     pub cert: String,
-    /// PEM file with this node's private key.
+    /// The PEM file that contains this node's private key.
     pub key: String,
-    /// PEM file with the certificate authority of the group.
+    /// The PEM file that contains the cluster's CA certificate.
     pub ca: String,
 }
 
@@ -90,35 +91,36 @@ impl Default for Peer {
     }
 }
 
-/// Whether the traffic between nodes is authenticated and encrypted.
+/// The TLS mode, which determines whether traffic between nodes is authenticated and encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Tls {
-    /// Plain text, on loopback only.
+    /// Traffic is sent in plaintext. This mode is allowed only on a loopback address.
     #[default]
     Off,
-    /// Both sides show a certificate of the group's authority.
+    /// Both sides present a certificate that is signed by the cluster's CA.
     Mutual,
 }
 
-/// `[cluster]`: the members a new group starts with, and the timings, which are the same on every node.
+/// The `[cluster]` section: the initial members of a new cluster, and timeouts that are the same on every node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Cluster {
-    /// `ID=HOST:PORT` of each first member; empty means this node alone. Counts only before the first membership
-    /// entry.
+    /// The initial members, each as `ID=HOST:PORT`. An empty list means that this node is the only member. The list is
+    /// ignored once the log has a membership entry.
     pub initial_members: Vec<String>,
-    /// True: this node waits until a running group takes it in (`gateway cluster add`); `initial_members` stays empty.
+    /// Whether this node waits to be added to a running cluster (`gateway cluster add`). If true, `initial_members`
+    /// must be empty.
     pub join: bool,
-    /// How often the leader sends a heartbeat.
+    /// The interval between the leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// The least wait before a node campaigns.
+    /// The minimum election timeout.
     pub election_ms_min: u64,
-    /// The longest wait before a node campaigns.
+    /// The maximum election timeout.
     pub election_ms_max: u64,
-    /// How long after its lease's end a node goes on queueing before a degraded mode starts.
+    /// The time for which a node keeps queueing requests after its lease expires, before it enters a degraded mode.
     pub degraded_after_ms: u64,
-    /// How many log entries lie between two snapshots.
+    /// The number of log entries between two snapshots.
     pub snapshot_entries: u64,
 }
 
@@ -136,20 +138,20 @@ impl Default for Cluster {
     }
 }
 
-/// One first member of the group.
+/// An initial member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its node id.
+    /// The member's node ID.
     pub id: u64,
-    /// Its peer address, `HOST:PORT`.
+    /// The member's peer address, as `HOST:PORT`.
     pub address: String,
 }
 
 impl Config {
-    /// The first members of the group, this node alone when none are named.
+    /// Returns the configured initial members, or only this node if none are configured.
     ///
     /// # Errors
-    /// Names each entry that is not `ID=HOST:PORT`.
+    /// Returns an error for each entry that does not have the format `ID=HOST:PORT`.
     pub fn members(&self) -> Result<Vec<Member>, Vec<Problem>> {
         if self.cluster.initial_members.is_empty() {
             return Ok(vec![Member { id: self.node.id, address: self.peer.listen.clone() }]);
@@ -161,29 +163,29 @@ impl Config {
                 Some(member) => members.push(member),
                 None => problems.push(Problem::new(
                     "cluster.initial_members",
-                    format!("`{text}` is not ID=HOST:PORT, as in 1=10.0.0.1:7081"),
+                    format!("`{text}` must have the format ID=HOST:PORT, e.g. 1=10.0.0.1:7081"),
                 )),
             }
         }
         if problems.is_empty() { Ok(members) } else { Err(problems) }
     }
 
-    /// Whether other nodes talk to this one: then it listens for them.
+    /// Returns whether this node has peers, and therefore needs a peer listener.
     pub(crate) fn has_peers(&self) -> bool {
         self.cluster.join || !self.cluster.initial_members.is_empty()
     }
 
-    /// The members that a new group begins with; none when this node joins another group.
+    /// Returns the initial members of a new cluster. The list is empty if this node joins an existing cluster.
     pub(crate) fn first_members(&self) -> Vec<(u64, String)> {
         if self.cluster.join {
             return Vec::new();
         }
-        // `validate` has named what cannot be read.
+        // `validate` has already reported any malformed entries.
         let members = self.members().unwrap_or_default();
         members.into_iter().map(|member| (member.id, member.address)).collect()
     }
 
-    /// The certificate files, where other nodes are shown any.
+    /// Returns the certificate files if this node has peers and uses mutual TLS.
     pub fn tls_files(&self) -> Option<TlsFiles> {
         let file = |name: &String| name.into();
         let Peer { cert, key, ca, .. } = &self.peer;
@@ -191,21 +193,21 @@ impl Config {
         has_any.then(|| TlsFiles { cert: file(cert), key: file(key), ca: file(ca) })
     }
 
-    /// Where this node reaches members elsewhere than where the group knows them.
+    /// Returns the address overrides from `peer.via`, keyed by node ID.
     pub(crate) fn detours(&self) -> BTreeMap<u64, String> {
-        // `validate` has named what cannot be read.
+        // `validate` has already reported any malformed entries.
         let members = self.peer.via.iter().filter_map(|text| member(text));
         members.map(|member| (member.id, member.address)).collect()
     }
 
-    /// Finds everything that is wrong.
+    /// Validates the configuration and returns all problems.
     pub fn validate(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
         if self.node.id == 0 {
-            problems.push(Problem::new("node.id", "ids begin with 1"));
+            problems.push(Problem::new("node.id", "must be 1 or greater"));
         }
         if self.node.data_dir.as_os_str().is_empty() {
-            problems.push(Problem::new("node.data_dir", "must name a directory"));
+            problems.push(Problem::new("node.data_dir", "must be a directory path"));
         }
         self.validate_peer(&mut problems);
         self.validate_members(&mut problems);
@@ -215,23 +217,31 @@ impl Config {
 
     fn validate_peer(&self, problems: &mut Vec<Problem>) {
         for text in self.peer.via.iter().filter(|text| member(text).is_none()) {
-            problems.push(Problem::new("peer.via", format!("`{text}` is not ID=HOST:PORT, as in 2=10.0.0.2:7081")));
+            problems.push(Problem::new(
+                "peer.via",
+                format!("`{text}` must have the format ID=HOST:PORT, e.g. 2=10.0.0.2:7081"),
+            ));
         }
         let address = self.peer.listen.parse::<SocketAddr>();
         if let Err(cause) = &address {
             let listen = &self.peer.listen;
-            problems.push(Problem::new("peer.listen", format!("`{listen}` is not an address with a port: {cause}")));
+            problems
+                .push(Problem::new("peer.listen", format!("`{listen}` is not a valid IP address and port: {cause}")));
         }
         match self.peer.tls {
             Tls::Off => {
                 if address.is_ok_and(|address| !address.ip().is_loopback()) {
-                    problems.push(Problem::new("peer.tls", "may be \"off\" only while peer.listen is on loopback"));
+                    problems
+                        .push(Problem::new("peer.tls", "can be \"off\" only if `peer.listen` is a loopback address"));
                 }
             }
             Tls::Mutual => {
                 for (name, value) in [("cert", &self.peer.cert), ("key", &self.peer.key), ("ca", &self.peer.ca)] {
                     if value.is_empty() {
-                        problems.push(Problem::new(format!("peer.{name}"), "must name a PEM file when tls is on"));
+                        problems.push(Problem::new(
+                            format!("peer.{name}"),
+                            "must be the path of a PEM file when `peer.tls` is enabled",
+                        ));
                     }
                 }
             }
@@ -245,17 +255,17 @@ impl Config {
         };
         let key = "cluster.initial_members";
         if self.cluster.join && !self.cluster.initial_members.is_empty() {
-            problems.push(Problem::new(key, "must be empty on a node that joins (cluster.join)"));
+            problems.push(Problem::new(key, "must be empty when `cluster.join` is true"));
         }
         if !members.iter().any(|member| member.id == self.node.id) {
-            problems.push(Problem::new(key, format!("does not hold this node, {}", self.node.id)));
+            problems.push(Problem::new(key, format!("must include this node (ID {})", self.node.id)));
         }
         for (at, member) in members.iter().enumerate() {
             if members[..at].iter().any(|other| other.id == member.id) {
-                problems.push(Problem::new(key, format!("names node {} twice", member.id)));
+                problems.push(Problem::new(key, format!("lists node {} twice", member.id)));
             }
             if members[..at].iter().any(|other| other.address == member.address) {
-                problems.push(Problem::new(key, format!("names {} twice", member.address)));
+                problems.push(Problem::new(key, format!("lists the address {} twice", member.address)));
             }
         }
     }
@@ -270,19 +280,22 @@ impl Cluster {
         ];
         for (name, value) in least {
             if value == 0 {
-                problems.push(Problem::new(format!("cluster.{name}"), "must be above 0"));
+                problems.push(Problem::new(format!("cluster.{name}"), "must be greater than 0"));
             }
         }
         if self.election_ms_max <= self.election_ms_min {
-            problems.push(Problem::new("cluster.election_ms_max", "must be above election_ms_min"));
+            problems.push(Problem::new("cluster.election_ms_max", "must be greater than `election_ms_min`"));
         }
         if self.election_ms_min < self.heartbeat_ms.saturating_mul(2) {
-            problems.push(Problem::new("cluster.election_ms_min", "must be at least twice heartbeat_ms"));
+            problems.push(Problem::new("cluster.election_ms_min", "must be at least twice `heartbeat_ms`"));
         }
-        // A lease must outlive a change of leader, or every failover would end every lease (decision 0003).
+        // A lease must outlast a leader election. Otherwise, all leases would expire in every failover (decision 0003).
         let most = (LEASE_MS - CONTACT_AND_COMMIT_MS) / 2;
         if self.election_ms_max >= most {
-            let message = format!("must be below {most}, so that a lease of {LEASE_MS} ms outlives a change of leader");
+            let message = format!(
+                "must be less than {most}, so that a leader election finishes before reserved capacity expires \
+                 ({LEASE_MS} ms)"
+            );
             problems.push(Problem::new("cluster.election_ms_max", message));
         }
     }
@@ -306,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn every_problem_is_found_at_once() {
+    fn all_problems_are_reported_together() {
         let mut config = Config::default();
         config.node.id = 0;
         config.peer.listen = "0.0.0.0:7081".into();
@@ -318,9 +331,9 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_no_address_is_named() {
+    fn an_invalid_member_address_is_reported() {
         let mut config = Config::default();
         config.cluster.initial_members = vec!["1:127.0.0.1".into()];
-        assert!(config.validate()[0].message.contains("`1:127.0.0.1` is not ID=HOST:PORT"));
+        assert!(config.validate()[0].message.contains("`1:127.0.0.1` must have the format ID=HOST:PORT"));
     }
 }

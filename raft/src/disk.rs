@@ -1,15 +1,16 @@
-//! The few file operations whose order decides what a power loss leaves behind.
+//! File operations whose order determines what survives a power loss.
 //!
-//! All of them go through `std::fs`, hence through libc: the power-loss test records them there.
+//! All operations use `std::fs` and therefore go through libc, where the power-loss test records them.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Writes a file so that after a crash either the old or the new content stands there, whole.
+/// Writes a file atomically, so that it has either the complete old or the complete new content after a crash.
 ///
 /// # Errors
-/// Whatever the file system says; the old content is untouched then.
+/// Returns an error if a file system operation fails. The old content is intact unless only the final directory sync
+/// failed.
 pub(crate) fn write_atomic(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     let mut file = File::create(&temporary)?;
@@ -21,15 +22,15 @@ pub(crate) fn write_atomic(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     sync_dir(parent(path))
 }
 
-/// Makes the names in a directory durable.
+/// Syncs a directory to make its entries durable.
 ///
 /// # Errors
-/// Whatever the file system says.
+/// Returns an error if the directory cannot be opened or synced.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// The directory a path stands in.
+/// Returns the directory that contains `path`.
 pub(crate) fn parent(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,

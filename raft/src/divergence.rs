@@ -1,7 +1,8 @@
-//! Compares this node's copy of the state with those of the others, and ends its part when it differs from a majority (L9).
+//! Compares this node's state with the other members' states, and leaves the cluster if it differs from the majority's
+//! state (L9).
 //!
-//! Digests can be compared where they were taken at the same place in the log, of the same form. Without a majority that agrees
-//! nobody can say who is wrong: then there is an alarm, and everybody goes on.
+//! Digests are comparable only if they have the same log position and format. If no majority agrees on a digest, there
+//! is no way to tell which node is wrong. In that case, an alert is raised and all nodes keep running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,21 +10,22 @@ use std::time::Duration;
 use crate::group::{Member, MemberStatus, Participant, Role};
 use crate::types::NodeId;
 
-/// How often a node compares itself with the others.
+/// The interval at which a node compares its state with the other members.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// What a comparison gave.
+/// The result of comparing state digests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Nobody is known to differ.
+    /// No difference was found between this node and the majority.
     Alike,
-    /// A majority agrees on another digest than this node's.
+    /// A majority agrees on a digest that differs from this node's digest.
     Differs { index: u64 },
-    /// Digests differ, and no majority agrees.
+    /// The digests differ, and no majority agrees on any of them.
     Unclear { index: u64 },
 }
 
-/// The newest place in the log at which every one of these was looked at; none when there is none, or their forms differ.
+/// Returns the latest log index for which all the given members have a digest. Returns `None` if there is no such
+/// index, or if their digest formats differ.
 pub fn common_mark(all: &[&MemberStatus]) -> Option<u64> {
     let (first, others) = all.split_first()?;
     let shared = first
@@ -33,7 +35,7 @@ pub fn common_mark(all: &[&MemberStatus]) -> Option<u64> {
     shared.max().copied()
 }
 
-/// Compares for as long as the node takes part.
+/// Compares digests periodically until the node leaves the cluster.
 pub(crate) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     loop {
         tokio::time::sleep(EVERY).await;
@@ -46,13 +48,18 @@ pub(crate) async fn watch(group: Participant, reporter: &jobs::Reporter) {
             Verdict::Alike => reporter.success(),
             Verdict::Differs { index } => {
                 group.leave(format!(
-                    "this node's ledger differs from that of a majority at index {index}: remove it, add a new one"
+                    "this node's state differs from the majority's at log index {index}; remove the node and add a \
+                     new one"
                 ));
                 return;
             }
             Verdict::Unclear { index } => {
-                reporter.failure(&"the nodes disagree");
-                tracing::error!(index, "ledgers differ, and no majority agrees: compare with `gateway cluster verify`");
+                reporter.failure(&"the cluster state differs between nodes");
+                tracing::error!(
+                    index,
+                    "the cluster state differs between nodes, and no majority agrees; run `gateway cluster verify` to \
+                     compare them"
+                );
             }
         }
     }
@@ -96,11 +103,11 @@ mod tests {
     }
 
     #[test]
-    fn who_differs_from_a_majority_is_told_so_and_nobody_else() {
+    fn only_a_node_that_differs_from_the_majority_is_notified() {
         let all = [voter(1, &[(64, 7), (128, 8)]), voter(2, &[(64, 7), (128, 8)]), voter(3, &[(64, 7), (128, 9)])];
         assert_eq!(judge(1, &all), Verdict::Alike);
         assert_eq!(judge(3, &all), Verdict::Differs { index: 128 });
-        // A learner that differs is wrong, too, and has no say.
+        // A learner can also be found to differ, but its digest does not count toward the majority.
         let with_learner = [voter(1, &[(64, 7)]), member(2, Role::Learner, &[(64, 9)])];
         assert_eq!(judge(1, &with_learner), Verdict::Alike);
         assert_eq!(judge(2, &with_learner), Verdict::Differs { index: 64 });
@@ -118,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_of_different_places_or_forms_are_not_compared() {
+    fn digests_of_different_positions_or_formats_are_not_compared() {
         let apart = [voter(1, &[(64, 7)]), voter(2, &[(128, 9)]), voter(3, &[(128, 9)])];
         assert_eq!(judge(1, &apart), Verdict::Alike);
         let mut older = [voter(1, &[(64, 7)]), voter(2, &[(64, 9)]), voter(3, &[(64, 9)])];

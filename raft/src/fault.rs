@@ -1,18 +1,19 @@
-//! Why this node has left the Raft group: the first fault wins, is logged once, and stays.
+//! Records why this node has left the cluster. Only the first fault is logged, and it is never cleared.
 
 use tokio::sync::watch;
 
-/// Remembers why this node can no longer take part; shared by everything that may find out.
+/// The reason why this node can no longer participate in the cluster. Every component that can detect a fault holds a
+/// clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Fault {
     message: watch::Sender<Option<String>>,
-    /// Makes the next syncs fail; only tests can set it.
+    /// A test-only switch that makes subsequent syncs fail.
     #[cfg(test)]
     pub(crate) syncs_fail: std::sync::Arc<std::sync::atomic::AtomicBool>,
 }
 
 impl Fault {
-    /// No fault so far.
+    /// Creates a handle with no recorded fault.
     pub(crate) fn new() -> Self {
         Self {
             message: watch::Sender::new(None),
@@ -21,7 +22,7 @@ impl Fault {
         }
     }
 
-    /// Ends this node's part, unless it has ended already; returns the reason that counts.
+    /// Makes this node leave the cluster, unless it has already left. Returns the first reason that was recorded.
     pub(crate) fn end(&self, message: impl Into<String>) -> String {
         let message = message.into();
         let mut counts = message.clone();
@@ -39,12 +40,12 @@ impl Fault {
         counts
     }
 
-    /// Why this node's part ended, if it did.
+    /// Returns the reason why this node left the cluster, if it has left.
     pub(crate) fn reason(&self) -> Option<String> {
         self.message.borrow().clone()
     }
 
-    /// The fault as an IO error, for calls that come after it.
+    /// Returns the recorded fault, if any, as an I/O error, so that later operations fail too.
     pub(crate) fn check(&self) -> std::io::Result<()> {
         match self.reason() {
             Some(reason) => Err(std::io::Error::other(reason)),
@@ -52,14 +53,14 @@ impl Fault {
         }
     }
 
-    /// Stands in for a disk that fails.
+    /// Simulates a disk failure if `syncs_fail` is set.
     #[cfg(test)]
     pub(crate) fn sync_may_fail(&self) -> std::io::Result<()> {
         let fails = self.syncs_fail.load(std::sync::atomic::Ordering::Relaxed);
-        if fails { Err(std::io::Error::other("the disk is gone")) } else { Ok(()) }
+        if fails { Err(std::io::Error::other("simulated disk failure")) } else { Ok(()) }
     }
 
-    /// Watches for the end.
+    /// Returns a receiver that is notified when a fault is recorded.
     pub(crate) fn watch(&self) -> watch::Receiver<Option<String>> {
         self.message.subscribe()
     }

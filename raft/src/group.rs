@@ -1,19 +1,20 @@
-//! A node's part in its group: the only way of this crate to consensus.
+//! A node's membership in the Raft cluster. This module is the crate's only interface to consensus.
 //!
-//! On the main path a batch of ledger operations enters through [`Participant::propose`] and comes back with its place in the
-//! log and what applying it gave. What an entry means is the machine's business; who may propose is the leader's.
+//! On the main path, a batch of ledger operations is submitted with [`Participant::propose`], which returns its log
+//! position and the result of applying it. The state machine interprets entries, and the leader decides what is
+//! proposed.
 
 pub mod certificates;
 pub mod clocks;
-pub mod confirm;
-mod distance;
 mod heartbeats;
+mod interrupted_change;
 mod members;
+pub mod membership_check;
 mod monitors;
+mod round_trip;
 pub mod settings;
 mod stalls;
 pub mod start;
-mod unfinished;
 mod watcher;
 
 use std::collections::BTreeMap;
@@ -41,10 +42,10 @@ use crate::backup::Backup;
 use crate::fault::Fault;
 use crate::identity::{ClusterId, Identity};
 use crate::leader::LeaderInbox;
-use crate::machine::{Applied, Machine};
 use crate::network::{self, AnswerSource, Dial, PeerCredentials, PeerService};
-use crate::replaced::{ReplacedClusters, ReplacementStatus};
+use crate::replaced_clusters::{ReplacedClusters, ReplacementStatus};
 use crate::snapshot::Snapshots;
+use crate::state_machine::{Applied, Machine};
 use crate::store::flusher::FsyncStats;
 use crate::store::{MAX_PAYLOAD_BYTES, Store};
 use crate::types::{NodeId, Payload, TypeConfig};
@@ -56,24 +57,27 @@ const CLOSING: Duration = Duration::from_secs(2);
 /// The interval at which a snapshot is requested until it exists. Local; no network is involved.
 const RETRIGGER: Duration = Duration::from_millis(50);
 
-/// The maximum time that a process at this node's own address may take to respond. Nothing is measured yet at startup; this covers the three round trips
-/// of a new connection up to 300 ms, and every start without such a process may have to wait for it.
+/// The timeout for a response from another process at this node's own address.
+///
+/// No round trips have been measured at startup. The value covers the three round trips of a new connection, at up to
+/// 300 ms each. Any startup without such a process might have to wait this long.
 const COPY_WITHIN: Duration = Duration::from_secs(1);
 
 /// The pause before the leader is looked up again. It starts after the failure, so distance cannot affect it.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-/// A running member of a group, and the machine that it drives; clones share it.
+/// A running cluster member and the state machine that it drives. Clones refer to the same member.
 #[derive(Debug)]
 pub struct Group<M> {
     own: Participant,
     machine: PhantomData<fn() -> M>,
 }
 
-/// A running member of a group, whatever machine it drives; clones share it. It runs until [`Self::shutdown`], even when the last
-/// clone is dropped.
+/// A running cluster member with any type of state machine. Clones refer to the same member, which runs until
+/// [`Self::shutdown`] is called, even if all clones are dropped.
 ///
-/// It hands out boxed futures: an `async fn` is compiled anew, with all of consensus, in every crate that awaits it.
+/// The methods return boxed futures, because an `async fn` would be compiled again, with all of the consensus code, in
+/// every crate that awaits it.
 #[derive(Clone, Debug)]
 pub struct Participant {
     inner: Arc<Inner>,
@@ -92,63 +96,63 @@ struct Inner {
     lock: std::sync::Mutex<Option<File>>,
     dial: Dial,
     peer_service: Arc<PeerService>,
-    /// The bound address of the listener for peers.
+    /// The address that the peer listener is bound to.
     peer: Option<SocketAddr>,
     stop_peers: watch::Sender<bool>,
-    confirmed: confirm::Confirmed,
+    confirmed: membership_check::Confirmed,
     clocks: clocks::Clocks,
     stalls: stalls::Stalls,
-    distances: distance::Distances,
-    /// Ledgers differ, and no majority says whose is right.
+    distances: round_trip::Distances,
+    /// Whether the members' ledgers differ and no majority agrees on any of them.
     ledgers_differ: AtomicBool,
     jobs: Jobs,
 }
 
-/// Why a proposal gave no result; named by what the caller does next.
+/// The reason why a proposal returned no result. The variants are distinguished by what the caller should do next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Nothing was written; ask the leader.
-    #[error("this node does not lead the group")]
+    /// This node is not the leader, and nothing was written. The caller should send the proposal to the leader.
+    #[error("this node is not the leader")]
     NotLeader {
-        /// Who does, as far as this node knows.
+        /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// The entry may or may not be, or become, part of the log; only the log shows.
+    /// The entry might be in the log, or might be added later. The outcome can be determined only from the log.
     #[error("the outcome of the proposal is unknown")]
     Indeterminate,
-    /// Nothing was written, and never will be by this process.
+    /// Nothing was written, and this process will not write any more entries.
     #[error("this node has left the Raft group: {0}")]
     Stopped(String),
-    /// Nothing was written; propose less at once.
-    #[error("the entry has {bytes} bytes, the limit is {limit}")]
+    /// The entry is too large, and nothing was written. The caller should propose smaller entries.
+    #[error("the log entry is {bytes} bytes, which exceeds the limit of {limit}")]
     TooLarge {
-        /// How long it is.
+        /// The size of the entry, in bytes.
         bytes: usize,
-        /// How long it may be.
+        /// The maximum size of an entry, in bytes.
         limit: usize,
     },
 }
 
-/// Where a member stands.
+/// A member's Raft progress and disk statistics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Metrics {
-    /// The newest term it knows.
+    /// The latest term that the member has seen.
     pub term: u64,
-    /// Who leads, as far as it knows.
+    /// The current leader, if known.
     pub leader: Option<NodeId>,
-    /// The index of the last entry in its log.
+    /// The index of the last entry in the member's log.
     pub last_log: Option<u64>,
-    /// The index of the last entry it knows to be committed.
+    /// The index of the last entry that is known to be committed.
     pub committed: Option<u64>,
-    /// The index of the last entry it applied.
+    /// The index of the last applied entry.
     pub applied: Option<u64>,
-    /// The index of the last entry its newest snapshot covers.
+    /// The index of the last entry that the latest snapshot covers.
     pub snapshot: Option<u64>,
-    /// The index of the last entry its log no longer holds.
+    /// The index of the last entry that was purged from the log.
     pub purged: Option<u64>,
-    /// How often the log was synced.
+    /// The number of times that the log has been synced to disk.
     pub fsync_count: u64,
-    /// How long that took in all, in microseconds.
+    /// The total duration of all syncs, in microseconds.
     pub fsync_sum_us: u64,
 }
 
@@ -167,16 +171,16 @@ impl<M> Deref for Group<M> {
 }
 
 impl<M: Machine> Group<M> {
-    /// Starts to take part with this machine: see [`Participant::start`].
+    /// Starts a cluster member that drives `machine`. See [`Participant::start`].
     ///
     /// # Errors
-    /// [`StartError`], one clear sentence each.
+    /// Returns a [`StartError`] if the member cannot start.
     pub async fn start(settings: impl Into<Settings>, machine: M) -> Result<Self, StartError> {
         let own = Participant::start(settings.into(), Box::new(machine)).await?;
         Ok(Self { own, machine: PhantomData })
     }
 
-    /// Reads from the machine as this node has applied it; nothing is applied meanwhile.
+    /// Calls `read` with this node's state machine. No entry is applied until `read` returns.
     pub fn with_machine<T>(&self, read: impl FnOnce(&M) -> T) -> T {
         self.inner.applier.with_machine(|machine| {
             let machine: &dyn std::any::Any = machine;
@@ -186,15 +190,18 @@ impl<M: Machine> Group<M> {
 }
 
 impl Participant {
-    /// Opens the data directory, takes up the machine's state from there and takes part in the group; makes a group of
-    /// one at the first start. A group of one leads itself, with everything applied, when this returns.
+    /// Opens the data directory, restores the state machine from it, and starts participating in the cluster.
+    ///
+    /// A node without peers creates a single-node cluster when it first starts. In a single-node cluster, the node is
+    /// the leader and has applied its entire log by the time this function returns.
     ///
     /// # Errors
-    /// [`StartError`], one clear sentence each.
+    /// Returns a [`StartError`] if the member cannot start.
     pub fn start(settings: Settings, machine: Box<dyn Machine>) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let fault = Fault::new();
-            let (on_append, on_fsync) = (settings.on_append.clone(), settings.on_fsync.clone());
+            let on_append = settings.on_append.clone();
+            let on_fsync = settings.on_fsync.clone();
             let stats = Arc::new(FsyncStats { on_append, on_fsync, ..FsyncStats::default() });
             let (tls, listening) = start::peer(&settings).await?;
             let opened = start::open(&settings, &fault, &stats).await?;
@@ -247,10 +254,10 @@ impl Participant {
                 peer_service,
                 peer,
                 stop_peers,
-                confirmed: confirm::Confirmed::new(),
+                confirmed: membership_check::Confirmed::new(),
                 clocks: clocks::Clocks::default(),
                 stalls: stalls::Stalls::default(),
-                distances: distance::Distances::new(settings.round_trip_max()),
+                distances: round_trip::Distances::new(settings.round_trip_max()),
                 ledgers_differ: AtomicBool::new(false),
                 jobs: jobs.clone(),
             };
@@ -274,24 +281,30 @@ impl Participant {
         })
     }
 
-    /// Asks the address at which the group knows this node, before it takes part in any election: another process that answers there is the node,
-    /// and this one has a copy of its data.
+    /// Checks whether another process is already running as this node, before this process takes part in any election.
+    ///
+    /// The check queries the node's registered address. If a different process responds, that process is the real node,
+    /// and this process was started from a copy of its data.
     async fn runs_elsewhere(&self, settings: &Settings) -> Option<StartError> {
         let Inner { dial, peer, .. } = &*self.inner;
-        let (node, address) = (settings.node_id, peer.and_then(|_| self.address_of(settings.node_id))?);
+        let node = settings.node_id;
+        let address = peer.and_then(|_| self.address_of(settings.node_id))?;
         let asked = network::status(dial, node, &address, false);
         let answer = tokio::time::timeout(COPY_WITHIN, asked).await.ok()?.ok()?;
         let is_other = !answer.process.is_empty() && answer.process != dial.pass.process();
         is_other.then(|| StartError::RunsElsewhere { node, address, path: settings.data_dir.clone() })
     }
 
-    /// Proposes an entry; returns its term and index, and what applying it gave, once it is committed and applied here.
+    /// Proposes an entry and waits until it is committed and applied on this node. Returns the entry's term and index,
+    /// and the result of applying it.
     ///
     /// # Errors
-    /// [`ProposeError`]. A caller that stops waiting must take the outcome as unknown, too.
+    /// Returns a [`ProposeError`] if the entry was rejected or its outcome is unknown. A caller that stops waiting must
+    /// also treat the outcome as unknown.
     pub fn propose(&self, payload: Vec<u8>) -> BoxFuture<'_, Result<(u64, u64, Applied), ProposeError>> {
         Box::pin(async move {
-            let (bytes, limit) = (payload.len(), MAX_PAYLOAD_BYTES);
+            let bytes = payload.len();
+            let limit = MAX_PAYLOAD_BYTES;
             if bytes > limit {
                 return Err(ProposeError::TooLarge { bytes, limit });
             }
@@ -306,14 +319,17 @@ impl Participant {
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                     Err(ProposeError::NotLeader { leader: forward.leader_id })
                 }
-                // The entry may have been written before consensus ended or another leader took over.
+                // The entry might have been written before Raft stopped or another leader took over.
                 Err(_) => Err(ProposeError::Indeterminate),
             }
         })
     }
 
-    /// Waits until this node's machine holds everything that was acknowledged anywhere before the call, so that a read
-    /// after it is linearizable; false when no majority confirms a leader, or this node stays behind, for `within`.
+    /// Waits until this node has applied every entry that was acknowledged on any node before the call, so that a
+    /// subsequent read is linearizable.
+    ///
+    /// Returns `false` if no majority confirms a leader within the timeout, or if this node then fails to catch up
+    /// within the same timeout.
     pub fn catches_up(&self, within: Duration) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let index = async {
@@ -326,7 +342,7 @@ impl Participant {
                     };
                     match index {
                         Some(index) => return index,
-                        // The leader may just be changing.
+                        // A leader change might be in progress.
                         None => tokio::time::sleep(ASK_AGAIN).await,
                     }
                 }
@@ -338,18 +354,18 @@ impl Participant {
         })
     }
 
-    /// Watches who leads.
+    /// Returns a receiver that tracks the current leader.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.clone()
     }
 
-    /// Watches for the moment in which this node leaves the Raft group: a message once a disk error or a fault of the machine ended
-    /// it. A shutdown is not such an end.
+    /// Returns a receiver that gets an error message when a disk error or a state machine fault makes this node leave
+    /// the cluster. A normal shutdown does not produce a message.
     pub fn fatal(&self) -> watch::Receiver<Option<String>> {
         self.inner.fault.watch()
     }
 
-    /// Has consensus panic.
+    /// Makes the Raft task panic.
     #[cfg(test)]
     pub(crate) async fn break_off(&self) {
         let _ = self.inner.raft.external_request(|_| panic!("on purpose")).await;
@@ -360,27 +376,27 @@ impl Participant {
         &self.inner.jobs
     }
 
-    /// Who this node is.
+    /// Returns this node's identity.
     pub fn identity(&self) -> &Identity {
         &self.inner.identity
     }
 
-    /// The cluster that this node belongs to, once it does.
+    /// Returns the ID of this node's cluster, or `None` if the node has not joined a cluster yet.
     pub fn cluster_id(&self) -> Option<[u8; 16]> {
         self.inner.peer_service.pass.cluster().get()
     }
 
-    /// Clusters that this node's took the place of.
+    /// Returns the clusters that this node's cluster has replaced.
     pub fn replaced(&self) -> Vec<([u8; 16], ReplacementStatus)> {
         self.inner.peer_service.pass.replaced().all()
     }
 
-    /// Whether a majority has lately counted this node in.
-    pub fn contact(&self) -> confirm::Contact {
-        if self.inner.peer.is_none() { confirm::Contact::Confirmed } else { self.inner.confirmed.contact() }
+    /// Returns whether a majority has recently confirmed this node's membership.
+    pub fn contact(&self) -> membership_check::Contact {
+        if self.inner.peer.is_none() { membership_check::Contact::Confirmed } else { self.inner.confirmed.contact() }
     }
 
-    /// Where this node stands now.
+    /// Returns this node's current Raft progress and disk statistics.
     pub fn metrics(&self) -> Metrics {
         let raft = self.inner.raft.metrics();
         let raft = raft.borrow_watched();
@@ -397,61 +413,64 @@ impl Participant {
         }
     }
 
-    /// The bound address of the listener for peers, if there is one.
+    /// Returns the address of the peer listener, if this node has one.
     pub fn peer_address(&self) -> Option<SocketAddr> {
         self.inner.peer
     }
 
-    /// The way to other members.
+    /// Returns the dialer for connections to other members.
     pub(crate) fn dial(&self) -> &Dial {
         &self.inner.dial
     }
 
-    /// Lets calls of peers reach this node's loop.
+    /// Connects the peer service to this node's leader loop.
     pub(crate) fn attach(&self, leader_inbox: LeaderInbox) {
-        // It is attached once, when the loop starts.
+        // The inbox is attached only once, when the loop starts.
         let _ = self.inner.peer_service.leader_inbox.set(leader_inbox);
     }
 
-    /// Lets peers fetch what this node keeps for them.
+    /// Registers the source of the stored responses that peers can fetch from this node.
     pub fn keep(&self, shelf: Arc<dyn AnswerSource>) {
-        // There is one, from the start on.
+        // The source is registered only once, at startup.
         let _ = self.inner.peer_service.shelf.set(shelf);
     }
 
-    /// Lets members exchange settings with this node.
+    /// Registers the settings that other members can exchange with this node.
     pub fn share(&self, settings: Arc<dyn network::Settings>) {
-        // There are those of one kind, from the start on.
+        // The settings are registered only once, at startup.
         let _ = self.inner.peer_service.settings.set(settings);
     }
 
-    /// Fetches what a member keeps under a name, as soon as it is there; nothing where there is none.
+    /// Fetches the data that a member stores under `name`, waiting until it is available. Returns `None` if the member
+    /// has no such data.
     ///
     /// # Errors
-    /// What the way to the member says; whether it has it is unknown then.
+    /// Returns an error if `node` is not a member or the request fails. In that case, it is unknown whether the node
+    /// has the data.
     pub fn fetch(&self, node: NodeId, name: [u8; 16]) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
         Box::pin(async move {
-            let address = self.address_of(node).ok_or_else(|| format!("node {node} is no member"))?;
+            let address = self.address_of(node).ok_or_else(|| format!("node {node} is not a cluster member"))?;
             let fetched = network::fetch(self.dial(), node, &address, name).await;
             fetched.map_err(|status| format!("node {node}: {}", status.message()))
         })
     }
 
-    /// The index of the last entry that this node has applied.
+    /// Returns the index of the last entry that this node has applied.
     pub fn applied_index(&self) -> u64 {
         self.inner.applier.applied().unwrap_or(0)
     }
 
-    /// Waits until this node has applied the entry; false when that takes too long.
+    /// Waits until this node has applied the entry at `index`. Returns `false` on timeout.
     pub(crate) async fn applied(&self, index: u64, within: Duration) -> bool {
         let wait = self.inner.raft.wait(Some(within));
         wait.applied_index_at_least(Some(index), "the caller's own entry").await.is_ok()
     }
 
-    /// Waits until this node, which leads `term`, has applied all that was logged before that term; false when it leads that no more.
+    /// Waits until this node, as the leader of `term`, has applied all entries from earlier terms. Returns `false` if
+    /// the term ends first.
     ///
-    /// Source: Ongaro, Ousterhout, "In search of an understandable consensus algorithm", section 8: a leader begins with an empty entry of
-    /// its own term. With that applied, so is everything before it.
+    /// A leader starts its term with an empty entry. Once that entry is applied, all earlier entries are applied too.
+    /// See Ongaro and Ousterhout, "In search of an understandable consensus algorithm", section 8.
     pub(crate) async fn has_caught_up_to_lead(&self, term: u64) -> bool {
         let wait = self.inner.raft.wait(None);
         let is_decided = |metrics: &openraft::RaftMetrics<TypeConfig>| {
@@ -461,21 +480,22 @@ impl Participant {
         wait.metrics(is_decided, "all entries of earlier terms").await.is_ok_and(|metrics| metrics.current_term == term)
     }
 
-    /// Takes a snapshot of everything applied so far; returns once it is on disk and counts.
+    /// Takes a snapshot of all applied entries, and returns once the snapshot is on disk and Raft has registered it.
     ///
     /// # Errors
-    /// [`ProposeError::Stopped`] when this node's part ended.
+    /// Returns [`ProposeError::Stopped`] if this node has left the cluster.
     pub fn snapshot_now(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
             let stopped = |error: String| ProposeError::Stopped(self.stopped().unwrap_or(error));
-            // The metrics of consensus lag behind the machine by a moment.
-            let (raft, applied) = (&self.inner.raft, self.inner.applier.applied());
+            // Read the index from the state machine, because the Raft metrics lag slightly behind it.
+            let raft = &self.inner.raft;
+            let applied = self.inner.applier.applied();
             loop {
                 raft.trigger().snapshot().await.map_err(|error| stopped(error.to_string()))?;
                 let wait = raft.wait(Some(RETRIGGER));
                 match wait.metrics(|m| m.snapshot.map(|id| id.index) >= applied, "a snapshot").await {
                     Ok(_) => return Ok(()),
-                    // The one asked for is left out while an earlier one, that covers less, is still being taken.
+                    // The trigger is ignored while an earlier snapshot that covers fewer entries is in progress.
                     Err(WaitError::Timeout(..)) => {}
                     Err(error) => return Err(stopped(error.to_string())),
                 }
@@ -483,15 +503,15 @@ impl Participant {
         })
     }
 
-    /// The state as this node has applied it, to be kept elsewhere.
+    /// Creates a backup of the state that this node has applied.
     ///
     /// # Errors
-    /// [`ProposeError::Stopped`] when this node's part ended, or belongs to no cluster yet.
+    /// Returns [`ProposeError::Stopped`] if this node has left the cluster or has not joined a cluster yet.
     pub fn backup(&self) -> BoxFuture<'_, Result<Backup, ProposeError>> {
         Box::pin(async move {
             let stopped = |error: String| ProposeError::Stopped(self.stopped().unwrap_or(error));
             let Some(cluster_id) = self.inner.peer_service.pass.cluster().get() else {
-                return Err(stopped("this node belongs to no cluster yet".to_owned()));
+                return Err(stopped("this node has not joined a cluster yet".to_owned()));
             };
             let applier = self.inner.applier.clone();
             let taken = tokio::task::spawn_blocking(move || applier.capture()).await;
@@ -501,42 +521,43 @@ impl Participant {
         })
     }
 
-    /// Reads what stands on this node's disk, where it holds up nobody.
+    /// Reads this node's log or snapshots on the blocking thread pool, so that other tasks are not delayed.
     pub(crate) async fn reading<T: Send + 'static, E: From<std::io::Error> + Send + 'static>(
         &self,
         read: impl FnOnce(&Store, &Snapshots) -> Result<T, E> + Send + 'static,
     ) -> Result<T, E> {
         let closed = || std::io::Error::other("this node has left the Raft group");
-        let (store, snapshots) = (self.inner.store.store().ok_or_else(closed)?, self.inner.applier.snapshots().clone());
+        let store = self.inner.store.store().ok_or_else(closed)?;
+        let snapshots = self.inner.applier.snapshots().clone();
         tokio::task::spawn_blocking(move || read(&store, &snapshots)).await.map_err(std::io::Error::other)?
     }
 
-    /// Ends this node's part, for a reason that its operator reads.
+    /// Makes this node leave the cluster. The reason is shown to the operator.
     pub fn leave(&self, reason: impl Into<String>) {
         self.inner.fault.end(reason);
     }
 
-    /// Whether this node takes part no more.
+    /// Returns whether this node has left the cluster or has been shut down.
     pub(crate) fn has_ended(&self) -> bool {
         self.stopped().is_some()
     }
 
-    /// Ends this node's part in good order; the data directory is free when this returns.
+    /// Shuts down this member gracefully. The data directory is unlocked by the time this function returns.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.inner.closing.store(true, Ordering::Release);
             self.inner.stop_peers.send_replace(true);
             if let Err(error) = self.inner.raft.shutdown().await {
-                tracing::warn!(%error, "consensus did not end in good order");
+                tracing::warn!(%error, "Raft did not shut down cleanly");
             }
             if !self.inner.store.closed(CLOSING).await {
-                tracing::warn!("the store is still being read after consensus ended");
+                tracing::warn!("the Raft log is still being read after shutdown");
             }
             self.inner.lock.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
         })
     }
 
-    /// The switch of a failing disk.
+    /// Returns the fault handle, which tests use to simulate a failing disk.
     #[cfg(test)]
     pub(crate) fn fault(&self) -> &Fault {
         &self.inner.fault
@@ -544,6 +565,6 @@ impl Participant {
 
     fn stopped(&self) -> Option<String> {
         let closing = self.inner.closing.load(Ordering::Acquire);
-        self.inner.fault.reason().or_else(|| closing.then(|| "it was shut down".to_owned()))
+        self.inner.fault.reason().or_else(|| closing.then(|| "the node was shut down".to_owned()))
     }
 }

@@ -1,7 +1,8 @@
-//! The log as an event log: what happened since an index, and the ledger as it was at one.
+//! Exposes the Raft log as an event log: lists the events since an index, and reconstructs the ledger at an index.
 //!
-//! Any member answers from its own disk. The past reaches back to the oldest snapshot from which the log goes on without a gap; a
-//! state in between is that snapshot with the entries applied that follow it, as every member applied them.
+//! Any member can serve these queries from its own disk. The history goes back to the oldest snapshot from which the
+//! log continues without a gap. A state between snapshots is reconstructed by applying the subsequent entries to a
+//! snapshot, just as every member applied them.
 
 use std::io;
 use std::ops::Range;
@@ -12,90 +13,91 @@ use ledger::entry::Entry;
 use ledger::state::{Digest, State};
 use openraft::EntryPayload;
 
-use crate::machine::Machine;
 use crate::snapshot::Snapshots;
+use crate::state_machine::Machine;
 use crate::store::Store;
 use crate::types::{self, NodeId};
 use crate::{Group, Replica};
 
-/// How much of the log is read at once.
+/// The maximum number of bytes in one read from the log.
 const READ_BYTES: usize = 1 << 20;
 
-/// One entry of the log that is committed.
+/// A committed log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// Its place.
+    /// The entry's log index.
     pub index: u64,
-    /// The term that it was appended in.
+    /// The term in which the entry was appended.
     pub term: u64,
-    /// What it says.
+    /// The entry's content.
     pub what: What,
 }
 
-/// What an entry says.
+/// The content of a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
-    /// A leader begins its term.
+    /// A leader started its term.
     Leads,
-    /// Who is in the group from here on, and whether each has a vote.
+    /// The new membership: each member's ID, its address, and whether it is a voter.
     Members(Vec<(NodeId, String, bool)>),
     /// Operations on the ledger.
     Ops(Entry),
 }
 
-/// The ledger as it was.
+/// The ledger at an earlier log index.
 #[derive(Debug)]
 pub struct Past {
     ledger: Replica,
-    /// The snapshot that the replay began with; none: it began with the first entry.
+    /// The index of the snapshot from which the replay started, or `None` if it started from the first entry.
     pub snapshot: Option<u64>,
 }
 
 impl Past {
-    /// The ledger then.
+    /// Returns the reconstructed ledger state.
     pub fn state(&self) -> &State {
         self.ledger.state()
     }
 
-    /// Its digest: what every member had at that index.
+    /// Returns the digest of the reconstructed state, which every member had at that index.
     pub fn digest(&self) -> Digest {
         self.state().digest()
     }
 }
 
-/// Why there is nothing to show.
+/// The reason why the requested history is unavailable.
 #[derive(Debug, thiserror::Error)]
 pub enum PastUnavailable {
-    /// The log does not reach back so far any more.
-    #[error("the log of this node does not reach back to index {asked}: the lowest that can be had is {lowest}")]
+    /// The requested index has been purged from the log.
+    #[error("log index {asked} is no longer available on this node; the oldest available index is {lowest}")]
     Purged {
-        /// What was asked for.
+        /// The requested index.
         asked: u64,
-        /// From here on everything is there.
+        /// The lowest index that is still available.
         lowest: u64,
     },
-    /// It has not happened yet.
-    #[error("the log of this node has come to index {applied}, not yet to {asked}")]
+    /// This node has not applied the requested index yet.
+    #[error("this node has applied the log up to index {applied} and has not reached index {asked} yet")]
     ToCome {
-        /// What was asked for.
+        /// The requested index.
         asked: u64,
-        /// The last entry that was applied.
+        /// The index of the last applied entry.
         applied: u64,
     },
-    /// The disk, or what stands on it.
-    #[error("the log cannot be read: {0}")]
+    /// A disk read failed, or the stored data is invalid.
+    #[error("failed to read the Raft log: {0}")]
     Io(#[from] io::Error),
 }
 
 impl Group<Replica> {
-    /// Committed entries from an index on, in order: at most `most`, and at least one unless none comes within `wait`.
+    /// Returns up to `most` committed entries in order, starting at index `from`. The list is empty only if no entry
+    /// arrives within `wait`.
     ///
     /// # Errors
-    /// [`PastUnavailable::Purged`], with the lowest index that may be named instead.
+    /// Returns [`PastUnavailable::Purged`], with the lowest available index, if the entry at `from` has been purged.
     pub fn events(&self, from: u64, most: usize, wait: Duration) -> BoxFuture<'_, Result<Vec<Event>, PastUnavailable>> {
         Box::pin(async move {
             if self.applied_index() < from {
-                // What does not come in time is not there.
+                // A timeout is not an error, and results in an empty list.
                 let _ = self.applied(from, wait).await;
             }
             let end = (self.applied_index() + 1).min(from.saturating_add(most as u64));
@@ -110,10 +112,11 @@ impl Group<Replica> {
         })
     }
 
-    /// The ledger as it was when the entry at `index` had been applied.
+    /// Reconstructs the ledger as it was right after the entry at `index` was applied.
     ///
     /// # Errors
-    /// [`PastUnavailable`].
+    /// Returns [`PastUnavailable`] if the index has been purged or has not been applied yet, or if the data cannot be
+    /// read.
     pub fn at(&self, index: u64) -> BoxFuture<'_, Result<Past, PastUnavailable>> {
         Box::pin(async move {
             let applied = self.applied_index();
@@ -125,14 +128,15 @@ impl Group<Replica> {
     }
 }
 
-/// The last index that the log no longer holds.
+/// Returns the index of the last purged entry.
 fn purged(store: &Store) -> io::Result<Option<u64>> {
     Ok(store.ends()?.0.map(|id| id.index))
 }
 
 fn read(store: &Store, range: Range<u64>) -> Result<Vec<Event>, PastUnavailable> {
     let events = store.entries(range, READ_BYTES)?.into_iter().map(|entry| {
-        let (index, term) = (entry.log_id.index, entry.log_id.leader_id.term);
+        let index = entry.log_id.index;
+        let term = entry.log_id.leader_id.term;
         let what = match entry.payload {
             EntryPayload::Blank => What::Leads,
             EntryPayload::Normal(payload) => What::Ops(proto::decode(&payload.0).map_err(io::Error::other)?),
@@ -148,7 +152,7 @@ fn listed(members: &types::Membership) -> Vec<(NodeId, String, bool)> {
     members.nodes().map(|(&id, node)| (id, node.addr.clone(), voters.contains(&id))).collect()
 }
 
-/// Takes up the newest snapshot that is not beyond `index`, and applies what follows it up to there.
+/// Restores the latest snapshot at or before `index`, and applies the subsequent entries up to and including `index`.
 fn replay(store: &Store, snapshots: &Snapshots, index: u64) -> Result<Past, PastUnavailable> {
     let purged = purged(store)?;
     let goes_on = |snapshot: &u64| purged.is_none_or(|purged| *snapshot >= purged);
@@ -170,7 +174,8 @@ fn replay(store: &Store, snapshots: &Snapshots, index: u64) -> Result<Past, Past
             return Err(io::Error::other(format!("entry {next} is missing")).into());
         }
         for entry in entries {
-            let (at, term) = (entry.log_id.index, entry.log_id.leader_id.term);
+            let at = entry.log_id.index;
+            let term = entry.log_id.leader_id.term;
             next = at + 1;
             if let EntryPayload::Normal(payload) = entry.payload {
                 ledger.apply(term, at, &payload.0).map_err(stopped)?;

@@ -1,7 +1,7 @@
-//! Who this node is: cluster, number and disk, in one small file beside the store.
+//! The node's identity: its cluster ID, node ID and store UUID, saved in a small file next to the store.
 //!
-//! It is written once, after the store's first open succeeded. A store without it, or it without its store, is a disk
-//! that was lost or mixed up, and the node refuses to start.
+//! The file is first written after the store has been opened successfully for the first time. A store without the file,
+//! or a file without its store, means that a disk was lost or swapped. The node then fails to start.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,16 +10,16 @@ use std::path::Path;
 use crate::disk;
 use crate::types::NodeId;
 
-/// The file's name within the data directory.
+/// The name of the identity file in the data directory.
 pub(crate) const FILE: &str = "identity";
 
 const VERSION: &str = "1";
 
-/// The id of the cluster that a node belongs to, once it does. Clones share it.
+/// The ID of the node's cluster, which is unset until the node joins a cluster. Clones share the value.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterId(std::sync::Arc<std::sync::OnceLock<[u8; 16]>>);
 
-/// What the identity file names as long as the node belongs to no cluster.
+/// The cluster ID in the identity file of a node that has not joined a cluster yet.
 pub(crate) const NO_CLUSTER: [u8; 16] = [0; 16];
 
 impl ClusterId {
@@ -35,28 +35,29 @@ impl ClusterId {
         self.0.get().copied()
     }
 
-    /// It is set once; the file beside the store is written before.
+    /// Sets the cluster ID unless it is already set. The caller must write the identity file first.
     pub(crate) fn set(&self, cluster: [u8; 16]) {
         let _ = self.0.set(cluster);
     }
 }
 
-/// Names a node, its cluster and its disk.
+/// The identifiers of a node, its cluster and its store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// 16 random bytes, drawn when the cluster was first started and on every restore from a backup.
+    /// The cluster ID: 16 random bytes that are generated when the cluster first starts and on every restore from a
+    /// backup.
     pub cluster_id: [u8; 16],
-    /// This node's number within the cluster.
+    /// The node's ID in the cluster.
     pub node_id: NodeId,
-    /// 16 random bytes, drawn when this node's store was made.
+    /// The store UUID: 16 random bytes that are generated when the node's store is created.
     pub store_uuid: [u8; 16],
 }
 
 impl Identity {
-    /// Reads the identity of a data directory; none if it has never been written.
+    /// Reads the identity file. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// A message that says what is wrong with the file.
+    /// Returns an error if the file cannot be read or is invalid.
     pub(crate) fn read(path: &Path) -> Result<Option<Self>, String> {
         let text = match fs::read_to_string(path) {
             Ok(text) => text,
@@ -66,13 +67,14 @@ impl Identity {
         parse(&text).map(Some)
     }
 
-    /// Writes the identity, whole or not at all.
+    /// Writes the identity file atomically.
     ///
     /// # Errors
-    /// Whatever the file system says.
+    /// Returns an error if a file system operation fails.
     pub(crate) fn write(&self, path: &Path) -> std::io::Result<()> {
         let mut text = String::new();
-        let (cluster, store) = (hex::encode(self.cluster_id), hex::encode(self.store_uuid));
+        let cluster = hex::encode(self.cluster_id);
+        let store = hex::encode(self.store_uuid);
         let node = self.node_id;
         let body = format!("version = {VERSION}\ncluster = {cluster}\nnode = {node}\nstore = {store}\n");
         text.push_str(&body);
@@ -82,22 +84,25 @@ impl Identity {
 }
 
 fn parse(text: &str) -> Result<Identity, String> {
-    let (body, crc) = text.rsplit_once("crc = ").ok_or("it has no checksum")?;
-    let crc = u32::from_str_radix(crc.trim(), 16).map_err(|_| "its checksum cannot be read")?;
+    let (body, crc) = text.rsplit_once("crc = ").ok_or("the checksum is missing")?;
+    let crc = u32::from_str_radix(crc.trim(), 16).map_err(|_| "the checksum is malformed")?;
     if crc != crc32fast::hash(body.as_bytes()) {
-        return Err("its checksum does not match".to_owned());
+        return Err("the checksum does not match".to_owned());
     }
     let field = |name: &str| {
         body.lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(" = "))
-            .ok_or_else(|| format!("the field {name} is missing"))
+            .ok_or_else(|| format!("the field `{name}` is missing"))
     };
     if field("version")? != VERSION {
-        return Err(format!("it has version {}, this build reads {VERSION}", field("version")?));
+        return Err(format!(
+            "the file has format version {}, but this release supports version {VERSION}",
+            field("version")?
+        ));
     }
     Ok(Identity {
         cluster_id: bytes16(field("cluster")?)?,
-        node_id: field("node")?.parse().map_err(|_| "the field node is not a number")?,
+        node_id: field("node")?.parse().map_err(|_| "the field `node` is not a number")?,
         store_uuid: bytes16(field("store")?)?,
     })
 }
@@ -112,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_reads_back_as_it_was_written() {
+    fn an_identity_round_trips() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
         let identity = Identity { cluster_id: [1; 16], node_id: 7, store_uuid: [0xfe; 16] };
@@ -122,12 +127,12 @@ mod tests {
     }
 
     #[test]
-    fn an_edited_identity_is_refused() {
+    fn an_edited_identity_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
         Identity { cluster_id: [1; 16], node_id: 7, store_uuid: [2; 16] }.write(&path).unwrap();
         let text = fs::read_to_string(&path).unwrap().replace("node = 7", "node = 8");
         fs::write(&path, text).unwrap();
-        assert_eq!(Identity::read(&path), Err("its checksum does not match".to_owned()));
+        assert_eq!(Identity::read(&path), Err("the checksum does not match".to_owned()));
     }
 }

@@ -1,22 +1,27 @@
-//! Numbers the starts of a node, so that each life of its process has a number that only grows. Steps are drawn at random: a process that was
-//! started from a copy of the data has another number than the next one of the original, and never passes for it.
+//! Assigns an increasing incarnation number to each start of a node's process.
+//!
+//! The increments are random. A process that starts from a copy of the data therefore gets a different number than the
+//! original's next process, and is not mistaken for it.
 
 use std::io;
 use std::path::Path;
 
-/// A step is at most so long: 2^44 starts have room.
+/// The maximum increment, which leaves room for 2^44 starts.
 const STEP_MAX: u64 = 1 << 20;
 
-/// Notes one more start in the node's data directory, and gives its number.
+/// Records a new start in the node's data directory, and returns its incarnation number.
 ///
-/// Shape: the number in decimal digits, in the file `starts`.
+/// The number is stored in decimal in the `starts` file.
 ///
 /// # Errors
-/// When the file cannot be read or written, or holds no number.
+/// Returns an error if the file cannot be read or written, or does not contain a number.
 pub fn next(data_dir: &Path) -> io::Result<u64> {
     let path = data_dir.join("starts");
     let before = match std::fs::read_to_string(&path) {
-        Ok(text) => text.trim().parse().map_err(|_| io::Error::other(format!("{} holds no number", path.display())))?,
+        Ok(text) => text
+            .trim()
+            .parse()
+            .map_err(|_| io::Error::other(format!("{} does not contain a number", path.display())))?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         Err(error) => return Err(error),
     };
@@ -27,7 +32,8 @@ pub fn next(data_dir: &Path) -> io::Result<u64> {
     Ok(start)
 }
 
-/// Says how many starts there were: a restored ledger knows of starts that this directory does not.
+/// Sets the last incarnation number. A restore needs this, because the restored ledger knows of starts that the
+/// directory has not recorded.
 pub(crate) fn set(data_dir: &Path, starts: u64) -> io::Result<()> {
     crate::disk::write_atomic(&data_dir.join("starts"), &[starts.to_string().as_bytes()])
 }

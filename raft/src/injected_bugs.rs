@@ -1,24 +1,27 @@
-//! What a test build of this crate breaks on purpose, beside what `base::faults` says. Compiled only into the tests of this crate and
-//! with the cargo feature `sabotage`, which nothing that is shipped has.
+//! Deliberate bugs for test builds of this crate, in addition to the bugs in `base::faults`.
+//!
+//! This module is compiled only for this crate's tests and with the Cargo feature `sabotage`, which no shipped build
+//! enables.
 
 #[cfg(feature = "sabotage")]
 use base::faults::are_on;
 #[cfg(feature = "sabotage")]
 use ledger::rules::Rules;
 
-/// The environment variable that names what is broken.
+/// The environment variable that selects the deliberate bug.
 pub(crate) const SABOTAGE: &str = "GATEWAYD_SABOTAGE";
 
-/// Acknowledge without `sync_data`.
+/// The name of the bug that acknowledges writes without calling `sync_data`.
 pub(crate) const SKIP_SYNC: &str = "skip-sync";
 
-/// Whether a commit is acknowledged before it is safe.
+/// Returns whether writes are acknowledged before they are durable.
 pub(crate) fn is_sync_skipped() -> bool {
     static IS_SKIPPED: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
     *IS_SKIPPED.get_or_init(|| std::env::var(SABOTAGE).is_ok_and(|named| named == SKIP_SYNC))
 }
 
-/// The rules of leases, without the one that is switched off: `rule-a` to `rule-g`, `rule-k`, `rule-u`; `clock-from-zero` is rule (s).
+/// Returns the lease rules without the disabled rule, if any. `rule-a` to `rule-g`, `rule-k` and `rule-u` disable the
+/// rule with that letter, and `clock-from-zero` disables rule (s).
 #[cfg(feature = "sabotage")]
 pub(crate) fn rules() -> Rules {
     if are_on("clock-from-zero") {

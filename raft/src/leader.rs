@@ -1,26 +1,29 @@
-//! The leader at work: gathers what nodes say, lets the policy plan one entry, proposes it, and sends the replies.
+//! The leader loop: collects messages from nodes, lets the policy plan one entry, proposes the entry, and sends the
+//! replies.
 //!
-//! While one entry is on its way to the disks, messages gather for the next: that is the group commit, without a timer.
-//! When a majority is far away, several entries are in flight instead (`pipeline`).
-//! Every node runs this loop; it does something only while the node leads. What is decided stands in `ledger::policy`.
+//! While one entry is being written to disk, messages accumulate for the next entry. This provides group commit without
+//! a timer. If a majority is far away, several entries are in flight instead (`pipeline`).
+//!
+//! Every node runs this loop, but it is active only while the node is the leader. The decision logic is in
+//! `ledger::policy`.
 
-mod parts;
+mod entry_split;
 mod pipeline;
 
 use crate::group::{Group, Leadership, ProposeError, Role};
 use crate::ledger_time::LedgerTime;
-use crate::machine::Machine;
 use crate::network::{LeaderConnection, Routes, propose};
 use crate::replica::Replica;
+use crate::state_machine::Machine;
 use crate::store::MAX_PAYLOAD_BYTES;
 use base::clock;
+use entry_split::PartOutcomes;
 use futures_util::future::BoxFuture;
 use ledger::entry::{Applied, Contact, Entry, LogPos, Op, Outcome, Reply};
 use ledger::model::NodeId;
 use ledger::policy::{Config, Plan, Policy};
 use ledger::state::State;
 use ledger::time::{Boot, Stamp};
-use parts::PartOutcomes;
 use pipeline::{Completed, Pipeline};
 use std::fmt;
 use std::sync::Arc;
@@ -29,7 +32,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
-/// Messages taken into one round, which bounds an entry's size.
+/// The maximum number of contacts in one round, which bounds the size of an entry.
 const CONTACTS_MAX: usize = 64;
 
 /// The interval at which the leader checks that only voters own shares of pools. Local; no network is involved.
@@ -38,24 +41,26 @@ const OWNERS_EVERY_US: u64 = 1_000_000;
 /// The time for which the loop sleeps when nothing is due. Any message wakes it.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// Why operations gave no outcome; named by what the caller does next.
+/// The reason why proposed operations returned no outcomes. The variants are distinguished by what the caller should do
+/// next.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unproposed {
-    /// Nothing happened; ask the leader.
-    #[error("this node does not lead the group")]
+    /// This node is not the leader, and no operation was applied. The caller should retry with the leader.
+    #[error("this node is not the leader")]
     NotLeader {
-        /// Who does, as far as this node knows.
+        /// The current leader, if known.
         leader: Option<u64>,
     },
-    /// It may or may not have happened.
+    /// The operations might or might not have been applied.
     #[error("the outcome is unknown")]
     Indeterminate,
-    /// Nothing happened, and nothing will.
+    /// No operation was applied, and this node can no longer propose operations.
     #[error("this node has left the Raft group: {0}")]
     Stopped(String),
 }
 
-/// The way to the leader of a group, and to this node's copy of its ledger. Clones share it.
+/// A handle for sending messages to the cluster's leader and reading this node's copy of the ledger. Clones share the
+/// same state.
 #[derive(Clone)]
 pub struct Leader {
     group: Group<Replica>,
@@ -77,10 +82,11 @@ enum Message {
     Ops(Vec<Op>, OutcomeSender),
 }
 
-/// Takes an entry's index and its outcomes.
+/// The channel that receives the index of an entry and the outcomes of its operations.
 type OutcomeSender = oneshot::Sender<Result<(u64, Vec<Outcome>), Unproposed>>;
 
-/// Where messages for the leader are left: this node's own, and those of others while this node leads.
+/// The leader loop's inbox. It receives this node's messages, and also other nodes' messages while this node is the
+/// leader.
 #[derive(Clone)]
 pub(crate) struct LeaderInbox {
     inbox: mpsc::UnboundedSender<Message>,
@@ -104,7 +110,7 @@ impl LeaderInbox {
     }
 
     pub(crate) fn contact(&self, contact: Contact) {
-        // The loop ends only with the process.
+        // The loop runs until the process exits, so a send error can be ignored.
         let _ = self.inbox.send(Message::Contact(Box::new(contact)));
     }
 
@@ -115,15 +121,17 @@ impl LeaderInbox {
     }
 }
 
-/// Takes the replies for this node.
+/// A callback that receives the leader's replies to this node.
 pub type OnReply = Box<dyn Fn(Reply) + Send + Sync>;
 
-/// The maximum time that a node waits for its copy of the ledger to apply its own proposal. That takes at most three round trips on an open
-/// connection, a fraction of this at any supported distance.
+/// The maximum time that a node waits for its copy of the ledger to apply its own proposal.
+///
+/// This takes at most three round trips on an open connection, which is a fraction of the timeout at any supported
+/// distance.
 const CATCH_UP: Duration = Duration::from_secs(2);
 
 impl Leader {
-    /// Starts the loop beside a member of a group.
+    /// Starts the leader loop for a cluster member.
     pub fn start(group: Group<Replica>, config: Config, on_reply: OnReply) -> Self {
         let clock = group.with_machine(Replica::clock);
         let on_reply = Arc::new(on_reply);
@@ -155,23 +163,25 @@ impl Leader {
         Self { group, leader_inbox, connection, clock, waiting, inversion_us_max }
     }
 
-    /// Sends a node's message on its way. Whether it arrived shows in the reply, if there is one.
+    /// Sends a contact to the leader. Only a reply, if there is one, confirms that the contact arrived.
     pub fn contact(&self, contact: Contact) {
         if self.leader_inbox.leads() { self.leader_inbox.contact(contact) } else { self.connection.send(&contact) }
     }
 
-    /// Changes when another node leads, or a new connection to the leader stands: messages from before may be lost.
+    /// Returns a receiver that is notified when the leader changes or a new connection to the leader is established.
+    /// Earlier messages might have been lost.
     pub fn reconnected(&self) -> watch::Receiver<()> {
         self.connection.renewed()
     }
 
-    /// Has operations proposed by whoever leads, and waits for what they gave; this node's copy has them then.
+    /// Proposes operations through the current leader and returns their outcomes, after waiting for this node's copy of
+    /// the ledger to apply them.
     ///
     /// # Errors
-    /// See [`Unproposed`].
+    /// Returns an [`Unproposed`] error if the operations were not applied or their outcome is unknown.
     pub fn propose(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<Vec<Outcome>, Unproposed>> {
         Box::pin(async move {
-            // A node that takes no part any more does not learn who leads.
+            // A node that has left the cluster no longer learns about leader changes.
             if let Some(why) = self.group.fatal().borrow().clone() {
                 return Err(Unproposed::Stopped(why));
             }
@@ -181,24 +191,25 @@ impl Leader {
             else {
                 return self.leader_inbox.propose(ops).await.map(|(_, outcomes)| outcomes);
             };
-            let (mut outcomes, mut last) = (Vec::with_capacity(ops.len()), 0);
-            for part in parts::cut(ops, parts::OPS_BYTES_MAX) {
+            let mut outcomes = Vec::with_capacity(ops.len());
+            let mut last = 0;
+            for part in entry_split::cut(ops, entry_split::OPS_BYTES_MAX) {
                 let done = propose(self.group.dial(), leader, &address, part.ops).await;
-                // Once a part of it is done, nobody can say that nothing happened.
+                // If an earlier part was committed, the error must not claim that nothing was applied.
                 let done = done.map_err(|error| if last > 0 { Unproposed::Indeterminate } else { error });
                 let (index, more) = done?;
                 outcomes.extend(more);
                 last = index;
             }
             if !self.group.applied(last, CATCH_UP).await {
-                tracing::warn!(index = last, "this node lags behind what the leader has done for it");
+                tracing::warn!(index = last, "this node has not yet applied the leader's latest changes for it");
             }
             Ok(outcomes)
         })
     }
 
-    /// Waits until a read of this node's copy is linearizable: it then holds all that was acknowledged before the call,
-    /// on any node. False when no majority can be asked.
+    /// Waits until this node's ledger includes everything that was acknowledged on any node before the call, so that a
+    /// read is linearizable. Returns `false` if no majority is reachable.
     pub fn catches_up(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             #[cfg(feature = "sabotage")]
@@ -209,33 +220,34 @@ impl Leader {
         })
     }
 
-    /// Reads this node's copy of the ledger, however old it is.
+    /// Calls `read` with this node's copy of the ledger, which might be stale.
     pub fn with_state<T>(&self, read: impl FnOnce(&State) -> T) -> T {
         self.group.with_machine(|replica| read(replica.state()))
     }
 
-    /// Ledger time now, as this node would stamp it.
+    /// Returns the current ledger time according to this node's clock.
     pub fn stamp(&self) -> Stamp {
         self.clock.with(|clock| clock.stamp(Boot(clock::boot_us())))
     }
 
-    /// Requests that wait over the cluster, by pool and effective priority; empty elsewhere than on the leader.
+    /// Returns the number of queued requests in the cluster, by pool and effective priority. The list is empty unless
+    /// this node is the leader.
     pub fn waiting(&self) -> Vec<(ledger::model::PoolId, Vec<u64>)> {
         self.waiting.borrow().clone()
     }
 
-    /// The worst priority inversion while this node led; see [`Policy::inversion_us_max`].
+    /// Returns the longest priority inversion while this node was the leader. See [`Policy::inversion_us_max`].
     pub fn inversion_max(&self) -> Duration {
         Duration::from_micros(self.inversion_us_max.load(Ordering::Relaxed))
     }
 
-    /// The member this loop runs beside.
+    /// Returns the cluster member that this loop belongs to.
     pub fn group(&self) -> &Group<Replica> {
         &self.group
     }
 }
 
-/// The loop's own things.
+/// The state of the leader loop.
 struct Rounds {
     routes: Routes,
     group: Group<Replica>,
@@ -246,16 +258,16 @@ struct Rounds {
     on_reply: Arc<OnReply>,
     depths: watch::Sender<Vec<(ledger::model::PoolId, Vec<u64>)>>,
     inversion_us_max: Arc<AtomicU64>,
-    /// When it is next looked who owns the shares of pools.
+    /// The time of the next check of which nodes own pool shares.
     owners_due: Boot,
-    /// The last attempt to have another node lead.
+    /// The most recent attempt to transfer leadership to another node.
     stepping_aside: Option<JoinHandle<()>>,
-    /// The term this node leads in, once it has begun it.
+    /// The term in which this node is the leader. It is set once the node has started leading in that term.
     term: Option<u64>,
     pipeline: Pipeline,
 }
 
-/// Operations of somebody who waits for their outcomes, and where these begin.
+/// A caller that waits for the outcomes of its operations, and the position of these operations in the plan.
 struct PendingOps {
     first: usize,
     count: usize,
@@ -269,7 +281,8 @@ impl Rounds {
         }
     }
 
-    /// Waits for a message or until something is due, then takes whatever else is there; none when nobody listens.
+    /// Waits until a message arrives or a timer is due, and then collects the other pending messages. Returns `None` if
+    /// the inbox is closed.
     async fn gather(&mut self) -> Option<(Vec<Contact>, Vec<Message>)> {
         self.wait_for_pipeline().await;
         let due = self.due();
@@ -288,7 +301,8 @@ impl Rounds {
                 None
             }
         };
-        let (mut contacts, mut ops) = (Vec::new(), Vec::new());
+        let mut contacts = Vec::new();
+        let mut ops = Vec::new();
         let mut next = first;
         while let Some(message) = next {
             match message {
@@ -366,27 +380,32 @@ impl Rounds {
         self.publish_queues();
     }
 
-    /// Begins to lead once this node's ledger is where the last leader left it: a process that has just started may lead before that, and
-    /// would count time from where its copy stands. False when another one leads by then.
+    /// Starts leading in `term` once this node's ledger has caught up with the previous leader's. Returns `false` if
+    /// leadership changes first.
+    ///
+    /// A process that has just started can be elected before it has caught up. Without the wait, it would continue
+    /// ledger time from its outdated copy.
     async fn begin_term(&mut self, term: u64) -> bool {
         if !self.group.has_caught_up_to_lead(term).await {
             return false;
         }
-        let (now, last) = (Boot(clock::boot_us()), self.group.with_machine(|replica| replica.state().stamp()));
+        let now = Boot(clock::boot_us());
+        let last = self.group.with_machine(|replica| replica.state().stamp());
         self.clock.with(|clock| clock.lead(term, last, now));
         self.policy.begin_term(term, now);
         self.term = Some(term);
         true
     }
 
-    /// Shares of pools are owned by those who vote, and led is the group by one who stays.
+    /// Reassigns pool shares to the current voters, and starts a leadership transfer if this node is leaving.
     fn share_out(&mut self, now: Boot, plan: &mut Plan) {
         if now < self.owners_due {
             return;
         }
         self.owners_due = Boot(now.0 + OWNERS_EVERY_US);
         let own = self.group.identity().node_id;
-        // One attempt at a time: two successors would take the lead from each other, and from whoever has it.
+        // Run one transfer at a time. Otherwise, two successors would take leadership from each other and from the
+        // current leader.
         let is_under_way = self.stepping_aside.as_ref().is_some_and(|attempt| !attempt.is_finished());
         if !is_under_way && self.group.with_machine(|replica| replica.is_leaving(own)) {
             let group = self.group.clone();
@@ -403,7 +422,8 @@ impl Rounds {
         }));
     }
 
-    /// Has the log take what was planned, in several entries where one would be too long. The result has the position of the last one.
+    /// Commits the planned operations, split into several entries if they do not fit in one. The result has the log
+    /// position of the last entry.
     async fn commit(&mut self, entry: &Entry, payload: Vec<u8>) -> Result<Applied, ProposeError> {
         match self.group.propose(payload).await {
             Err(ProposeError::TooLarge { .. }) => {}
@@ -411,15 +431,15 @@ impl Rounds {
         }
         let mut gathered = PartOutcomes::new(entry.ops.len());
         let mut last = 0;
-        for part in parts::cut(entry.ops.clone(), parts::OPS_BYTES_MAX) {
+        for part in entry_split::cut(entry.ops.clone(), entry_split::OPS_BYTES_MAX) {
             let (part, of) = gathered.next(part, entry);
             let (_, index, applied) = match self.group.propose(proto::encode(&part)).await {
-                // One operation, which no entry can hold: it does nothing, and the others go on.
+                // This single operation is too large for any entry. Skip it and continue with the others.
                 Err(error @ ProposeError::TooLarge { .. }) => {
-                    tracing::error!(%error, "an operation is left out of the log");
+                    tracing::error!(%error, "an operation was omitted from the Raft log");
                     continue;
                 }
-                // Once a part of it is done, nobody can say that nothing happened.
+                // If an earlier part was committed, the error must not claim that nothing was applied.
                 done => done.map_err(|error| if last > 0 { ProposeError::Indeterminate } else { error })?,
             };
             if applied.void {
@@ -457,7 +477,7 @@ impl Rounds {
         others.iter().for_each(|reply| self.routes.send(reply));
         own.into_iter().for_each(|reply| (self.on_reply)(reply));
         let result = result.map_err(|error| {
-            tracing::warn!(%error, "an entry was not committed");
+            tracing::warn!(%error, "failed to commit a log entry");
             match error {
                 ProposeError::NotLeader { leader } => Unproposed::NotLeader { leader },
                 ProposeError::Stopped(why) => Unproposed::Stopped(why),
@@ -485,7 +505,7 @@ impl Rounds {
     }
 }
 
-/// Reads the ledger that the next entry will be applied to.
+/// Calls `read` with the ledger state that the next entry will be applied to.
 fn with_planned_state<T>(group: &Group<Replica>, pipeline: &Pipeline, read: impl FnOnce(&State) -> T) -> T {
     match pipeline.state() {
         Some(state) => read(state),

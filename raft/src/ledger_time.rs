@@ -1,7 +1,8 @@
-//! Ledger time as this node knows it.
+//! This node's view of ledger time.
 //!
-//! What a process has learned is kept for the next one: the machine's boot clock runs on, so that to ledger time the process only stood
-//! still, and limits lose nothing by its absence if it leads then (decision 0004). After a restart of the machine the log alone has it.
+//! The clock's state is saved for the next process. The machine's boot clock keeps running across a process restart, so
+//! the restart looks like a pause in ledger time. If the restarted node becomes the leader, limits lose no refill for
+//! the downtime (decision 0004). After a machine reboot, ledger time is recovered only from the log.
 
 use crate::disk;
 use base::clock;
@@ -19,14 +20,15 @@ const VERSION: u8 = 1;
 /// The interval at which the ledger time is saved if it has changed. Local; no network is involved.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Within a term a clock goes further by less than this without being kept anew.
+/// The minimum advance of the clock offset within a term that causes the clock to be saved again.
 const NEAR_US: i64 = 10_000;
 
-/// Ledger time, learned from what this node applies. Clones share it.
+/// The ledger clock, which is derived from the entries that this node applies. Clones share the clock.
 #[derive(Clone, Debug)]
 pub(crate) struct LedgerTime(Arc<Mutex<LedgerClock>>);
 
-/// Shape: one byte of version, bincode; in the file `clock`. One that cannot be read is as none.
+/// The contents of the `clock` file: a version byte followed by this struct in bincode. An unreadable file is treated
+/// as missing.
 #[derive(Serialize, Deserialize)]
 struct Kept {
     boot_id: String,
@@ -35,26 +37,28 @@ struct Kept {
 }
 
 impl LedgerTime {
-    /// Knows nothing yet.
+    /// Creates a clock that has not observed any entries.
     pub(crate) fn new() -> Self {
         Self(Arc::new(Mutex::new(LedgerClock::new(Stamp(0), Boot(clock::boot_us()), crate::rules()))))
     }
 
-    /// Goes on from what the last process has kept in this directory, and keeps there what it learns. Within a runtime.
+    /// Creates a clock that resumes from the state that the previous process saved in `data_dir`, and keeps saving its
+    /// state there. Must be called within a Tokio runtime.
     pub(crate) fn kept_in(data_dir: &Path, jobs: &Jobs) -> Self {
-        let (time, path) = (Self::new(), data_dir.join(FILE));
+        let time = Self::new();
+        let path = data_dir.join(FILE);
         let known = Kept::load(&path);
         if let Some(known) = known {
             time.with(|clock| clock.go_on_from(known));
         }
-        // A full disk has its own finding. Without the file, the clock resumes from the log.
+        // A full disk is reported separately. Without the file, the clock resumes from the log.
         let job = Job::new("clock-file").reported_elsewhere().outlives_stores();
         let state = (Arc::downgrade(&time.0), path, known.unwrap_or_default());
         jobs.supervise(job, state, |(clock, path, kept), reporter| Box::pin(keep(clock, path, kept, reporter)));
         time
     }
 
-    /// Works on the clock; what is behind its lock stays whole when a thread panics beside it.
+    /// Calls `work` with the locked clock. Lock poisoning is ignored, because a panic leaves the clock consistent.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T {
         work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -100,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_process_goes_on_on_the_same_boot_alone() {
+    fn the_next_process_resumes_the_clock_only_on_the_same_boot() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
         assert_eq!(Kept::load(&path), None);
@@ -121,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_process_learns_is_kept() {
+    async fn the_clock_state_is_persisted() {
         let dir = tempfile::tempdir().unwrap();
         let time = LedgerTime::kept_in(dir.path(), &Jobs::default());
         time.with(|clock| clock.observe(3, Stamp(900_000_000), Boot(1_000)));

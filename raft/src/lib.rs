@@ -1,27 +1,28 @@
-//! Carries the ledger: its log and votes in sled, consensus by openraft, and the way from a node to the leader.
+//! Replicates the ledger. Stores the Raft log and votes in sled, runs consensus with openraft, and connects each node
+//! to the leader.
 
 mod apply;
 mod backup;
-pub mod compare;
 pub mod config;
 mod disk;
+pub mod divergence;
 mod fault;
-#[cfg(any(test, feature = "sabotage"))]
-mod faults;
 pub mod group;
+pub mod history;
 mod identity;
+pub mod incarnation;
+#[cfg(any(test, feature = "sabotage"))]
+mod injected_bugs;
 pub mod leader;
 mod ledger_time;
-pub mod machine;
 pub mod metrics;
 mod network;
-pub mod past;
-mod replaced;
+pub mod recovery;
+mod replaced_clusters;
 pub mod replica;
-pub mod rescue;
 pub mod shares;
 mod snapshot;
-pub mod starts;
+pub mod state_machine;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -32,17 +33,17 @@ pub use backup::Backup;
 pub use group::Group;
 pub use identity::Identity;
 pub use leader::{Leader, Unproposed};
-pub use machine::{Applied, Machine, Stop};
 pub use network::{AnswerSource, KnownSetting, Setting, Settings, SettingsMessage, TlsFiles, Version, node_named_in};
-pub use replaced::ReplacementStatus;
+pub use replaced_clusters::ReplacementStatus;
 pub use replica::{Replica, Versions};
+pub use state_machine::{Applied, Machine, Stop};
 pub use store::MAX_PAYLOAD_BYTES;
 pub use types::NodeId;
 
-/// The rules of leases that are in force: every one, but in a build that is broken on purpose.
+/// Returns the lease rules that are in effect. All rules apply, except in a build that is broken on purpose.
 pub fn rules() -> ledger::rules::Rules {
     #[cfg(feature = "sabotage")]
-    return faults::rules();
+    return injected_bugs::rules();
     #[cfg(not(feature = "sabotage"))]
     ledger::rules::Rules::ALL
 }

@@ -1,7 +1,7 @@
-//! Prometheus metrics of a member of a group: where it stands in the log, and how fast its disk is.
+//! Prometheus metrics for a cluster member's log progress and disk latency.
 //!
-//! Filled when they are asked for, except for the two histograms, which the thread that syncs feeds. Who keeps the
-//! registry is the caller's business.
+//! Values are collected at scrape time, except for the two histograms, which the sync thread updates. The caller owns
+//! the registry.
 
 use crate::group::{LatencyHook, Participant, Settings};
 use prometheus::core::{Collector, Desc};
@@ -10,11 +10,12 @@ use prometheus::{Counter, GaugeVec, Histogram, HistogramOpts, IntGauge, IntGauge
 use std::sync::Arc;
 use std::time::Duration;
 
-/// From a disk that only acknowledges (50 µs) to one that is about to fail.
+/// The histogram buckets for disk latency, from a disk that only acknowledges writes (50 µs) to a disk that is about to
+/// fail.
 const DISK_BUCKETS: [f64; 14] =
     [0.000_05, 0.0001, 0.0002, 0.0004, 0.0008, 0.0016, 0.0032, 0.0064, 0.0128, 0.05, 0.1, 0.5, 1.0, 5.0];
 
-/// How long the disk takes. Made before the group, which feeds it.
+/// Disk latency histograms. They are created before the cluster member that updates them.
 #[derive(Clone, Debug)]
 pub struct DiskTimes {
     append: Histogram,
@@ -22,10 +23,10 @@ pub struct DiskTimes {
 }
 
 impl DiskTimes {
-    /// Makes the two histograms, and registers them.
+    /// Creates and registers the append and fsync histograms.
     ///
     /// # Errors
-    /// When the registry has one of that name.
+    /// Returns an error if the registry already has a metric with the same name.
     pub fn new(registry: &Registry) -> prometheus::Result<Self> {
         let histogram = |name: &str, help: &str| {
             let histogram = Histogram::with_opts(HistogramOpts::new(name, help).buckets(DISK_BUCKETS.to_vec()))?;
@@ -35,13 +36,13 @@ impl DiskTimes {
         Ok(Self {
             append: histogram(
                 "tokligence_raft_append_seconds",
-                "time from appending to the log until that is on disk, with the wait for the sync before it",
+                "Time from appending a Raft log entry until it is on disk, including the wait for the previous sync.",
             )?,
-            fsync: histogram("tokligence_raft_fsync_seconds", "time of one sync of the log")?,
+            fsync: histogram("tokligence_raft_fsync_seconds", "Duration of one fsync of the Raft log.")?,
         })
     }
 
-    /// Has a group's disk timed.
+    /// Returns `settings` with hooks that record disk latency in these histograms.
     #[must_use]
     pub fn on(&self, settings: Settings) -> Settings {
         Settings { on_append: Some(hook(&self.append)), on_fsync: Some(hook(&self.fsync)), ..settings }
@@ -53,7 +54,7 @@ fn hook(histogram: &Histogram) -> LatencyHook {
     LatencyHook(Arc::new(move |us| histogram.observe(Duration::from_micros(us).as_secs_f64())))
 }
 
-/// Where a member of a group stands.
+/// The gauges that report a cluster member's status.
 struct MemberGauges {
     group: Participant,
     term: IntGauge,
@@ -70,25 +71,46 @@ struct MemberGauges {
 /// Registers the gauges of a running member.
 ///
 /// # Errors
-/// When the registry has one of that name.
+/// Returns an error if the registry already has a metric with the same name.
 pub fn register(registry: &Registry, group: &Participant) -> prometheus::Result<()> {
     registry.register(Box::new(MemberGauges {
         group: group.clone(),
-        term: IntGauge::new("tokligence_raft_term", "newest term this node knows")?,
-        is_leader: IntGauge::new("tokligence_raft_is_leader", "1 while this node leads the group")?,
-        last_log: IntGauge::new("tokligence_raft_last_log_index", "last entry of this node's log")?,
-        committed: IntGauge::new("tokligence_raft_commit_index", "last entry this node knows to be committed")?,
-        applied: IntGauge::new("tokligence_raft_applied_index", "last entry this node applied")?,
-        snapshot: IntGauge::new("tokligence_raft_snapshot_index", "last entry this node's newest snapshot covers")?,
+        term: IntGauge::new("tokligence_raft_term", "Latest Raft term seen by this node.")?,
+        is_leader: IntGauge::new(
+            "tokligence_raft_is_leader",
+            "Leader status of this node: 1 if it is the cluster leader, otherwise 0.",
+        )?,
+        last_log: IntGauge::new("tokligence_raft_last_log_index", "Index of the last entry in this node's Raft log.")?,
+        committed: IntGauge::new(
+            "tokligence_raft_commit_index",
+            "Index of the last committed Raft log entry, as seen by this node.",
+        )?,
+        applied: IntGauge::new(
+            "tokligence_raft_applied_index",
+            "Index of the last Raft log entry applied by this node.",
+        )?,
+        snapshot: IntGauge::new(
+            "tokligence_raft_snapshot_index",
+            "Index of the last Raft log entry included in this node's latest snapshot.",
+        )?,
         certificates: IntGaugeVec::new(
-            Opts::new("tokligence_certificate_expires_seconds", "when each certificate for other nodes ends"),
+            Opts::new(
+                "tokligence_certificate_expires_seconds",
+                "Expiration time of each peer TLS certificate, as a Unix timestamp.",
+            ),
             &["file"],
         )?,
         clocks: GaugeVec::new(
-            Opts::new("tokligence_clock_ahead_seconds", "wall clock of each node, ahead of those of a majority"),
+            Opts::new(
+                "tokligence_clock_ahead_seconds",
+                "Clock offset of each node from the majority of nodes. Positive values mean that the clock is ahead.",
+            ),
             &["node"],
         )?,
-        stalled: Counter::new("tokligence_stalled_seconds_total", "time in which this process stood still")?,
+        stalled: Counter::new(
+            "tokligence_stalled_seconds_total",
+            "Total time during which this process was stalled or paused.",
+        )?,
     }))
 }
 
@@ -121,7 +143,7 @@ impl Collector for MemberGauges {
             let file = ending.key.trim_start_matches("peer.");
             self.certificates.with_label_values(&[file]).set(i64::try_from(ending.ends).unwrap_or(i64::MAX));
         }
-        // Who is no member any more has none.
+        // Drop the series of nodes that are no longer members.
         self.clocks.reset();
         for (node, ahead_us) in self.group.clocks().ahead_us {
             self.clocks.with_label_values(&[node.to_string()]).set(ahead_us as f64 / 1e6);
@@ -140,7 +162,7 @@ mod tests {
     use crate::tests::{Tape, quick};
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_member_shows_where_it_stands_and_how_fast_its_disk_is() {
+    async fn a_member_reports_its_log_progress_and_disk_latency() {
         let dir = tempfile::tempdir().unwrap();
         let registry = Registry::new();
         let times = DiskTimes::new(&registry).unwrap();
@@ -155,7 +177,7 @@ mod tests {
         assert_eq!(value("tokligence_raft_term"), term as f64);
         assert_eq!(value("tokligence_raft_is_leader"), 1.0);
         for name in ["last_log", "commit", "applied"] {
-            // Consensus tells of its progress a moment after it answered.
+            // Raft updates its metrics shortly after it responds to the proposal.
             let told = async {
                 while value(&format!("tokligence_raft_{name}_index")) < index as f64 {
                     tokio::task::yield_now().await;

@@ -1,6 +1,8 @@
-//! Work on the data directory of a node that does not run: a restore from a backup, and the recovery of a group that lost
-//! its quorum for good. Both leave a group of one member with a cluster id of its own, so that no member of the old group is
-//! ever taken in again; other nodes join it with new ids.
+//! Offline operations on a stopped node's data directory: restoring a backup, and recovering a cluster that has
+//! permanently lost its quorum.
+//!
+//! Both operations create a single-node cluster with a new cluster ID, so that members of the old cluster can never
+//! rejoin. Other nodes join with new node IDs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,68 +21,70 @@ use crate::config::Config;
 use crate::fault::Fault;
 use crate::group::start::{self, StartError};
 use crate::identity::{self, Identity};
-use crate::machine::Machine;
-use crate::replaced::{ReplacedClusters, ReplacementStatus};
+use crate::incarnation;
+use crate::replaced_clusters::{ReplacedClusters, ReplacementStatus};
 use crate::snapshot::Snapshots;
-use crate::starts;
+use crate::state_machine::Machine;
 use crate::store::Store;
 use crate::types::{LogId, Membership, Node, NodeId, SnapshotMeta, StoredMembership, Vote};
 
-/// How much of the log is read at once.
+/// The maximum number of bytes in one read from the log.
 const READ_BYTES: usize = 1 << 20;
 
-/// How long the last readers of a store may take.
+/// The maximum time to wait for the last readers of a store.
 const CLOSING: Duration = Duration::from_secs(5);
 
-/// Where a node's data stands, and how other nodes will reach it.
+/// A node's data directory, ID and peer address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The data directory.
     pub data_dir: PathBuf,
-    /// The node's id.
+    /// The node's ID.
     pub node: NodeId,
-    /// Its peer address.
+    /// The node's peer address.
     pub addr: String,
 }
 
 impl Place {
-    /// The place of the node that a configuration is for.
+    /// Returns the data directory, ID and peer address of the node that `config` describes.
     pub fn of(config: &Config) -> Self {
-        let (node, listen) = (config.node.id, config.peer.listen.clone());
+        let node = config.node.id;
+        let listen = config.peer.listen.clone();
         let own = config.members().unwrap_or_default().into_iter().find(|member| member.id == node);
         Self { data_dir: config.node.data_dir.clone(), node, addr: own.map_or(listen, |member| member.address) }
     }
 }
 
-/// What a node has on its disk.
+/// A summary of the data on a node's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskContents {
-    /// The cluster that it belongs to.
+    /// The ID of the node's cluster.
     pub cluster_id: [u8; 16],
-    /// Who it is.
+    /// The node's ID.
     pub node: NodeId,
-    /// The members that it knows, and whether each has a vote.
+    /// The members that the node knows of: each member's ID, its address, and whether it is a voter.
     pub members: Vec<(NodeId, String, bool)>,
-    /// Term and index of the last entry in its log. Of several survivors, the one with the largest lost least.
+    /// The term and index of the last log entry. Among several surviving nodes, the node with the highest value has
+    /// lost the least data.
     pub last: (u64, u64),
-    /// The digest of the ledger with all of the log applied.
+    /// The digest of the ledger after the entire log is applied.
     pub digest: u128,
 }
 
-/// A group that begins anew.
+/// The cluster that a recovery or a restore created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewGroup {
-    /// Its id, drawn at random.
+    /// The new, randomly generated cluster ID.
     pub cluster_id: [u8; 16],
-    /// Its one member.
+    /// The ID of the only member.
     pub node: NodeId,
-    /// The last entry of the old group that is part of its state.
+    /// The term and index of the old cluster's last entry that is included in the new state.
     pub last: (u64, u64),
-    /// The digest of the ledger then.
+    /// The digest of the ledger at that entry.
     pub digest: u128,
 }
 
-/// A data directory that nobody else works on.
+/// A data directory that this process has locked and opened.
 struct Dir {
     _lock: fs::File,
     store: Store,
@@ -99,11 +103,12 @@ impl Dir {
         let closing = self.store.closing();
         drop(self.store);
         if !closing.closed(CLOSING).await {
-            tracing::warn!("the store is still being read");
+            tracing::warn!("the Raft log is still being read");
         }
     }
 
-    /// The machine with everything applied that stands here, acknowledged or not: nobody is left to say what was.
+    /// Applies every entry on disk to a new state machine. This includes unacknowledged entries, because no remaining
+    /// node can tell which entries were acknowledged.
     fn replay(&self) -> io::Result<(Applier, Option<LogId>)> {
         let applier = Applier::new(Box::new(Replica::new()), self.snapshots.clone(), Fault::new());
         if let Some(newest) = self.snapshots.newest()? {
@@ -125,7 +130,8 @@ impl Dir {
         Ok((applier, last))
     }
 
-    /// Makes the place the only member, with this state, from the place in the log that `last` names.
+    /// Creates a cluster with `place` as its only member and `body` as its state at log position `last`. Returns the
+    /// new cluster ID.
     async fn begin_anew(
         &self,
         place: &Place,
@@ -139,8 +145,8 @@ impl Dir {
         let alone = Membership::new(vec![[place.node].into()], BTreeMap::from([(place.node, node)]));
         let alone = alone.map_err(|error| StartError::Consensus(error.to_string()))?;
         let last_membership = StoredMembership::new(Some(last), alone);
-        // The snapshot decides: with it in place, what the log held counts no more, and a crash between these steps is
-        // mended by doing them again.
+        // The snapshot is the commit point. Once it is written, the old log no longer matters. If the process crashes
+        // between these steps, repeating them completes the operation.
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership };
         self.snapshots.write(&meta, body).map_err(at)?;
         self.store.purge(&last).await.map_err(at)?;
@@ -157,17 +163,17 @@ fn damaged(path: &Path, error: &io::Error) -> StartError {
     StartError::Damaged { path: path.to_owned(), reason: error.to_string() }
 }
 
-/// Reads who stands in a data directory.
+/// Reads the node's identity from a data directory.
 fn identity_of(data_dir: &Path) -> Result<Identity, StartError> {
     let path = data_dir.join(identity::FILE);
     let known = Identity::read(&path).map_err(|reason| StartError::Damaged { path: path.clone(), reason })?;
     known.ok_or(StartError::NoData { path: data_dir.to_owned() })
 }
 
-/// Looks at what a node that does not run has on its disk; changes nothing.
+/// Inspects the data of a stopped node without changing it.
 ///
 /// # Errors
-/// [`StartError`], one sentence each.
+/// Returns a [`StartError`] if the directory is in use, or if its data is missing, corrupt or unreadable.
 pub fn examine(data_dir: &Path) -> BoxFuture<'_, Result<DiskContents, StartError>> {
     Box::pin(async move {
         let identity = identity_of(data_dir)?;
@@ -192,14 +198,15 @@ fn remains(dir: &Dir, identity: &Identity) -> io::Result<DiskContents> {
     })
 }
 
-/// Makes a node that does not run the only member of a new group that goes on from all that stands on its disk.
+/// Makes a stopped node the only member of a new cluster that continues from all the data on its disk.
 ///
 /// # Errors
-/// [`StartError`], one sentence each; done again, it goes on where it stopped.
+/// Returns a [`StartError`] if the data cannot be read or rewritten. Calling the function again resumes the recovery.
 pub fn recover(place: &Place) -> BoxFuture<'_, Result<NewGroup, StartError>> {
     Box::pin(async move {
         let identity = identity_of(&place.data_dir)?;
-        let (found, expected) = (identity.node_id, place.node);
+        let found = identity.node_id;
+        let expected = place.node;
         if found != expected {
             return Err(StartError::OtherNode { path: place.data_dir.clone(), found, expected });
         }
@@ -219,12 +226,12 @@ async fn renew(dir: &Dir, place: &Place, identity: &Identity) -> Result<NewGroup
     Ok(NewGroup { cluster_id, node: place.node, last: (last.leader_id.term, last.index), digest })
 }
 
-/// Makes a data directory for the first node of a new group that begins with a backup's state.
+/// Creates a data directory for the first node of a new cluster, with the state from a backup.
+///
+/// If `beside` is true, the old cluster is allowed to keep running.
 ///
 /// # Errors
-/// [`StartError`], one sentence each. The directory must not hold a node's data.
-///
-/// `beside`: the old group may go on.
+/// Returns a [`StartError`] if the directory already contains a node's data, the backup is unusable, or a write fails.
 pub fn restore<'a>(place: &'a Place, backup: &'a Backup, beside: bool) -> BoxFuture<'a, Result<NewGroup, StartError>> {
     Box::pin(async move {
         let at = |error| StartError::io(&place.data_dir, error);
@@ -237,14 +244,15 @@ pub fn restore<'a>(place: &'a Place, backup: &'a Backup, beside: bool) -> BoxFut
         let last =
             backup.snapshot.meta.last_log_id.ok_or_else(|| StartError::Consensus("the backup is empty".into()))?;
         fs::create_dir_all(&place.data_dir).map_err(at)?;
-        // The ledger knows earlier lives of this id, and takes a lower number for a message from the past.
+        // The ledger remembers earlier incarnations of this node ID, and treats messages from a lower incarnation as
+        // stale.
         let lives = machine.state().node(LedgerNode(place.node)).map_or(0, ledger::state::NodeRow::life);
-        starts::set(&place.data_dir, lives).map_err(at)?;
+        incarnation::set(&place.data_dir, lives).map_err(at)?;
         let dir = Dir::open(&place.data_dir)?;
         let uuid = start::random()?;
         let made = async {
             dir.store.save_uuid(uuid).await.map_err(at)?;
-            // The next term must be above that of the last entry.
+            // The next term must be higher than the term of the last entry.
             dir.store.save_vote(&Vote::new(last.leader_id.term, place.node)).await.map_err(at)?;
             let before = (!beside).then_some((backup.cluster_id, ReplacementStatus::IfSilent));
             dir.begin_anew(place, last, uuid, &backup.snapshot.snapshot, before).await

@@ -1,7 +1,9 @@
-//! Clusters that this one took the place of, by a recovery or a restore. Their nodes may come back, and would admit every limit a second
-//! time: so they learn that they are over, and end.
+//! Tracks the clusters that this cluster has replaced through a recovery or a restore.
 //!
-//! One file beside the store, a line for each: the cluster's id, and `now` or `silent`.
+//! Nodes of a replaced cluster might come back, and would then admit traffic up to every limit a second time. They are
+//! therefore notified that their cluster has been replaced, and stop.
+//!
+//! The list is saved in a file next to the store. Each entry is a cluster ID followed by `now` or `silent`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,21 +14,22 @@ use crate::disk;
 
 const FILE: &str = "replaced";
 
-/// How sure it is that nobody of a cluster serves any more.
+/// The degree of certainty that a replaced cluster no longer serves requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplacementStatus {
-    /// An operator said so, on the disk of one of its nodes.
+    /// An operator declared the cluster replaced by running a recovery on the disk of one of its nodes.
     Now,
-    /// It was restored from a backup, which may be a drill: only if the other one is silent.
+    /// The cluster was restored from a backup, which might be a drill. The old cluster counts as replaced only if it is
+    /// unresponsive.
     IfSilent,
 }
 
-/// The clusters, by their ids. Clones share them.
+/// The replaced clusters, keyed by cluster ID. Clones share the map.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplacedClusters(Arc<Mutex<BTreeMap<[u8; 16], ReplacementStatus>>>);
 
 impl ReplacedClusters {
-    /// Reads the file of a data directory.
+    /// Reads the list of replaced clusters from a data directory.
     pub(crate) fn read(data_dir: &Path) -> io::Result<Self> {
         let text = match std::fs::read_to_string(data_dir.join(FILE)) {
             Ok(text) => text,
@@ -36,7 +39,7 @@ impl ReplacedClusters {
         Ok(Self::parse(&text))
     }
 
-    /// Reads what [`Self::text`] wrote; lines that say nothing are passed over.
+    /// Parses the output of [`Self::text`]. Malformed entries are skipped.
     pub(crate) fn parse(text: &str) -> Self {
         let clusters = text.split([',', '\n']).filter_map(|line| {
             let (id, over) = line.trim().split_once(' ')?;
@@ -46,7 +49,7 @@ impl ReplacedClusters {
         Self(Arc::new(Mutex::new(clusters.collect())))
     }
 
-    /// All of them in one line.
+    /// Formats all clusters as a single comma-separated line.
     pub(crate) fn text(&self) -> String {
         let word = |over| if over == ReplacementStatus::Now { "now" } else { "silent" };
         let lines = self.all().into_iter().map(|(id, over)| format!("{} {}", hex::encode(id), word(over)));
@@ -61,7 +64,7 @@ impl ReplacedClusters {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(cluster)
     }
 
-    /// Adds clusters, on disk first.
+    /// Adds clusters to the list, writing the file before updating the map in memory.
     pub(crate) fn add(&self, data_dir: &Path, more: &[([u8; 16], ReplacementStatus)]) -> io::Result<()> {
         let all = Self(Arc::new(Mutex::new(self.all().into_iter().chain(more.iter().copied()).collect())));
         if all.all() != self.all() {
@@ -77,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clusters_are_remembered_and_told() {
+    fn replaced_clusters_are_recorded_and_notified() {
         let dir = tempfile::tempdir().unwrap();
         let replaced = ReplacedClusters::read(dir.path()).unwrap();
         assert!(replaced.all().is_empty());

@@ -1,10 +1,10 @@
-//! This node's copy of the ledger, driven by the log.
+//! This node's copy of the ledger, which is driven by the Raft log.
 //!
-//! Decodes an entry and applies it; what the entry means is decided in the ledger crate. An entry that this build cannot
-//! read makes the node leave the Raft group: skipping it would let the copies differ.
+//! This module decodes and applies entries, and the `ledger` crate defines their meaning. If this build cannot decode
+//! an entry, the node leaves the cluster, because skipping the entry would make the copies diverge.
 
 use crate::ledger_time::LedgerTime;
-use crate::machine::{Applied, Machine, Stop};
+use crate::state_machine::{Applied, Machine, Stop};
 use base::clock;
 use ledger::entry::{Effect, LogPos};
 use ledger::state::{State, form};
@@ -15,51 +15,53 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{broadcast, watch};
 
-/// The form of what digests are taken of. It outlives forms of snapshots: what is new counts in a digest only once it is used.
+/// The format version of the digested state. It stays the same across snapshot formats, because a new field affects the
+/// digest only once it is used.
 const DIGEST_FORM: u32 = 10;
 
-/// The ledger as this node has applied it.
+/// This node's copy of the ledger.
 #[derive(Debug)]
 pub struct Replica {
     state: State,
-    /// For those who keep copies of keys or pools.
+    /// Change notifications for components that cache keys or pools.
     changes: watch::Sender<Versions>,
     effects: broadcast::Sender<(Stamp, Effect)>,
     clock: LedgerTime,
-    /// What this build knows.
+    /// The highest feature level that this build supports.
     level: u32,
-    /// The version of the ledger's circuits, which every call of an upstream looks at.
+    /// The version of the ledger's circuit breakers, which is checked for every upstream request.
     circuits: Arc<AtomicU64>,
-    /// Digests at places of the log that are the same on every node.
+    /// Recent digests, with their log indexes. Every node uses the same indexes.
     marks: VecDeque<(u64, u128)>,
 }
 
-/// How often parts of the ledger have changed that few entries touch.
+/// Change counters for the parts of the ledger that few entries modify.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Versions {
-    /// What is revoked.
+    /// The version of the revocations.
     pub revoked: u64,
-    /// The limits of tenants.
+    /// The version of the tenant limits.
     pub limits: u64,
-    /// Pools: their limits, and who owns which share.
+    /// The version of the pools, including their limits and share owners.
     pub pools: u64,
-    /// The rules of the firewall.
+    /// The version of the guardrail rules.
     pub firewall: u64,
-    /// Rules by time, and what they do.
+    /// The version of the schedules and their effects.
     pub time_rules: u64,
-    /// The models that were added to those of the nodes' files.
+    /// The version of the models that were added on top of the nodes' configuration files.
     pub models: u64,
 }
 
-/// How many entries lie between two marks, and how many marks are kept: by then the slowest node has come to the oldest.
+/// The number of entries between two recorded digests. `MARKS_MAX` digests are kept, which is enough for the slowest
+/// node to have reached the oldest digest.
 const MARK_EVERY: u64 = 64;
 const MARKS_MAX: usize = 64;
 
-/// Effects that a slow listener may be behind by.
+/// The maximum number of effects by which a slow subscriber can lag.
 const EFFECTS_MAX: usize = 1_024;
 
 impl Replica {
-    /// An empty ledger.
+    /// Creates an empty ledger.
     pub fn new() -> Self {
         Self {
             state: State::new(crate::rules()),
@@ -72,29 +74,35 @@ impl Replica {
         }
     }
 
-    /// An empty ledger, whose clock goes on from what the last process has kept in this directory.
+    /// Creates an empty ledger whose clock resumes from the state that the previous process saved in `data_dir`.
     #[must_use]
     pub fn kept_in(data_dir: &Path, jobs: &jobs::Jobs) -> Self {
         Self { clock: LedgerTime::kept_in(data_dir, jobs), ..Self::new() }
     }
 
-    /// An empty ledger of a build of another level.
+    /// Creates an empty ledger that simulates a build with the given feature level.
     #[cfg(test)]
     pub(crate) fn of_level(level: u32) -> Self {
         Self { level, ..Self::new() }
     }
 
-    /// What the group uses must be known here, or this node's copy would come to differ.
+    /// Checks that this build supports the cluster's feature level. Without that support, this node's copy would
+    /// diverge.
     fn knows_enough(&self) -> Result<(), Stop> {
-        let (build, group) = (self.level, self.state.level());
+        let build = self.level;
+        let group = self.state.level();
         if group > build {
             return Err(Stop::new(format!(
-                "the group is at level {group}, this build at level {build}: start a newer build"
+                "the cluster is at feature level {group}, but this release supports only up to level {build}; upgrade \
+                 this node"
             )));
         }
         if !ledger::LEVELS.contains(&group) {
-            let next = "let `gateway cluster upgrade finalize` of the build that wrote it, or of a later one of that release, raise it first";
-            return Err(Stop::new(format!("the group is at level {group}, which no release has: {next}")));
+            let next = "first run `gateway cluster upgrade finalize` with the build that wrote this data, or with a later \
+                 build of the same release";
+            return Err(Stop::new(format!(
+                "the cluster is at feature level {group}, which no release supports; {next}"
+            )));
         }
         Ok(())
     }
@@ -103,28 +111,30 @@ impl Replica {
         self.clock.clone()
     }
 
-    /// The ledger.
+    /// Returns the ledger state.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Tells whenever something was revoked, or limits of a tenant or a pool were set.
+    /// Returns a receiver that is notified when any of the [`Versions`] changes, e.g. after a revocation or a change to
+    /// a tenant's or pool's limits.
     pub fn changes(&self) -> watch::Receiver<Versions> {
         self.changes.subscribe()
     }
 
-    /// Tells what applying entries brought about, with the ledger time of each; at a start, of entries that are applied
-    /// anew, too.
+    /// Subscribes to the effects of applied entries, each with its ledger time. This includes the effects of entries
+    /// that are reapplied at startup.
     pub fn effects(&self) -> broadcast::Receiver<(Stamp, Effect)> {
         self.effects.subscribe()
     }
 
-    /// The version of the ledger's circuits as far as this node has applied it.
+    /// Returns the shared version counter of the ledger's circuit breakers, as applied on this node.
     pub fn circuits_version(&self) -> Arc<AtomicU64> {
         self.circuits.clone()
     }
 
-    /// Notes the digest with the first entry of every so many, whatever this node began with.
+    /// Records the digest at the first entry of each block of `MARK_EVERY` indexes, regardless of where this node
+    /// started applying the log.
     fn mark(&mut self, before: u64) {
         let index = self.state.at().index;
         if index / MARK_EVERY == before / MARK_EVERY {
@@ -159,8 +169,9 @@ impl Default for Replica {
 impl Machine for Replica {
     fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<Applied, Stop> {
         let entry = proto::decode(payload).map_err(|error| Stop::new(error.to_string()))?;
-        // Applied is later than received: the clock lags by that, and never leads. Of this node's own entries it learns
-        // nothing, since it has led their term from the start.
+        // An entry is applied later than it is received, so the clock lags by that delay and never runs ahead. This
+        // node's own entries do not affect the clock, because the node has been the leader since the start of their
+        // term.
         self.clock.with(|clock| clock.observe(term, entry.stamp, Boot(clock::boot_us())));
         let before = self.state.at().index;
         let applied = self.state.apply(LogPos { term, index }, &entry);
@@ -168,19 +179,21 @@ impl Machine for Replica {
         self.mark(before);
         self.publish();
         for effect in &applied.effects {
-            // Nobody may be listening.
+            // There might be no subscribers.
             let _ = self.effects.send((self.state.stamp(), effect.clone()));
         }
         Ok(applied)
     }
 
-    /// Shape: one byte of form, 16 bytes of digest (little-endian), the state in bincode, and the replicas of models where there are
-    /// any. The form is one that every build reads which the group lets in.
+    /// Encodes the state in a format that every build allowed in the cluster can read.
+    ///
+    /// Layout: the format (1 byte), the digest (16 bytes, little-endian), the state in bincode, and the model replicas,
+    /// if there are any.
     fn snapshot(&self) -> Vec<u8> {
         let form = form::of_level(self.state.level());
         let mut bytes = vec![form::mark(form)];
         bytes.extend_from_slice(&self.state.digest().0.to_le_bytes());
-        // The state holds nothing that bincode cannot write, and a vector takes every byte.
+        // Encoding cannot fail, because bincode supports every type in the state and the output is a vector.
         let encoded = form::within(form, || bincode::serde::encode_to_vec(&self.state, bincode::config::standard()));
         bytes.extend(encoded.expect("the ledger's rows are plain data"));
         if !self.state.replicas().is_empty() {
@@ -219,9 +232,9 @@ impl Machine for Replica {
     }
 
     fn restore(&mut self, bytes: &[u8]) -> Result<(), Stop> {
-        let damaged = || Stop::new("the snapshot of the ledger cannot be read");
+        let damaged = || Stop::new("failed to decode the cluster state snapshot");
         let (&mark, rest) = bytes.split_first().ok_or_else(damaged)?;
-        let unknown = || Stop::new(format!("the snapshot is in a form that no release up to this build has: {mark}"));
+        let unknown = || Stop::new(format!("the snapshot has a format that this release does not support: {mark}"));
         let form = form::of_mark(mark).ok_or_else(unknown)?;
         let (digest, encoded) = rest.split_first_chunk::<16>().ok_or_else(damaged)?;
         let decoded = form::within(form, || bincode::serde::decode_from_slice(encoded, bincode::config::standard()));
@@ -231,14 +244,15 @@ impl Machine for Replica {
             state = state.with_replicas(decoded.map_err(|_| damaged())?.0);
         }
         if state.settle().0 != u128::from_le_bytes(*digest) {
-            return Err(Stop::new("the snapshot of the ledger does not have the digest it names"));
+            return Err(Stop::new("the cluster state snapshot does not match its digest"));
         }
         #[cfg(feature = "sabotage")]
         let state = state.under(crate::rules());
         self.state = state;
         self.marks.clear();
         self.knows_enough()?;
-        let (term, stamp) = (self.state.at().term, self.state.stamp());
+        let term = self.state.at().term;
+        let stamp = self.state.stamp();
         self.clock.with(|clock| clock.observe(term, stamp, Boot(clock::boot_us())));
         self.publish();
         Ok(())
@@ -271,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_of_models_stand_behind_the_bytes_that_a_ledger_has_without_them() {
+    fn model_replicas_are_appended_after_the_base_ledger_bytes() {
         let mut replica = replica();
         let mut apply = |index, op| {
             let entry = Entry { proposer_term: 1, stamp: Stamp(5), ops: vec![op] };
@@ -289,13 +303,14 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_refused() {
+    fn a_damaged_snapshot_is_rejected() {
         let bytes = replica().snapshot();
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
             let mut other = Replica::new();
-            // The first byte names the form: another one that has the same bytes for this ledger gives the same ledger.
+            // The first byte selects the format. Another format can have the same encoding for this ledger, and then
+            // restores the same state.
             let is_refused = other.restore(&damaged).is_err();
             assert!(is_refused || at == 0 && other.state() == replica().state(), "byte {at}");
         }

@@ -1,5 +1,7 @@
-//! What this node owns of pools, on its disk. A node goes by what stands here and by nothing else, so that it never owns
-//! more than the ledger counts for it, whenever it stops and starts.
+//! Stores this node's pool shares on disk.
+//!
+//! A node uses only the shares in this file. It therefore never owns more than the ledger has accounted for, regardless
+//! of when it stops and restarts.
 
 use base::clock;
 use ledger::model::{DegradedMode, PoolId, PoolLimits};
@@ -11,44 +13,47 @@ use std::path::Path;
 use std::sync::Arc;
 
 const FILE: &str = "shares";
-/// The version of the file, and the release whose form its limits have. The one before is read.
+/// The file format version, which is also the release whose format the limits use. The previous version can still be
+/// read.
 const VERSION: u8 = 2;
 
 /// This node's shares of pools.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnShares {
-    /// How far the ledger had come when this was written: no older copy of it replaces this.
+    /// The ledger's pools version when the shares were written. An older copy of the ledger never replaces these
+    /// shares.
     pub pools_version: u64,
-    /// Pools that go on without a majority, or of which the node owns something.
+    /// The pools that stay available without a majority, or in which this node owns a share.
     pub pools: Vec<OwnPool>,
-    /// On this boot of the machine requests of an earlier boot may be in flight until `permits_from`.
+    /// The ID of the current machine boot. Requests from an earlier boot might be in flight until `permits_from`.
     boot_id: String,
     permits_from: Boot,
 }
 
-/// One pool, as the node knows it without anybody else.
+/// The information about a pool that a node has without contacting other nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnPool {
-    /// Its id.
+    /// The pool's ID.
     pub id: PoolId,
-    /// Its label.
+    /// The pool's name.
     pub name: Arc<str>,
-    /// How the node goes on with it without a majority.
+    /// The mode in which the node serves the pool without a majority.
     pub mode: DegradedMode,
-    /// What is not shared out.
+    /// The part of the pool's limits that is not divided into shares.
     pub common: PoolLimits,
-    /// What the node owns.
+    /// This node's share of the pool's limits.
     pub share: Option<PoolLimits>,
-    /// The longest that a request lives.
+    /// The maximum duration of a request.
     pub request_us_max: u64,
 }
 
 impl OwnShares {
-    /// Reads what the node wrote last; nothing at its first start. After a restart of the machine, permits wait until no
-    /// request of before can be in flight.
+    /// Loads the most recently saved shares, or an empty set at the node's first start.
+    ///
+    /// After a machine reboot, permits are unavailable until no request from before the reboot can still be in flight.
     ///
     /// # Errors
-    /// When the file cannot be read or written, or is damaged.
+    /// Returns an error if the file cannot be read or written, or is corrupt.
     pub fn load(data_dir: &Path) -> io::Result<Self> {
         let path = data_dir.join(FILE);
         let bytes = match std::fs::read(&path) {
@@ -56,12 +61,12 @@ impl OwnShares {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::new()),
             Err(error) => return Err(error),
         };
-        let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged", path.display()));
+        let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("{} is corrupt", path.display()));
         let mut known = Self::decode(&bytes).ok_or_else(damaged)?;
         let boot_id = clock::boot_id();
         if known.boot_id != boot_id {
             let longest = known.pools.iter().map(|pool| pool.request_us_max).max().unwrap_or(0);
-            // The clock may run a little fast.
+            // Add a margin in case the clock runs slightly fast.
             known.permits_from = Boot(clock::boot_us().saturating_add(longest).saturating_add(longest / 1_000));
             known.boot_id = boot_id.to_owned();
             known.save(data_dir)?;
@@ -73,7 +78,7 @@ impl OwnShares {
         Self { boot_id: clock::boot_id().to_owned(), ..Self::default() }
     }
 
-    /// The same node with other pools, as the ledger has them at `pools_version`.
+    /// Returns a copy with the given pools, which reflect the ledger at `pools_version`.
     #[must_use]
     pub fn with(&self, pools_version: u64, pools: Vec<OwnPool>) -> Self {
         Self { pools_version, pools, ..self.clone() }
@@ -89,19 +94,19 @@ impl OwnShares {
         form::within(version, read).ok().map(|(known, _)| known)
     }
 
-    /// Writes them so that they outlive a loss of power.
+    /// Saves the shares to the `shares` file so that they survive a power loss.
     ///
-    /// Shape: one byte of version, CRC-32 of the rest (4 bytes, little-endian), bincode; in the file `shares`.
+    /// Layout: the version (1 byte), the CRC-32 of the body (4 bytes, little-endian), and the body in bincode.
     ///
     /// # Errors
-    /// Whatever the file system says; what stood there before still does.
+    /// Returns an error if a file system operation fails. The file is never left partially written.
     pub fn save(&self, data_dir: &Path) -> io::Result<()> {
         let write = || bincode::serde::encode_to_vec(self, bincode::config::standard());
         let body = form::within(VERSION, write).map_err(io::Error::other)?;
         crate::disk::write_atomic(&data_dir.join(FILE), &[&[VERSION], &crc32fast::hash(&body).to_le_bytes(), &body])
     }
 
-    /// From when on permits of shares may be used.
+    /// Returns the boot clock time from which the permits in the shares can be used.
     pub fn permits_from(&self) -> Boot {
         self.permits_from
     }
@@ -113,7 +118,7 @@ mod tests {
     use support::Stored;
 
     #[test]
-    fn what_earlier_builds_wrote_is_read_whole() {
+    fn files_from_earlier_builds_are_read_completely() {
         let mut versions = Vec::new();
         for stored in Stored::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
@@ -134,13 +139,14 @@ mod tests {
 
     fn shares() -> OwnShares {
         let share = Some(PoolLimits { concurrent: Some(3), ..PoolLimits::default() });
-        let (mode, common) = (DegradedMode::FairShare, PoolLimits::default());
+        let mode = DegradedMode::FairShare;
+        let common = PoolLimits::default();
         let pool = OwnPool { id: PoolId(2), name: "gpt".into(), mode, common, share, request_us_max: 600_000_000 };
         OwnShares { pools_version: 7, pools: vec![pool], ..OwnShares::new() }
     }
 
     #[test]
-    fn what_was_written_is_read_again_and_damage_is_told() {
+    fn shares_round_trip_and_corruption_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(OwnShares::load(dir.path()).unwrap(), OwnShares::new());
         let limit = ledger::model::BucketLimit { rate: ledger::model::Rate::per_min(9), burst: 9 };
@@ -158,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn on_another_boot_permits_wait_until_no_request_of_before_can_run() {
+    fn after_a_reboot_permits_wait_until_no_earlier_request_can_be_running() {
         let dir = tempfile::tempdir().unwrap();
         OwnShares { boot_id: "before".to_owned(), ..shares() }.save(dir.path()).unwrap();
         let first = OwnShares::load(dir.path()).unwrap();

@@ -1,9 +1,12 @@
-//! Snapshots as files of our own: a temporary file, synced, renamed, its directory synced.
+//! Stores snapshots as files. Each snapshot is written to a temporary file, which is synced and renamed before its
+//! directory is synced.
 //!
-//! File layout: magic (8 bytes), version (4), length of the header (4), length of the body (8), CRC-32 of the three
-//! lengths and versions, header and body (4), header, body; numbers little endian. The header says what the snapshot
-//! covers; the body is the machine's, and this file never looks into it.
-//! Two are kept, so that a damaged newest one can be made up for as long as the log still reaches back to the other.
+//! File layout, with sizes in bytes: magic (8), version (4), header length (4), body length (8), CRC-32 of the version,
+//! both lengths, the header and the body (4), then the header and the body. Numbers are little-endian. The header
+//! describes what the snapshot covers. The body belongs to the state machine, and this module never inspects it.
+//!
+//! Two snapshots are kept. If the latest snapshot is corrupt, the previous one can be used as long as the log still
+//! reaches back to it.
 
 use std::borrow::Cow;
 use std::fs;
@@ -19,40 +22,40 @@ const VERSION: u32 = 1;
 const FIXED: usize = 28;
 const KEEP: usize = 2;
 
-/// What a snapshot covers, as stored.
+/// The stored form of the log position and membership that a snapshot covers.
 #[derive(bincode::Encode, bincode::Decode)]
 struct Header {
     last: Option<StoredId>,
     members: StoredMembersAt,
 }
 
-/// No snapshot can be used, although the log no longer holds what it covered.
+/// The reason why no snapshot can be used to restore the entries that were purged from the log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unusable {
-    /// The disk said no.
+    /// A file system operation failed.
     #[error("{0}")]
     Io(String),
-    /// Every snapshot that reaches the log is damaged.
-    #[error("the log starts after entry {purged} and no snapshot up to there can be read{damage}")]
+    /// No readable snapshot reaches the start of the log.
+    #[error("the log starts after entry {purged}, and no readable snapshot covers the earlier entries{damage}")]
     Gap {
-        /// The last entry that the log no longer holds.
+        /// The index of the last purged entry.
         purged: u64,
-        /// What is wrong with the snapshots there are.
+        /// A description of the errors in the existing snapshots.
         damage: String,
     },
 }
 
-/// The directory of snapshots.
+/// The directory that contains the snapshots.
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshots {
     dir: PathBuf,
 }
 
 impl Snapshots {
-    /// Makes the directory and clears what a crash left half written.
+    /// Creates the directory if necessary, and removes temporary files that a crash left behind.
     ///
     /// # Errors
-    /// Whatever the file system says.
+    /// Returns an error if a file system operation fails.
     pub(crate) fn open(dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
         disk::sync_dir(disk::parent(dir))?;
@@ -66,12 +69,15 @@ impl Snapshots {
         Ok(Self { dir: dir.to_owned() })
     }
 
-    /// Passes over damaged snapshots until the newest can be read, and checks that the log goes on where it ends.
+    /// Sets corrupt snapshots aside until the latest remaining snapshot is readable, and checks that there is no gap
+    /// between that snapshot and the log.
     ///
     /// # Errors
-    /// [`Unusable`] when the log was purged further than any readable snapshot reaches.
+    /// Returns [`Unusable`] if the log was purged beyond the last readable snapshot, or if a file system operation
+    /// fails.
     pub(crate) fn settle(&self, purged: Option<LogId>) -> Result<(), Unusable> {
-        let (mut damage, mut reached) = (String::new(), None);
+        let mut damage = String::new();
+        let mut reached = None;
         for path in self.newest_first().map_err(|error| Unusable::Io(error.to_string()))? {
             match read(&path) {
                 Ok(snapshot) => {
@@ -79,7 +85,7 @@ impl Snapshots {
                     break;
                 }
                 Err(error) => {
-                    tracing::error!(file = %path.display(), %error, "a snapshot cannot be read; trying an older one");
+                    tracing::error!(file = %path.display(), %error, "failed to read a snapshot; trying an older one");
                     damage.push_str(&format!("; {} {error}", path.display()));
                     let aside = path.with_extension("damaged");
                     fs::rename(&path, aside).map_err(|error| Unusable::Io(error.to_string()))?;
@@ -92,42 +98,42 @@ impl Snapshots {
         }
     }
 
-    /// Writes a snapshot, durably, and removes all but the newest two.
+    /// Writes a snapshot durably, and removes all but the two latest snapshots.
     ///
     /// # Errors
-    /// Whatever the file system says; the older snapshots are untouched then.
+    /// Returns an error if a file system operation fails. Older snapshots are not removed if the write fails.
     pub(crate) fn write(&self, meta: &SnapshotMeta, body: &[u8]) -> io::Result<()> {
         let parts = encode(meta, body);
         disk::write_atomic(&self.path(meta.last_log_id.as_ref()), &parts.each_ref().map(|part| &**part))?;
         self.prune()
     }
 
-    /// Reads the newest snapshot; none if there is none.
+    /// Reads the latest snapshot. Returns `None` if there are no snapshots.
     ///
     /// # Errors
-    /// What is wrong with the newest one.
+    /// Returns an error if the latest snapshot cannot be read or is corrupt.
     pub(crate) fn newest(&self) -> io::Result<Option<Snapshot>> {
         self.newest_first()?.first().map(|path| read(path)).transpose()
     }
 
-    /// The indexes that snapshots cover, the newest first.
+    /// Returns the last log index that each snapshot covers, newest first.
     ///
     /// # Errors
-    /// Whatever the file system says.
+    /// Returns an error if the directory cannot be read.
     pub(crate) fn covered(&self) -> io::Result<Vec<u64>> {
         Ok(self.newest_first()?.iter().filter_map(|path| index_of(path)).collect())
     }
 
-    /// Reads the snapshot that covers everything up to `index`.
+    /// Reads the snapshot that covers the log up to `index`.
     ///
     /// # Errors
-    /// What is wrong with it, or that it is no more.
+    /// Returns an error if the snapshot no longer exists, cannot be read or is corrupt.
     pub(crate) fn at(&self, index: u64) -> io::Result<Snapshot> {
         let path = self.newest_first()?.into_iter().find(|path| index_of(path) == Some(index));
-        read(&path.ok_or_else(|| io::Error::other(format!("the snapshot at {index} is gone")))?)
+        read(&path.ok_or_else(|| io::Error::other(format!("the snapshot at index {index} no longer exists")))?)
     }
 
-    /// Whether the newest snapshot covers exactly this much.
+    /// Returns whether the latest snapshot ends at the same log position as `meta`.
     pub(crate) fn newest_is(&self, meta: &SnapshotMeta) -> io::Result<bool> {
         Ok(self.newest_first()?.first() == Some(&self.path(meta.last_log_id.as_ref())))
     }
@@ -137,7 +143,7 @@ impl Snapshots {
         self.dir.join(format!("{index:020}-{term:020}.snap"))
     }
 
-    /// The name sorts by index, since the newest is the one that covers most.
+    /// Lists the snapshot files, newest first. File names sort by index, and the newest snapshot has the highest index.
     fn newest_first(&self) -> io::Result<Vec<PathBuf>> {
         let mut paths = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
@@ -164,7 +170,7 @@ fn read(path: &Path) -> io::Result<Snapshot> {
     decode(&bytes).map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
-/// The content of a file, in parts.
+/// Encodes a snapshot file as three parts: the fixed fields, the header and the body.
 pub(crate) fn encode<'a>(meta: &SnapshotMeta, body: &'a [u8]) -> [Cow<'a, [u8]>; 3] {
     let last = meta.last_log_id.as_ref();
     let header = Header { last: last.map(StoredId::from), members: (&meta.last_membership).into() };
@@ -179,7 +185,7 @@ pub(crate) fn encode<'a>(meta: &SnapshotMeta, body: &'a [u8]) -> [Cow<'a, [u8]>;
     [fixed.into(), header.into(), body.into()]
 }
 
-/// Reads the content of a file; says what is wrong with it.
+/// Decodes a snapshot file, or returns a description of why it is invalid.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Snapshot, String> {
     let (fixed, rest) = bytes.split_first_chunk::<FIXED>().ok_or("is too short")?;
     let number = |from: usize, to: usize| fixed[from..to].iter().rev().fold(0u64, |sum, b| sum << 8 | u64::from(*b));
@@ -187,12 +193,12 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Snapshot, String> {
         return Err("is not a snapshot".to_owned());
     }
     if number(8, 12) != u64::from(VERSION) {
-        return Err(format!("has version {}, this build reads {VERSION}", number(8, 12)));
+        return Err(format!("has format version {}, but this release supports version {VERSION}", number(8, 12)));
     }
     let header_bytes = usize::try_from(number(12, 16)).unwrap_or(usize::MAX);
-    let (header, body) = rest.split_at_checked(header_bytes).ok_or("is cut short")?;
+    let (header, body) = rest.split_at_checked(header_bytes).ok_or("is truncated")?;
     if body.len() as u64 != number(16, 24) {
-        return Err(format!("has {} bytes of {}", body.len(), number(16, 24)));
+        return Err(format!("has {} bytes instead of the expected {}", body.len(), number(16, 24)));
     }
     if u64::from(checksum(&fixed[8..24], header, body)) != number(24, 28) {
         return Err("does not match its checksum".to_owned());
@@ -225,14 +231,14 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_replaces_the_older_ones_only_when_it_is_whole() {
+    fn a_snapshot_replaces_the_older_ones_only_when_complete() {
         let dir = tempfile::tempdir().unwrap();
         let snapshots = Snapshots::open(dir.path()).unwrap();
         for index in [5, 10, 15] {
             snapshots.write(&meta(index), &[index as u8; 100]).unwrap();
         }
         assert_eq!(snapshots.newest_first().unwrap().len(), KEEP);
-        // A crash in the middle of the next one leaves a temporary file, which is nobody's snapshot.
+        // A crash while writing the next snapshot leaves a temporary file, which must not be treated as a snapshot.
         fs::write(snapshots.path(Some(&log_id(3, 20))).with_extension("tmp"), b"half").unwrap();
         let snapshots = Snapshots::open(dir.path()).unwrap();
         assert_eq!(newest_index(&snapshots), Some(15));
@@ -241,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_newest_snapshot_falls_back_only_if_the_log_reaches() {
+    fn a_corrupt_newest_snapshot_falls_back_only_if_the_log_covers_the_gap() {
         let dir = tempfile::tempdir().unwrap();
         let snapshots = Snapshots::open(dir.path()).unwrap();
         snapshots.write(&meta(5), b"five").unwrap();
@@ -256,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_cut_short_anywhere_is_refused() {
+    fn a_truncated_snapshot_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let snapshots = Snapshots::open(dir.path()).unwrap();
         snapshots.write(&meta(5), b"the state").unwrap();

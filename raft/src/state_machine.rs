@@ -1,68 +1,69 @@
-//! What the log drives: the interface between consensus and the state it replicates.
+//! The interface between consensus and the replicated state machine.
 //!
-//! This crate only carries; it never looks into a payload. Whatever implements [`Machine`] must be deterministic: the
-//! same entries give the same state on every node and every build.
+//! Consensus only transports payloads and never inspects them. Implementations of [`Machine`] must be deterministic:
+//! the same entries must produce the same state on every node and in every build.
 
-/// The result of one applied entry, handed back to whoever proposed it.
+/// The result of applying one entry, which is returned to the proposer.
 pub type Applied = ledger::entry::Applied;
 
 /// A state machine that is driven by the log.
 pub trait Machine: std::any::Any + std::fmt::Debug + Send + Sync {
-    /// Applies one committed entry; `term` and `index` are its place in the log.
+    /// Applies the committed entry at the log position given by `term` and `index`.
     ///
-    /// A refusal is a value inside [`Applied`], never an error.
+    /// A rejected operation is reported as a value in [`Applied`], never as an error.
     ///
     /// # Errors
-    /// [`Stop`] when this node cannot go on (an unknown event type, a broken invariant of the build); its part in the
-    /// group then ends.
+    /// Returns [`Stop`] if this node cannot continue, e.g. because of an unknown event type or a violated invariant.
+    /// The node then leaves the cluster.
     fn apply(&mut self, term: u64, index: u64, payload: &[u8]) -> Result<Applied, Stop>;
 
     /// Encodes the whole state in its canonical form.
     fn snapshot(&self) -> Vec<u8>;
 
-    /// The index of the last entry applied, and the digest of the state as it is then.
+    /// Returns the index of the last applied entry and the digest of the state at that index.
     fn digest(&self) -> (u64, u128);
 
-    /// Digests at earlier places of the log, the same places on every node, oldest first.
+    /// Returns digests from earlier log positions, oldest first. Every node uses the same positions.
     fn marks(&self) -> Vec<(u64, u128)> {
         Vec::new()
     }
 
-    /// The form of what digests are taken of: only those of one form can be compared.
+    /// Returns the format of the digested state. Only digests of the same format can be compared.
     fn form(&self) -> u32 {
         0
     }
 
-    /// Looks at all of the state: whether it is what the entries made of it.
+    /// Checks the entire state, and returns whether it still matches what applying the entries produced.
     fn is_intact(&self) -> bool {
         true
     }
 
-    /// Whether a node is to take nothing new, so that others should lead.
+    /// Returns whether a node should accept no new work, in which case another node should be the leader.
     fn is_leaving(&self, _node: u64) -> bool {
         false
     }
 
-    /// The level of the build, and the one that the group has finalized.
+    /// Returns the feature level of this build and the level that the cluster has finalized.
     fn levels(&self) -> (u32, u32);
 
-    /// Whether a node of this id was ever part of what is replicated; such an id is not given to another node.
+    /// Returns whether the replicated state has ever included a node with this ID. Such an ID is never assigned to
+    /// another node.
     fn knows(&self, node: u64) -> bool;
 
-    /// Replaces the whole state by an encoded one.
+    /// Replaces the entire state with an encoded snapshot.
     ///
     /// # Errors
-    /// [`Stop`] when the bytes cannot be read by this build.
+    /// Returns [`Stop`] if this build cannot decode the bytes.
     fn restore(&mut self, bytes: &[u8]) -> Result<(), Stop>;
 }
 
-/// A local fault: this node leaves the Raft group, loudly, and the others go on without it.
+/// A local fault that makes this node log an error and leave the cluster. The other nodes continue without it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Stop(pub String);
 
 impl Stop {
-    /// Names the fault.
+    /// Creates a fault with the given message.
     pub fn new(message: impl Into<String>) -> Self {
         Self(message.into())
     }

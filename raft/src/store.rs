@@ -1,17 +1,22 @@
-//! The log and the votes on disk: sled, under the five rules that make it keep what it acknowledged.
+//! Stores the Raft log and votes in sled, following five rules that make acknowledged writes durable.
 //!
-//! sled's own `flush` ends in `sync_file_range`, which survives a killed process but not a power loss. Hence:
-//! - R1 leftovers of a crash during open are removed before open, names are made durable (`open.rs`).
-//! - R2 the settings below; the segment size is fixed for the store's life.
-//! - R3 an acknowledged append or vote is `apply_batch` (`insert` for one record), `flush` and `sync_data` on a handle of our own.
-//! - R4 entries are at most 64 KiB, since bigger pages go to files that are never synced.
-//! - R5 one thread syncs for all (`flusher.rs`); it completes in order, and deletes purged entries when idle.
+//! sled's own `flush` ends with `sync_file_range`, which protects against a killed process but not against a power
+//! loss. The store therefore follows these rules:
 //!
-//! This is not the state machine, and it knows no consensus: `log.rs` lends it to openraft.
+//! - R1: Files left by a crash during an earlier open are removed before opening, and directory entries are made
+//!   durable (`open.rs`).
+//! - R2: sled uses the settings in `open.rs`. The segment size is fixed for the lifetime of the store.
+//! - R3: An append or vote is acknowledged only after `apply_batch` (or `insert` for one record), `flush`, and
+//!   `sync_data` on a separate file handle.
+//! - R4: Entries are at most 64 KiB, because sled writes larger pages to files that are never synced.
+//! - R5: One thread performs all syncs (`flusher.rs`). It completes writes in order, and deletes purged entries when it
+//!   is idle.
+//!
+//! The store is not the state machine and contains no consensus logic. `log.rs` adapts it to openraft.
 
+mod ack_mark;
 pub(crate) mod flusher;
 mod log;
-mod mark;
 pub(crate) mod open;
 pub(crate) mod record;
 
@@ -22,19 +27,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use self::ack_mark::{Mark, Progress};
 use self::flusher::{Done, Flusher, FsyncStats};
-use self::mark::{Mark, Progress};
 pub(crate) use self::open::OpenError;
 use crate::fault::Fault;
 use crate::types::{Entry, LogId, Vote};
 use base::clock;
 
-/// The longest payload an entry may have.
-///
-/// Units: bytes.
+/// The maximum size of an entry's payload, in bytes.
 pub const MAX_PAYLOAD_BYTES: usize = 64 * 1024;
 
-/// The store; clones share it.
+/// The store for the Raft log and votes. Clones share the store.
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
     inner: Arc<Inner>,
@@ -47,21 +50,22 @@ struct Inner {
     flusher: Flusher,
     mark: Arc<Mark>,
     fault: Fault,
-    /// The first index that was not purged; entries below it may still await deletion and must not be seen.
+    /// The first index that has not been purged. Entries below it might still await deletion, and must be hidden from
+    /// readers.
     first: AtomicU64,
 }
 
-/// Tells when the last user of a store has gone.
+/// A weak handle to a store, used to detect when the last user has dropped the store.
 #[derive(Debug)]
 pub(crate) struct CloseNotice(Weak<Inner>);
 
 impl CloseNotice {
-    /// The store, while somebody has it open.
+    /// Returns the store if it is still open.
     pub(crate) fn store(&self) -> Option<Store> {
         self.0.upgrade().map(|inner| Store { inner })
     }
 
-    /// Waits until the store is closed; false if that took too long.
+    /// Waits until the store is closed. Returns `false` on timeout.
     pub(crate) async fn closed(&self, within: Duration) -> bool {
         let deadline = clock::boot() + within;
         while self.0.strong_count() > 0 {
@@ -75,10 +79,10 @@ impl CloseNotice {
 }
 
 impl Store {
-    /// Opens or makes the store in a directory that nobody else has open.
+    /// Opens or creates the store in a directory that no other process has open.
     ///
     /// # Errors
-    /// What is wrong with the directory, its content or the disk.
+    /// Returns an error if the directory cannot be accessed or its contents are corrupt.
     pub(crate) fn open(dir: &Path, fault: Fault, stats: Arc<FsyncStats>) -> Result<Self, OpenError> {
         let (db, file) = open::open(dir)?;
         let purged = match db.get(record::PURGED).map_err(|error| OpenError::sled(dir, error))? {
@@ -91,36 +95,36 @@ impl Store {
         if let Some(missing) = mark.missing() {
             return Err(OpenError::Damaged {
                 path: dir.to_owned(),
-                reason: format!("the log is cut short: {missing}"),
+                reason: format!("the Raft log is truncated: {missing}"),
             });
         }
         let flusher = Flusher::spawn((db.clone(), file, mark.clone()), fault.clone(), stats, dir).map_err(io)?;
         let inner = Inner { db, dir: dir.to_owned(), flusher, mark, fault, first: first.into() };
         let store = Self { inner: Arc::new(inner) };
         if first > 0 {
-            // A crash may have come between the watermark and the last deletion.
+            // A crash might have occurred after the purge watermark was saved but before all entries were deleted.
             store.inner.flusher.purge(first);
         }
         Ok(store)
     }
 
-    /// The store's own name; none before [`Self::save_uuid`].
+    /// Returns the store's UUID, or `None` if [`Self::save_uuid`] has never been called.
     pub(crate) fn uuid(&self) -> io::Result<Option<[u8; 16]>> {
         self.get(record::UUID)?.map(|bytes| record::decode_uuid(&bytes).map_err(io::Error::other)).transpose()
     }
 
-    /// Gives the store its name, durably.
+    /// Saves the store's UUID durably.
     pub(crate) async fn save_uuid(&self, uuid: [u8; 16]) -> io::Result<()> {
         self.put(record::UUID, &record::encode_uuid(uuid))?;
         self.synced().await
     }
 
-    /// Whether anything was ever voted or logged here.
+    /// Returns `true` if the store has no vote and no log entries, including purged entries.
     pub(crate) fn is_blank(&self) -> io::Result<bool> {
         Ok(self.vote()?.is_none() && self.ends()? == (None, None))
     }
 
-    /// The ids of the last purged entry and of the last entry.
+    /// Returns the IDs of the last purged entry and the last entry.
     pub(crate) fn ends(&self) -> io::Result<(Option<LogId>, Option<LogId>)> {
         let purged = self.get(record::PURGED)?;
         let purged = purged.map(|bytes| record::decode_purged(&bytes).map_err(io::Error::other)).transpose()?;
@@ -132,21 +136,23 @@ impl Store {
         Ok((purged, last))
     }
 
-    /// The vote, if one was ever saved.
+    /// Returns the saved vote, if any.
     pub(crate) fn vote(&self) -> io::Result<Option<Vote>> {
         self.get(record::VOTE)?.map(|bytes| record::decode_vote(&bytes).map_err(io::Error::other)).transpose()
     }
 
-    /// Saves a vote; returns once it is durable.
+    /// Saves a vote, and returns once it is durable.
     pub(crate) async fn save_vote(&self, vote: &Vote) -> io::Result<()> {
         self.put(record::VOTE, &record::encode_vote(vote))?;
         self.inner.mark.grown(Progress { term: vote.leader_id.term, ..Progress::default() });
         self.synced().await
     }
 
-    /// Entries of a range that still exist, stopping before the byte budget is exceeded, but never before the first.
+    /// Reads the entries in `range` that still exist. Stops before `budget_bytes` is exceeded, but always includes the
+    /// first entry.
     pub(crate) fn entries(&self, range: Range<u64>, budget_bytes: usize) -> io::Result<Vec<Entry>> {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         let start = range.start.max(self.inner.first.load(Ordering::Acquire));
         if start >= range.end {
             return Ok(entries);
@@ -163,20 +169,25 @@ impl Store {
         Ok(entries)
     }
 
-    /// Appends entries: readable when this returns, durable when `done` is completed.
+    /// Appends entries. They are readable when this function returns, and durable when `done` is completed.
     pub(crate) fn append(&self, entries: impl IntoIterator<Item = Entry>, done: Done) -> io::Result<()> {
-        let (mut records, mut log) = (Vec::new(), Progress::default());
+        let mut records = Vec::new();
+        let mut log = Progress::default();
         for entry in entries {
             let index = entry.log_id.index;
             log.entries = index + 1;
             let value = record::encode_entry(&entry);
             if value.len() > MAX_PAYLOAD_BYTES + record::OVERHEAD {
-                let (bytes, limit) = (value.len(), MAX_PAYLOAD_BYTES);
-                return Err(self.failed("appending", format!("entry {index} has {bytes} bytes, the limit is {limit}")));
+                let bytes = value.len();
+                let limit = MAX_PAYLOAD_BYTES;
+                return Err(self.failed(
+                    "appending",
+                    format!("entry {index} is {bytes} bytes, which exceeds the limit of {limit}"),
+                ));
             }
             records.push((record::entry_key(index), value));
         }
-        // sled writes a batch in two parts, each synced by itself; one record needs but one.
+        // sled writes a batch in two parts and syncs each part separately. A single record needs only one write.
         if let [(key, value)] = &*records {
             self.put(key, value)?;
         } else {
@@ -189,7 +200,7 @@ impl Store {
         Ok(())
     }
 
-    /// Removes every entry after `last`; returns once that is durable.
+    /// Removes every entry after `last`, and returns once the removal is durable.
     pub(crate) async fn truncate_after(&self, last: Option<u64>) -> io::Result<()> {
         let end = last.map_or(0, |last| last + 1);
         let mut batch = sled::Batch::default();
@@ -204,7 +215,8 @@ impl Store {
         Ok(())
     }
 
-    /// Forgets every entry up to and with `upto`: at once for readers, in the background on disk.
+    /// Purges all entries up to and including `upto`. The entries are hidden from readers immediately, and deleted from
+    /// disk in the background.
     pub(crate) async fn purge(&self, upto: &LogId) -> io::Result<()> {
         self.put(record::PURGED, &record::encode_purged(upto))?;
         self.inner.mark.grown(Progress { entries: upto.index + 1, ..Progress::default() });
@@ -214,12 +226,12 @@ impl Store {
         Ok(())
     }
 
-    /// A way to wait for the end of this store that does not itself keep it open.
+    /// Returns a handle for waiting until the store is closed. The handle does not keep the store open.
     pub(crate) fn closing(&self) -> CloseNotice {
         CloseNotice(Arc::downgrade(&self.inner))
     }
 
-    /// Where the store stands.
+    /// Returns the store's directory.
     pub(crate) fn dir(&self) -> &Path {
         &self.inner.dir
     }
@@ -228,7 +240,7 @@ impl Store {
     async fn synced(&self) -> io::Result<()> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         self.inner.flusher.sync(Done::Waiter(sender));
-        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the store was closed")))
+        receiver.await.unwrap_or_else(|_| Err(io::Error::other("the Raft log store was closed")))
     }
 
     fn get(&self, key: &[u8]) -> io::Result<Option<sled::IVec>> {
@@ -245,20 +257,21 @@ impl Store {
         self.inner.db.apply_batch(batch).map_err(|error| self.failed("writing", error))
     }
 
-    /// Keys of all entries from an index on that were not purged.
+    /// Returns the key range of all unpurged entries from `index` onward.
     fn keys_from(&self, index: u64) -> RangeInclusive<[u8; 9]> {
         let first = self.inner.first.load(Ordering::Acquire);
         record::entry_key(index.max(first))..=record::entry_key(u64::MAX)
     }
 
-    /// Any error of the disk makes this node leave the Raft group: going on could forget what was promised.
+    /// Records a disk error as a fault, which makes this node leave the cluster. Continuing could lose acknowledged
+    /// writes.
     fn failed(&self, doing: &str, error: impl std::fmt::Display) -> io::Error {
         let dir = self.inner.dir.display();
         io::Error::other(self.inner.fault.end(format!("{doing} in {dir} failed: {error}")))
     }
 }
 
-/// How far a log goes, whether its last entry is there or was purged.
+/// Returns the log's length, including purged entries, and the term of the saved vote.
 fn reached(db: &sled::Db) -> io::Result<Progress> {
     let last = db.range(record::entry_key(0)..=record::entry_key(u64::MAX)).next_back().transpose()?;
     let last = last.and_then(|(key, _)| record::index_of(&key));

@@ -1,4 +1,5 @@
-//! Tests of the crate as a whole. They stand inside it, since the switch that leaves `sync_data` out exists only here.
+//! Integration tests for the crate. They are inside the crate because the switch that skips `sync_data` is only
+//! available here.
 
 mod cluster;
 mod disks;
@@ -6,21 +7,22 @@ mod fulldisk;
 mod golden;
 mod group;
 mod long;
+mod non_members;
 mod past;
-mod platter;
 mod powerloss;
+mod simulated_disk;
 mod stored;
-mod strangers;
 mod suite;
 mod upgrade;
 mod workload;
 
 use crate::group::{Group, Settings, StartError};
-use crate::machine::{Applied, Machine, Stop};
+use crate::state_machine::{Applied, Machine, Stop};
 use ledger::entry::LogPos;
 use std::time::Duration;
 
-/// A machine that keeps every payload, refuses nothing, and stops at one word.
+/// A test state machine that records every payload and rejects nothing. It stops on the payload `stop`, and panics on
+/// `panic`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tape {
     pub(crate) entries: Vec<(u64, Vec<u8>)>,
@@ -72,13 +74,15 @@ impl Machine for Tape {
     }
 }
 
-/// A configuration with times as short as they go.
+/// Returns settings with the shortest practical timeouts.
 pub(crate) fn quick(dir: &std::path::Path) -> Settings {
     Settings { heartbeat_ms: 20, election_ms: (100, 150), start_ms_max: 10_000, ..Settings::new(dir, 1) }
 }
 
-/// Starts a group. Other tests fork children beside this one, and until such a child has become another program it
-/// holds the lock of a directory that its parent has let go of already.
+/// Starts a cluster member, retrying while the data directory is locked.
+///
+/// Other tests fork child processes concurrently. Until such a child calls `exec`, it holds directory locks that its
+/// parent has already released.
 pub(crate) async fn start(settings: Settings) -> Result<Group<Tape>, StartError> {
     for _ in 0..250 {
         match Group::start(settings.clone(), Tape::default()).await {

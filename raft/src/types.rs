@@ -1,7 +1,7 @@
-//! The types openraft is instantiated with, and short names for them.
+//! The type parameters for openraft, and aliases for the resulting types.
 //!
-//! None of them is what stands on disk or on the wire: those forms are our own (`store/record.rs`, `snapshot.rs`), so
-//! that a bump of openraft cannot change them behind our back.
+//! These types are never written to disk or sent over the network. The crate defines its own formats for that
+//! (`store/record.rs`, `snapshot.rs`), so that an openraft upgrade cannot change them unnoticed.
 
 use std::fmt;
 
@@ -9,12 +9,12 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::vote::RaftLeaderId;
 use serde::{Deserialize, Serialize};
 
-use crate::machine::Applied;
+use crate::state_machine::Applied;
 
-/// Numbers a node within its group; never used again once the node was removed.
+/// The ID of a node in its cluster. The ID of a removed node is never reused.
 pub type NodeId = u64;
 
-/// One entry's payload, already encoded by whoever proposed it.
+/// The payload of an entry, as encoded by the proposer.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Payload(pub(crate) Vec<u8>);
 
@@ -30,24 +30,25 @@ impl fmt::Display for Payload {
     }
 }
 
-/// What applying an entry gave: nothing for the entries that openraft writes for itself.
+/// The result of applying an entry. It is empty for openraft's internal entries.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Reply {
-    /// The machine's result. It only travels inside this process, hence not serialized.
+    /// The state machine's result. It never leaves this process, so it is not serialized.
     #[serde(skip)]
     pub(crate) applied: Option<Applied>,
 }
 
-/// Where a member is reached, and which disk it is.
+/// A member's address and store identity.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Host and port of its peer listener; empty in a group of one.
+    /// The host and port of the member's peer listener. It is empty in a single-node cluster.
     pub addr: String,
-    /// Names the member's store, so that a node that lost its disk is not taken for the one that had it.
+    /// The UUID of the member's store, which prevents a node that has lost its disk from being mistaken for the
+    /// original member.
     pub store_uuid: [u8; 16],
 }
 
-/// Binds openraft to the types above.
+/// The openraft type configuration for this crate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TypeConfig;
 
@@ -57,7 +58,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type NodeId = NodeId;
     type Node = Node;
     type Term = u64;
-    // One leader per term at most: an entry names its proposer by the term alone.
+    // Each term has at most one leader, so the term alone identifies an entry's proposer.
     type LeaderId = LeaderId<u64, NodeId>;
     type Vote = openraft::Vote<Self::LeaderId>;
     type Payload = openraft::EntryPayload<Payload, NodeId, Node>;
@@ -74,24 +75,24 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-/// A term, as it stands in the id of a committed entry.
+/// The term in the ID of a committed entry.
 pub(crate) type CommittedLeaderId = <LeaderId<u64, NodeId> as RaftLeaderId>::Committed;
-/// The id of an entry: term and index.
+/// The ID of an entry, which consists of its term and index.
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 /// A log entry in memory.
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, openraft::EntryPayload<Payload, NodeId, Node>>;
 /// A vote in memory.
 pub(crate) type Vote = openraft::Vote<LeaderId<u64, NodeId>>;
-/// The members of the group.
+/// The cluster membership.
 pub(crate) type Membership = openraft::Membership<NodeId, Node>;
-/// The members of the group, with the entry that made them so.
+/// The cluster membership, with the ID of the entry that set it.
 pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, NodeId, Node>;
-/// What a snapshot covers.
+/// The log position and membership that a snapshot covers.
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, NodeId, Node>;
 /// A snapshot in memory.
 pub(crate) type Snapshot = openraft::Snapshot<CommittedLeaderId, NodeId, Node, Vec<u8>>;
 
-/// Builds the id of an entry.
+/// Creates an entry ID from a term and an index.
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId { leader_id: term.into(), index }
 }

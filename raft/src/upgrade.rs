@@ -1,8 +1,9 @@
-//! The version gate: a group writes nothing that one of its builds could not read.
+//! Feature level gating, which ensures that a cluster writes nothing that one of its builds cannot read.
 //!
-//! Each build has a level, each group the level that it has finalized, which stands in the ledger. A rolling upgrade changes
-//! builds one by one and the group not at all; once every member's build knows more, the operator finalizes, and the group
-//! uses it. From then on a build of a lower level is not taken in, and one that meets the log stops with a clear sentence.
+//! Each build supports a feature level, and the ledger stores the level that the cluster has finalized. A rolling
+//! upgrade replaces the builds one at a time without changing the cluster's level. Once all members support a higher
+//! level, the operator finalizes the upgrade and the cluster starts using that level. From then on, a build with a
+//! lower level cannot join, and stops with a clear error message if it reads the log.
 
 use futures_util::future::BoxFuture;
 use ledger::entry::Op;
@@ -10,30 +11,33 @@ use ledger::state::State;
 
 use crate::leader::{Leader, Unproposed};
 
-/// Why a group did not go to a higher level.
+/// The reason why the cluster's feature level was not raised.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotFinalized {
-    /// Nobody knows what its build knows.
-    #[error("node {0} does not answer: start it, or remove it")]
+    /// A member did not respond, so its feature level is unknown.
+    #[error("Node {0} is not responding. Start or remove it before you finalize the upgrade.")]
     Silent(u64),
-    /// All builds know what the group uses, and at least one knows no more.
-    #[error("the group is at level {level} already, and node {node} has a build of no higher one")]
+    /// All members support the cluster's current level, but at least one member supports no higher level.
+    #[error(
+        "There is nothing to finalize. The cluster is already at feature level {level}, the highest level that node \
+         {node} supports."
+    )]
     Nothing {
-        /// What the group uses.
+        /// The cluster's current feature level.
         level: u32,
-        /// A member whose build knows no more.
+        /// A member that supports no higher level.
         node: u64,
     },
-    /// The ledger did not take it, or nobody knows whether it did.
+    /// The change was not committed, or its outcome is unknown.
     #[error(transparent)]
     Unproposed(Unproposed),
 }
 
 impl Leader {
-    /// Has the group use what all its builds know; gives the level.
+    /// Raises the cluster's feature level to the highest level that all members support, and returns that level.
     ///
     /// # Errors
-    /// [`NotFinalized`].
+    /// Returns [`NotFinalized`] if a member does not respond, no higher level is available, or the proposal fails.
     pub fn finalize(&self) -> BoxFuture<'_, Result<u32, NotFinalized>> {
         Box::pin(async move {
             let mut lowest: Option<(u32, u64)> = None;

@@ -129,7 +129,7 @@ def limits_of_names(programs: pathlib.Path, client: tuple[str, str], model: Mode
     ask(client, "It was written by Ada Lovelace.")
     yield "exceptions hold", "Ada Lovelace" in model.sent[-1]
     status, said = ask(client, "".join(lines[:40]))
-    yield "too much that is new is refused", status == 400 and "reads 700 characters" in said
+    yield "too much that is new is refused", status == 400 and "at most 700 characters" in said
     yield "what was seen does not count", [ask(client, "".join(lines[:end]))[0] for end in (20, 40)] == [200, 200] and "Finch" not in model.sent[-1]
     firewall(programs, base, "set", "names", "--new-characters", "0", "--beyond", "pass")
     status, _ = ask(client, f"{lines[0]}It was signed by Ingrid Solberg.")

@@ -15,7 +15,7 @@ from standins import StandIn
 
 AGENTS = 4
 TOKENS_PER_MIN = 100_000
-# What saves up beside the rate (docs/ledger.md): a request that is larger than the burst goes when the bucket is full.
+# What saves up beside the rate (docs/internals/ledger.md): a request that is larger than the burst goes when the bucket is full.
 BURST_MAX = TOKENS_PER_MIN
 # Prompts cost next to nothing, so that an answer that is short enough can spend what is left.
 USD = (0.1, 200.0)

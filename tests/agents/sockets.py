@@ -140,7 +140,7 @@ def spent(codex: pathlib.Path, base: str) -> str | None:
     admin(base, "POST", "/quotas/key:spent/adjust", {"quota": "budget_nano_usd", "delta": 5_000_000_000})
     _, said = run(codex, "gpt", base, str(key))
     refused = len(admin(base, "GET", "/refusals?key=spent")["refusals"])
-    return None if refused == 1 and "$5 per month" in said else f"{refused} refusals: {said[-600:]}"
+    return None if refused == 1 and "monthly budget of $5.00" in said else f"{refused} refusals: {said[-600:]}"
 
 
 def main() -> int:

@@ -13,7 +13,7 @@ from budget import admin
 from standins import StandIn
 
 PAIRS = (("claude", "claude-sonnet-5-5"), ("codex", "gpt"))
-SENTENCE = "$5 per month"
+SENTENCE = "monthly budget of $5.00"
 
 
 def main() -> int:

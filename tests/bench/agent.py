@@ -13,14 +13,14 @@ from typing import Any
 Json = dict[str, Any]
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-SYSTEM = (ROOT / "docs/ledger.md").read_text()[:14_000]
+SYSTEM = (ROOT / "docs/internals/ledger.md").read_text()[:14_000]
 # The lines that a tool reads of a file, in turn.
 LINES = (12, 150, 40, 4, 80)
 
 
 def tools() -> list[Json]:
     """Name, description and schema of each."""
-    manual = (ROOT / "docs/limits.md").read_text()
+    manual = "".join(page.read_text() for page in sorted(ROOT.glob("docs/limits/*.md")))
     members = {
         "file_path": {"type": "string", "description": "The absolute path of the file"},
         "offset": {"type": "integer", "minimum": 0, "description": "The line to begin at"},

@@ -94,7 +94,7 @@ def main() -> int:
     with serving(programs, TABLES.format(url=url, key=key, secret=secret), at_loopback(address)) as gateway:
         found = facts(gateway, lambda: [one["Key"] for one in s3.list_objects_v2(Bucket="files").get("Contents", [])])
     with serving(programs, TABLES.format(url=url, key=key, secret="wrong"), at_loopback(address)) as gateway:
-        found["with a wrong secret no file is taken"] = b"the bucket fails" in call(gateway, "POST", "/files", FORM)
+        found["with a wrong secret no file is taken"] = b"the storage bucket returned an error" in call(gateway, "POST", "/files", FORM)
     moto.stop()
     for fact, holds in found.items():
         print("ok  " if holds else "FAIL", fact)

@@ -5,7 +5,7 @@ ROOT := ../..
 PYTHON ?=
 
 .PHONY: documents
-documents: ## writes the tables of docs/firewall-precision.md anew that are about documents.jsonl
+documents: ## regenerates the tables for documents.jsonl in docs/guardrails/accuracy.md
 	cd $(ROOT) && $(CARGO) build --quiet -p tokligence-firewall --example findings
 	$(MAKE) -C $(ROOT)/names build
 	@set -e; python="$(PYTHON)"; \

@@ -1,6 +1,6 @@
-"""Writes the tables of docs/firewall-precision.md anew that are about documents.jsonl.
+"""Regenerates the tables for documents.jsonl in docs/guardrails/accuracy.md.
 
-Usage: documents.py FINDINGS NAMES, the programs `firewall/examples/findings.rs` and `tokligence-names`.
+Usage: documents.py FINDINGS NAMES, the programs `crates/core/firewall/examples/findings.rs` and `tokligence-names`.
 """
 
 import importlib.util
@@ -16,7 +16,7 @@ PIECES = [json.loads(line) for line in (HERE / "documents.jsonl").read_text(enco
 TEXTS = [piece["text"] for piece in PIECES]
 THOUSANDS = sum(map(len, TEXTS)) / 1_000
 OF_NAMES = {"person": "people", "location": "places", "address": "addresses", "birth_date": "birth dates", "document_number": "document numbers"}
-OF_RULES = {"email": "mail addresses", "phone": "phone numbers", "iban": "IBANs", "card": "cards", "ip_address": "IP addresses"}
+OF_RULES = {"email": "email addresses", "phone": "phone numbers", "iban": "IBANs", "card": "cards", "ip_address": "IP addresses"}
 KEYS = {"api_key", "private_key"}
 OF_MODEL = {"person", "location"}
 FORMS = {"letter": "letters", "lab": "lab reports", "statement": "statements", "ticket": "tickets", "log": "logs", "code": "code"}
@@ -25,7 +25,7 @@ LANGUAGES = {
     "pt": "Portuguese", "sv": "Swedish", "ja": "Japanese", "zh": "Chinese",
 }  # fmt: skip
 SMALL, LARGE, MANY_LANGUAGES = "dslim/distilbert-NER", "dslim/bert-base-NER", "xx_ent_wiki_sm"
-BESIDE = ["values", "precision", "recall", "Presidio's precision", "its recall"]
+BESIDE = ["Values", "Precision", "Recall", "Presidio precision", "Presidio recall"]
 
 
 def count_names(pieces, findings, kinds):
@@ -103,26 +103,32 @@ def tables(findings, program):
     rules = (ours, theirs)
     kinds = {one["rule"] for own in (*ours, *(piece["labels"] for piece in PIECES)) for one in own} - OF_NAMES.keys()
     shared = kinds & set(finders.presidio_findings.KINDS.values())
-    groups = {"all together": kinds, "those that Presidio has": shared} | {name: {kind} for kind, name in OF_RULES.items()}
-    groups |= {"ids of states": kinds - OF_RULES.keys() - KEYS - {"prompt_injection"}, "keys and passwords": KEYS}
-    yield ["built-in rules", *BESIDE], [beside(name, count, rules, kinds) for name, kinds in groups.items()]
-    yield ["looked at by", "processor time for 1,000 characters"], [
+    groups = {"all rules": kinds, "rules shared with Presidio": shared} | {name: {kind} for kind, name in OF_RULES.items()}
+    groups |= {"national IDs": kinds - OF_RULES.keys() - KEYS - {"prompt_injection"}, "keys and passwords": KEYS}
+    yield ["Built-in rules", *BESIDE], [beside(name, count, rules, kinds) for name, kinds in groups.items()]
+    yield ["Scanner", "CPU time per 1,000 characters"], [
         ["all built-in rules", f"{1_000 * our_time / THOUSANDS:.3f} ms"],
         ["Presidio's patterns", f"{1_000 * their_time / THOUSANDS:.0f} ms"],
     ]
     rows, ours, theirs = models(program)
     names = (ours, [one + two for one, two in zip(theirs, finders.presidio_forms()(TEXTS)[0])])
-    yield ["`tokligence-names`", *BESIDE], [beside(name, count_names, names, {kind}) for kind, name in OF_NAMES.items()]
-    yield ["people and places in", *BESIDE], [
+    yield ["Entity type", *BESIDE], [beside(name, count_names, names, {kind}) for kind, name in OF_NAMES.items()]
+    yield ["Language", *BESIDE], [
         beside(name, count_names, names, OF_MODEL, lambda piece: piece["language"] == language) for language, name in LANGUAGES.items()
     ]
-    yield ["model", "English, code: precision / recall", "other languages", "processor time for 1,000 characters", "6,000 in English", "in German and French"], rows
+    yield [
+        "Model", "English and code (precision / recall)", "Other languages (precision / recall)",
+        "CPU time per 1,000 characters", "English text", "German and French text",
+    ], rows
     rows = []
     for form, name in FORMS.items():
         is_it = lambda piece: piece["form"] == form  # noqa: E731
         both = (*shares(count, rules[0], kinds, is_it), *shares(count_names, names[0], OF_NAMES, is_it))
         rows.append([name, sum(map(is_it, PIECES)), *both])
-    yield ["documents", "pieces", "values of rules", "precision", "recall", "values of `tokligence-names`", "precision", "recall"], rows
+    yield [
+        "Document type", "Passages", "Values for built-in rules", "Precision", "Recall",
+        "Values for `tokligence-names`", "Precision", "Recall",
+    ], rows
 
 
 def main():

@@ -24,7 +24,7 @@ DOCUMENTS = ("PASSPORT", "DRIVER", "DRIVING", "FUEHRERSCHEIN", "ID_CARD", "IDENT
 
 
 def built_in(program, texts):
-    """The gateway's own rules, by `firewall/examples/findings.rs`."""
+    """The gateway's own rules, by `crates/core/firewall/examples/findings.rs`."""
 
     def run(rounds):
         before = sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])

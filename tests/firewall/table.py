@@ -1,4 +1,4 @@
-"""Writes the tables of docs/firewall-precision.md anew, from what the gateway's rules and Presidio's find in sample.jsonl.
+"""Regenerates the tables for sample.jsonl in docs/guardrails/accuracy.md.
 
 Usage: table.py GATEWAY.json PRESIDIO.json, each a list of findings for each text.
 """
@@ -9,7 +9,7 @@ import re
 import sys
 
 HERE = pathlib.Path(__file__).parent
-PAGE = HERE / "../../docs/firewall-precision.md"
+PAGE = HERE / "../../docs/guardrails/accuracy.md"
 # So many texts at the end were written when the rules were finished.
 LATER = 62
 # Findings of Presidio with a lower score do not count.
@@ -40,7 +40,7 @@ def count(samples, findings, kinds):
 
 
 def percent(part, whole):
-    return f"{100 * part // whole} %" if whole else "-"
+    return f"{100 * part // whole}%" if whole else "-"
 
 
 def row(name, ours, theirs):
@@ -55,19 +55,19 @@ def main():
     theirs = [[one for one in found if one["score"] >= SCORE_MIN] for found in theirs]
     kinds = sorted({label["rule"] for sample in samples for label in sample["labels"]})
     shared = {kind for kind in kinds if count(samples, theirs, {kind})[2]}
-    head = "| {} | values | precision | recall | Presidio's precision | its recall |\n|---|---|---|---|---|---|\n"
+    head = "| {} | Values | Precision | Recall | Presidio precision | Presidio recall |\n|---|---|---|---|---|---|\n"
     rules = [row(f"`{kind}`", count(samples, ours, {kind}), count(samples, theirs, {kind})) for kind in kinds]
     none = [0, 0, 0, 0]
     sums = [
-        row("all", count(samples, ours, kinds), none),
-        row("all, in the later texts", count(samples[-LATER:], ours[-LATER:], kinds), none),
-        row("those that Presidio has", count(samples, ours, shared), count(samples, theirs, shared)),
-        row("the same, in the later texts", count(samples[-LATER:], ours[-LATER:], shared), count(samples[-LATER:], theirs[-LATER:], shared)),
+        row("all rules, all texts", count(samples, ours, kinds), none),
+        row("all rules, held-out texts", count(samples[-LATER:], ours[-LATER:], kinds), none),
+        row("rules shared with Presidio", count(samples, ours, shared), count(samples, theirs, shared)),
+        row("rules shared with Presidio, held-out texts", count(samples[-LATER:], ours[-LATER:], shared), count(samples[-LATER:], theirs[-LATER:], shared)),
     ]
     page = PAGE.read_text(encoding="utf-8")
-    for name, rows in [("rules", sums), ("rule", rules)]:
+    for name, rows in [("Rule set", sums), ("Rule name", rules)]:
         table = head.format(name) + "\n".join(rows) + "\n"
-        page, found = re.subn(rf"\| {name} \| values .*?\n(?=\n|\Z)", lambda _: table, page, flags=re.DOTALL)
+        page, found = re.subn(rf"\| {name} \| Values .*?\n(?=\n|\Z)", lambda _: table, page, flags=re.DOTALL)
         assert found == 1, f"the page has no table of {name}"
     PAGE.write_text(page, encoding="utf-8")
 

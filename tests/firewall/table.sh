@@ -1,5 +1,5 @@
 #!/bin/sh
-# Writes the tables of docs/firewall-precision.md anew: what the built-in rules and Presidio's find in sample.jsonl.
+# Regenerates the tables for sample.jsonl in docs/guardrails/accuracy.md.
 # VENV=DIR takes a virtual environment that has presidio-analyzer already.
 set -eu
 cd "$(dirname "$0")/../.."

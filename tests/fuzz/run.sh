@@ -3,7 +3,7 @@
 # seconds. ONLY=requests/chat runs that one. Inputs that were worth keeping stay in data/fuzz; a finding ends the run, and its
 # input is in data/fuzz/found.
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 TIME=${TIME:-60}
 TARGETS=${ONLY:-$(for what in requests answers streams; do for who in chat responses anthropic gemini; do echo $what/$who; done; done) requests/embeddings}
@@ -14,9 +14,9 @@ for flag in level=4 inline-8bit-counters pc-table trace-compares; do
     coverage="$coverage -Cllvm-args=-sanitizer-coverage-$flag"
 done
 # The same versions as the gateway's.
-cp Cargo.lock fuzz/Cargo.lock
+cp Cargo.lock tests/fuzz/Cargo.lock
 # With a target named, build scripts are built without these flags.
-RUSTFLAGS="--cfg fuzzing $coverage" "${CARGO:-cargo}" build --quiet --manifest-path fuzz/Cargo.toml --target "$triple" \
+RUSTFLAGS="--cfg fuzzing $coverage" "${CARGO:-cargo}" build --quiet --manifest-path tests/fuzz/Cargo.toml --target "$triple" \
     --target-dir target/fuzz
 
 count=$(echo $TARGETS | wc -w)

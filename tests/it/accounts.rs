@@ -1,4 +1,5 @@
-//! Targets of several accounts at one vendor: thoughts that one has sealed go to no other.
+//! Tests targets that use different accounts at one provider. Reasoning blocks signed by one account are never sent to
+//! another account.
 
 use crate::rig::app;
 use reqwest::Method;
@@ -19,8 +20,10 @@ async fn say(app: &TestApp, messages: &Json) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn a_conversation_goes_on_at_its_account_and_at_another_without_sealed_thoughts() {
-    let (a, b, c) = (Upstream::start().await, Upstream::start().await, Upstream::start().await);
+async fn a_conversation_stays_on_its_account_or_moves_without_signed_reasoning() {
+    let a = Upstream::start().await;
+    let b = Upstream::start().await;
+    let c = Upstream::start().await;
     let targets = vec![target("a", "one", &a), target("b", "other", &b), target("c", "one", &c)];
     let app = app().pool("m", |pool| pool.set("targets", targets)).start().await.unwrap();
     let user = |text: &str| json!({ "role": "user", "content": text });
@@ -29,7 +32,7 @@ async fn a_conversation_goes_on_at_its_account_and_at_another_without_sealed_tho
     let heard =
         |upstream: &Upstream| upstream.calls().last().unwrap().json()["messages"][1]["content"][0]["type"].clone();
 
-    // A conversation whose home is the first target.
+    // Find a conversation that is routed to the first target.
     let mut number = 0;
     while say(&app, &json!([user(&format!("hello {number}"))])).await != (200, "a".to_owned()) {
         number += 1;

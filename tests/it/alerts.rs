@@ -1,4 +1,5 @@
-//! Whom the operator wants told is told: of trouble, that it is over, and each minute that the cluster works.
+//! Tests alert delivery. The configured webhooks receive an alert when a problem starts and when it is resolved, and a
+//! heartbeat every minute while the cluster is working.
 
 use crate::circuits::gateway;
 use crate::rig::{PATIENCE, app};
@@ -7,9 +8,10 @@ use std::time::Duration;
 use support::{Hook, Reply};
 
 #[tokio::test]
-async fn the_webhook_hears_when_trouble_begins_and_when_it_is_over_and_a_service_hears_a_heartbeat() {
-    // The first alert is refused, and comes again.
-    let (hook, heart) = (Hook::start(&[503]).await.unwrap(), Hook::start(&[]).await.unwrap());
+async fn webhooks_receive_alerts_resolutions_and_heartbeats() {
+    // The webhook rejects the first alert, so the gateway retries the delivery.
+    let hook = Hook::start(&[503]).await.unwrap();
+    let heart = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).script(Reply::default());
     let app = app.set("quotas.alert_url", hook.url()).set("quotas.heartbeat_url", heart.url()).start().await.unwrap();
     tokio::time::timeout(PATIENCE, heart.called(1)).await.expect("a heartbeat soon after the start");
@@ -28,25 +30,26 @@ async fn the_webhook_hears_when_trouble_begins_and_when_it_is_over_and_a_service
         (&json!("finding"), &json!("began"), &json!("critical")),
         "{began}"
     );
-    assert!(began["next"].as_str().unwrap().contains("gateway circuit close"), "{began}");
+    assert!(began["next"].as_str().unwrap().contains("gateway model circuit close"), "{began}");
     assert_eq!(gateway(&app.client, "circuit close m").await.0, 0);
     let over = told(2).await;
     assert_eq!((&over["id"], &over["state"]), (&began["id"], &json!("over")), "{over}");
-    // The command tries both addresses.
+    // The command tests both the alert URL and the heartbeat URL.
     let (code, shown) = gateway(&app.client, "alerts test").await;
-    assert_eq!((code, shown.as_str()), (0, "alerts: arrived\nheartbeat: arrived\n"));
+    assert_eq!((code, shown.as_str()), (0, "alerts: delivered\nheartbeat: delivered\n"));
     assert_eq!(told(3).await["type"], "test");
 }
 
 #[tokio::test]
-async fn a_try_says_that_an_address_does_not_take_alerts_and_does_not_show_it() {
+async fn an_alert_test_reports_a_failing_url_without_revealing_it() {
     let hook = Hook::start(&[404]).await.unwrap();
     let app = app().set("quotas.alert_url", hook.url()).start().await.unwrap();
     let (code, shown) = gateway(&app.client, "alerts test").await;
     assert_eq!(code, 3, "{shown}");
     assert!(
         shown.starts_with(
-            "alerts: did not arrive: it answered 404\nheartbeat: no address; `quotas.heartbeat_url` sets one"
+            "alerts: delivery failed: the server returned HTTP status 404\n\
+             heartbeat: not configured (set `quotas.heartbeat_url`)"
         ),
         "{shown}"
     );

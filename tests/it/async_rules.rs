@@ -10,15 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const SERVERS: [&str; 10] = [
     "api/src/",
-    "batches/src/",
-    "console/src/",
-    "engine/src/",
-    "marketplace/src/",
-    "net/src/",
+    "crates/serving/batches/src/",
+    "crates/admin/console/src/",
+    "crates/serving/engine/src/",
+    "services/marketplace/src/",
+    "crates/platform/net/src/",
     "node/src/",
-    "operator/src/",
+    "crates/admin/admin/src/",
     "raft/src/",
-    "store/src/",
+    "crates/platform/store/src/",
 ];
 
 const SPAWNS: [&str; 4] = [".spawn(", "::spawn(", ".spawn_on(", "spawn_local("];
@@ -133,7 +133,7 @@ fn a_blocking_call_is_found_unless_it_is_offloaded() {
 
 #[test]
 fn the_manual_lists_every_job() {
-    let manual = BTreeMap::from_iter(files(&[".md"])).remove("docs/jobs.md").unwrap();
+    let manual = BTreeMap::from_iter(files(&[".md"])).remove("docs/operations/background-jobs.md").unwrap();
     let mut missing = Vec::new();
     for (_, code) in server_code() {
         for start in ["Job::new(", ".critical(", "(job(", "JOB: &'static str ="] {
@@ -142,5 +142,5 @@ fn the_manual_lists_every_job() {
             missing.extend(names.filter(|name| !manual.contains(&format!("`{name}`"))).map(str::to_owned));
         }
     }
-    assert!(missing.is_empty(), "add these jobs to docs/jobs.md: {missing:?}");
+    assert!(missing.is_empty(), "add these jobs to docs/operations/background-jobs.md: {missing:?}");
 }

@@ -1,4 +1,5 @@
-//! A backup has all that a cluster needs to come back, and can be tried without touching one.
+//! Tests that a backup contains everything needed to restore a cluster, and that a backup can be verified without
+//! touching a cluster.
 
 use crate::command::{GATEWAY, done, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, sized, until};
@@ -16,12 +17,12 @@ fn remaining(reply: &ChatReply) -> i64 {
 }
 
 async fn restore(args: &[&str]) -> Output {
-    // Without a place of any cluster.
+    // No cluster endpoint is passed to the command.
     let mut command = tokio::process::Command::new(GATEWAY);
     command.args(["--output", "json", "cluster", "restore"]).args(args).output().await.unwrap()
 }
 
-/// A node with a key, a price, a rule of the firewall, and its backup.
+/// Starts a node with a key, a price and a guardrail rule, and backs the node up.
 async fn backed_up(dir: &Path) -> (TestApp, GatewayClient, String) {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let key = app.client.create_key(&json!({ "name": "app", "tokens_per_day": 1_000 })).await.unwrap();
@@ -37,11 +38,12 @@ async fn backed_up(dir: &Path) -> (TestApp, GatewayClient, String) {
 }
 
 #[tokio::test]
-async fn a_cluster_comes_back_from_its_backup_alone_with_keys_prices_and_rules() {
+async fn a_cluster_is_restored_from_its_backup_alone_with_keys_prices_and_rules() {
     let dir = tempfile::tempdir().unwrap();
     let (mut app, client, file) = backed_up(dir.path()).await;
     let last = client.chat(&sized("m", "x", 30)).await.unwrap();
-    let (left, used) = (remaining(&last), last.json()["usage"]["total_tokens"].as_i64().unwrap());
+    let left = remaining(&last);
+    let used = last.json()["usage"]["total_tokens"].as_i64().unwrap();
     app.gateway.kill9().await.unwrap();
     let data = dir.path().join("restored");
     let database = format!("sqlite:{}", dir.path().join("identity.db").display());
@@ -57,19 +59,19 @@ async fn a_cluster_comes_back_from_its_backup_alone_with_keys_prices_and_rules()
     let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
     let client = GatewayClient::new(&node.base_url(), client.key(), &node.admin_key().unwrap());
     until(async || client.chat(&sized("m", "x", 30)).await.unwrap().status == 200).await;
-    // What was used before is used; the call after the backup is not in it.
+    // Usage from before the backup is restored. The request made after the backup is not counted.
     assert_eq!(remaining(&client.chat(&sized("m", "x", 30)).await.unwrap()), left - used);
     let refused = client.chat(&chat_body("m", CARD, 20)).await.unwrap();
     assert_eq!(refused.error_code(), "firewall_blocked", "{}", refused.json());
     let prices = client.admin(Method::GET, "/prices", None).await.unwrap().1;
     assert_eq!(prices["prices"][0]["model"], "m", "{prices}");
-    // A second time into a database with keys: they stay.
+    // Restoring again into a database that already contains keys keeps those keys.
     let again = restore(&[&args[..], &["--only-database"]].concat()).await;
-    assert!(said(&again).contains("has api_keys already, which stay"), "{}", said(&again));
+    assert!(said(&again).contains("already contains api_keys. The existing data was kept"), "{}", said(&again));
 }
 
 #[tokio::test]
-async fn a_backup_is_tried_by_one_command_that_touches_nothing() {
+async fn one_command_verifies_a_backup_without_side_effects() {
     let dir = tempfile::tempdir().unwrap();
     let (app, client, file) = backed_up(dir.path()).await;
     let before = app.client.admin(Method::GET, "/cluster", None).await.unwrap().1["cluster_id"].clone();
@@ -80,7 +82,7 @@ async fn a_backup_is_tried_by_one_command_that_touches_nothing() {
     assert_eq!((&trial["firewall_in_force"], &trial["models"]), (&json!(true), &json!(1)), "{trial}");
     assert_eq!(app.client.admin(Method::GET, "/cluster", None).await.unwrap().1["cluster_id"], before);
     tokio::time::timeout(PATIENCE, client.chat(&sized("m", "x", 30))).await.unwrap().unwrap();
-    // One that was cut is refused with its reason.
+    // A truncated backup is rejected with an explanation.
     let bytes = std::fs::read(&file).unwrap();
     std::fs::write(&file, &bytes[..bytes.len() - 9]).unwrap();
     let refused = restore(&[&file, "--try"]).await;

@@ -1,4 +1,5 @@
-//! Batches and their files at one node: as the SDKs use them, their callers' alone, behind people's requests, and to their ends.
+//! Tests batches and their files on a single node: SDK compatibility, isolation between callers, lower priority than
+//! interactive requests, and the ways in which a batch ends.
 
 mod budgets;
 mod nodes;
@@ -14,7 +15,7 @@ use support::{ChatReply, GatewayClient, Reply, Script};
 
 const CHAT: &str = "/v1/chat/completions";
 
-/// So many lines, each of which reserves a hundred tokens.
+/// Returns a batch input of `count` lines, each of which reserves 100 tokens.
 pub(crate) fn lines(count: usize) -> String {
     let line = |at| json!({ "custom_id": format!("l{at}"), "method": "POST", "url": CHAT, "body": sized("m", &format!("l{at}"), 100) });
     (0..count).map(|at| format!("{}\n", line(at))).collect()
@@ -43,7 +44,7 @@ async fn create_with(client: &GatewayClient, content: &str, window: &str, header
         json!({ "input_file_id": upload(client, content).await, "endpoint": CHAT, "completion_window": window });
     let request = client.request(Method::POST, "/v1/batches").json(&wanted);
     let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-    // As the SDKs do, while the nodes find their leader.
+    // Retry while the nodes elect a leader, as the SDKs do.
     for _ in 0..10 {
         match client.send(request.try_clone().unwrap()).await.unwrap() {
             reply if reply.status == 503 => tokio::time::sleep(Duration::from_secs(1)).await,
@@ -53,7 +54,7 @@ async fn create_with(client: &GatewayClient, content: &str, window: &str, header
     client.send(request).await.unwrap()
 }
 
-/// Makes a batch, and gives its address.
+/// Creates a batch and returns its URL path.
 pub(crate) async fn create(client: &GatewayClient, content: &str) -> String {
     address(&create_with(client, content, "24h", &[]).await)
 }
@@ -63,9 +64,10 @@ fn address(made: &ChatReply) -> String {
     format!("/v1/batches/{}", made.json()["id"].as_str().unwrap())
 }
 
-/// The batch, once it is so.
+/// Waits until the batch satisfies `is_so`, and returns the batch.
 async fn when(client: &GatewayClient, batch: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-    let (began, mut shown) = (tokio::time::Instant::now(), Value::Null);
+    let began = tokio::time::Instant::now();
+    let mut shown = Value::Null;
     while began.elapsed() < 2 * PATIENCE {
         shown = call(client, Method::GET, batch).await.json();
         if is_so(&shown) {
@@ -91,7 +93,7 @@ async fn json_lines(client: &GatewayClient, path: &str) -> Vec<Value> {
     reply.body.split_inclusive(|byte| *byte == b'\n').map(|line| serde_json::from_slice(line).unwrap()).collect()
 }
 
-/// Its answers and its errors, which are one result for each of its lines.
+/// Returns the batch's responses and errors, which together contain exactly one result per input line.
 async fn results(client: &GatewayClient, batch: &Value) -> [Vec<Value>; 2] {
     let mut both = [Vec::new(), Vec::new()];
     for (found, file) in both.iter_mut().zip(["output_file_id", "error_file_id"]) {
@@ -111,7 +113,7 @@ async fn results(client: &GatewayClient, batch: &Value) -> [Vec<Value>; 2] {
 }
 
 #[tokio::test]
-async fn each_line_has_its_answer_or_its_error_and_is_booked_in_the_session_of_its_batch() {
+async fn each_line_gets_a_response_or_error_and_is_charged_to_its_batchs_session() {
     let script = Script::from(Reply::tokens(5)).on_body("\"l1\"", Reply::status(400));
     let once = support::Rule {
         body_contains: Some("\"l2\"".to_owned()),
@@ -137,8 +139,8 @@ async fn each_line_has_its_answer_or_its_error_and_is_booked_in_the_session_of_i
 }
 
 #[tokio::test]
-async fn lines_may_be_embeddings_and_other_kinds_of_calls_as_far_as_their_key_goes() {
-    let url = crate::kinds::provider::Provider::start().await.url;
+async fn lines_can_use_embeddings_and_other_endpoints_that_their_key_allows() {
+    let url = crate::endpoint_types::provider::Provider::start().await.url;
     let app = app().pool("tokens", move |pool| pool.set("base_url", url)).start().await.unwrap();
     let of_chats = client_with(&app, json!({ "name": "chats", "scopes": ["chat"] })).await;
     for (endpoint, body) in [
@@ -158,9 +160,9 @@ async fn lines_may_be_embeddings_and_other_kinds_of_calls_as_far_as_their_key_go
 }
 
 #[tokio::test]
-async fn files_and_batches_are_their_callers_alone_and_a_deleted_file_leaves_the_disk() {
+async fn files_and_batches_are_private_and_a_deleted_file_is_removed_from_disk() {
     let app = app().pool("m", |pool| pool).set("seal.key", "sixteen characters and more").start().await.unwrap();
-    // More than one piece, with a line across their border.
+    // The file spans more than one chunk, and a line crosses the chunk boundary.
     let content = format!("{}{}", " \n".repeat((1 << 19) - 20), lines(2));
     let batch = ended(&app.client, &create(&app.client, &content).await).await;
     assert_eq!(batch["request_counts"]["completed"], 2);
@@ -193,7 +195,7 @@ async fn files_and_batches_are_their_callers_alone_and_a_deleted_file_leaves_the
 }
 
 #[tokio::test]
-async fn people_behind_one_key_do_not_see_each_others_batches_and_pay_for_their_own() {
+async fn end_users_of_one_key_see_and_pay_for_only_their_own_batches() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let client = client_with(&app, json!({ "name": "chat", "people_by": "x-person" })).await;
     let wanted = json!({ "requests": [{ "custom_id": "a", "params": sized("m", "x", 50) }] });
@@ -208,7 +210,7 @@ async fn people_behind_one_key_do_not_see_each_others_batches_and_pay_for_their_
 }
 
 #[tokio::test]
-async fn what_is_wrong_or_too_large_is_refused_before_any_line_runs() {
+async fn invalid_or_oversized_input_is_rejected_before_any_line_runs() {
     let app = app().pool("m", |pool| pool).set("batches.max_key_mb", 5).start().await.unwrap();
     let wrong = format!("{}no json\n{}", lines(1), lines(2).replace("\"m\"", "\"other\""));
     let batch = create_with(&app.client, &wrong, "24h", &[]).await.json();
@@ -237,12 +239,13 @@ async fn what_is_wrong_or_too_large_is_refused_before_any_line_runs() {
 }
 
 #[tokio::test]
-async fn a_person_of_the_last_priority_waits_for_no_line_but_those_that_run() {
+async fn a_lowest_priority_user_waits_only_for_running_batch_lines() {
     let app = app().pool("m", |pool| pool.concurrent(2)).set("scheduling.aging_quantum_ms", 20);
     let app = app.set("scheduling.policy", "weighted_fair").script(Reply::tokens(1).held()).start().await.unwrap();
     let batch = create(&app.client, &lines(30)).await;
     app.upstream.in_flight(2).await;
-    // By then its lines have waited for many times what lets others rise.
+    // By the time a forecast exists, the lines have waited many times the aging interval that raises the priority of
+    // other requests.
     let forecast = when(&app.client, &batch, |batch| batch["tokligence"]["forecast"].is_object()).await;
     assert_eq!(forecast["tokligence"]["forecast"]["past_weeks"], 0);
     let people: Vec<_> = (0..5).map(|_| begin_at(&app.client, 9, sized("m", "person", 50))).collect();
@@ -258,7 +261,7 @@ async fn a_person_of_the_last_priority_waits_for_no_line_but_those_that_run() {
 }
 
 #[tokio::test]
-async fn lines_leave_room_in_the_limits_of_their_caller() {
+async fn lines_leave_headroom_in_their_callers_limits() {
     let app =
         app().pool("m", |pool| pool).script(Script::from(Reply::tokens(1).held()).on_body("person", Reply::tokens(1)));
     let app = app.start().await.unwrap();
@@ -276,7 +279,7 @@ async fn lines_leave_room_in_the_limits_of_their_caller() {
 }
 
 #[tokio::test]
-async fn a_batch_that_is_cancelled_or_expires_keeps_what_ran_and_pays_for_nothing_else() {
+async fn a_cancelled_or_expired_batch_keeps_and_pays_for_only_the_lines_that_ran() {
     for (window, status, code) in [("24h", "cancelled", "batch_cancelled"), ("3s", "expired", "batch_expired")] {
         let app = app().pool("m", |pool| pool.concurrent(2)).script(Reply::tokens(1).held()).start().await.unwrap();
         let batch = address(&create_with(&app.client, &lines(50), window, &[]).await);
@@ -288,7 +291,7 @@ async fn a_batch_that_is_cancelled_or_expires_keeps_what_ran_and_pays_for_nothin
             );
         }
         when(&app.client, &batch, |batch| batch["status"] != "in_progress").await;
-        // Each node hears of it within a second.
+        // Every node learns of the change within a second.
         tokio::time::sleep(Duration::from_secs(2)).await;
         app.upstream.open();
         let batch = ended(&app.client, &batch).await;

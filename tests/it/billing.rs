@@ -7,8 +7,8 @@ mod list_prices;
 mod overshoot;
 mod provider;
 
-use crate::people::done;
 use crate::rig::{app, client_with, row_of, usage_rows};
+use crate::user_management::done;
 use provider::{CENT, PRICES, Provider, Script};
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,6 +1,7 @@
-//! A real Chromium, driven through `chromedriver` by the few calls of WebDriver that the scenarios need.
+//! Controls a real Chromium through `chromedriver`, using only the `WebDriver` commands that the scenarios need.
 //!
-//! Source: W3C, "WebDriver", 2; network conditions: chromedriver's own `/chromium/network_conditions`.
+//! Sources: W3C, `WebDriver`, Level 2. Network conditions use chromedriver's own `/chromium/network_conditions`
+//! endpoint.
 
 use crate::rig::PATIENCE;
 use base64::Engine;
@@ -11,7 +12,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// How WebDriver names an element.
+/// The JSON key under which `WebDriver` returns an element reference.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
 pub(crate) struct Browser {
@@ -21,7 +22,7 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// None where no Chromium is installed, which is said.
+    /// Starts a browser. Reports the skip and returns `None` if Chromium is not installed.
     pub(crate) async fn start(is_dark: bool) -> Option<Self> {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let driver = Command::new("chromedriver").arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
@@ -37,7 +38,7 @@ impl Browser {
             let port = line.split_once("successfully on port ")?.1.trim_end_matches('.');
             port.parse::<u16>().ok()
         });
-        // Its pipe is read on, so that it is never full.
+        // Keep draining the driver's output so that the pipe never fills up.
         std::thread::spawn(move || lines.for_each(drop));
         let mut browser =
             Self { driver, session: format!("http://127.0.0.1:{}", port.unwrap()), client: Client::new() };
@@ -67,7 +68,7 @@ impl Browser {
         self.ask(Method::GET, "/url", Value::Null).await.unwrap().as_str().unwrap().to_owned()
     }
 
-    /// An element by its XPath, once it is there.
+    /// Waits for the element at the XPath `path` to exist, and returns its reference.
     async fn element(&self, path: &str) -> String {
         let asked = json!({ "using": "xpath", "value": path });
         let look = async {
@@ -84,10 +85,10 @@ impl Browser {
         }
     }
 
-    /// Presses a button or follows a link by its text.
+    /// Clicks the button or link whose text is `name`.
     pub(crate) async fn press(&self, name: &str) {
         let path = format!("//*[self::button or self::a][normalize-space()='{name}']");
-        // What goes on by itself may be replaced between the look and the press.
+        // An automatic refresh can replace the element between the lookup and the click.
         let press = async {
             loop {
                 let element = self.element(&path).await;
@@ -99,21 +100,21 @@ impl Browser {
         tokio::time::timeout(PATIENCE, press).await.unwrap_or_else(|_| panic!("`{name}` cannot be pressed"));
     }
 
-    /// Clicks on what has no text, by its selector.
+    /// Clicks the element that matches a CSS selector. Use this for elements without text.
     pub(crate) async fn click(&self, selector: &str) {
         let found = self.ask(Method::POST, "/element", json!({ "using": "css selector", "value": selector })).await;
         let element = found.unwrap()[ELEMENT].as_str().unwrap().to_owned();
         self.ask(Method::POST, &format!("/element/{element}/click"), json!({})).await.unwrap();
     }
 
-    /// Types wherever the cursor is.
+    /// Types `text` into the focused element.
     pub(crate) async fn keys(&self, text: &str) {
         let active = self.ask(Method::GET, "/element/active", Value::Null).await.unwrap();
         let element = active[ELEMENT].as_str().unwrap();
         self.ask(Method::POST, &format!("/element/{element}/value"), json!({ "text": text })).await.unwrap();
     }
 
-    /// Types into the field with this label; what was there goes.
+    /// Replaces the content of the field labeled `label` with `text`.
     pub(crate) async fn fill(&self, label: &str, text: &str) {
         let path = format!("//label[starts-with(normalize-space(text()), '{label}')]/*[self::input or self::textarea]");
         let element = self.element(&path).await;
@@ -125,12 +126,12 @@ impl Browser {
         self.ask(Method::POST, "/execute/sync", json!({ "script": script, "args": [] })).await.unwrap()
     }
 
-    /// All that can be read on the page.
+    /// Returns all visible text on the page.
     pub(crate) async fn text(&self) -> String {
         self.run("return document.body.innerText").await.as_str().unwrap_or_default().to_owned()
     }
 
-    /// Waits until a text can be read, and gives the whole page.
+    /// Waits until `text` is visible, and returns the text of the whole page.
     pub(crate) async fn read(&self, text: &str) -> String {
         let read = async {
             loop {
@@ -147,7 +148,7 @@ impl Browser {
         }
     }
 
-    /// Has all answers come late and slowly.
+    /// Adds latency to all responses and limits the throughput.
     pub(crate) async fn slow(&self, latency_ms: u64, bytes_per_s: u64) {
         let conditions = json!({ "offline": false, "latency": latency_ms, "download_throughput": bytes_per_s, "upload_throughput": bytes_per_s });
         self.ask(Method::POST, "/chromium/network_conditions", json!({ "network_conditions": conditions }))
@@ -159,7 +160,7 @@ impl Browser {
         self.ask(Method::POST, "/window/rect", json!({ "width": width, "height": height })).await.unwrap();
     }
 
-    /// The page as PNG.
+    /// Returns a PNG screenshot of the page.
     pub(crate) async fn picture(&self) -> Vec<u8> {
         STANDARD.decode(self.ask(Method::GET, "/screenshot", Value::Null).await.unwrap().as_str().unwrap()).unwrap()
     }
@@ -172,7 +173,7 @@ impl Browser {
 }
 
 impl Drop for Browser {
-    /// After a test that failed; Chromium ends with its driver.
+    /// Cleans up after a failed test by killing the driver. Chromium exits with its driver.
     fn drop(&mut self) {
         let _ = self.driver.kill();
         let _ = self.driver.wait();

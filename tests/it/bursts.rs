@@ -1,4 +1,5 @@
-//! Much at once: keys that no node has seen, reports that take long, and what is kept for clients up to its bound.
+//! Tests bursts of load: many keys that no node has seen, slow reports, and data stored for clients up to its size
+//! limit.
 
 use crate::rig::{app, client_with, until};
 use reqwest::Method;
@@ -7,11 +8,11 @@ use std::sync::Arc;
 use support::client::chat_body;
 use support::{ChatReply, GatewayClient, PostgresServer, Reply};
 
-/// Clients that begin together, each with a key that the node has not seen.
+/// The number of clients that start together, each with a key that the node has not seen.
 const CLIENTS: usize = 400;
 
 #[tokio::test]
-async fn many_new_keys_at_once_are_served() {
+async fn a_burst_of_new_keys_is_served() {
     let postgres = PostgresServer::start().unwrap();
     let url = postgres.create("gateway").unwrap();
     let app = app().pool("m", |pool| pool).set("identity.database_url", url).start().await.unwrap();
@@ -26,7 +27,7 @@ async fn many_new_keys_at_once_are_served() {
     let jobs: Vec<_> = (1..=CLIENTS)
         .map(|number| {
             let client = app.client.with_key(&format!("tok_{number:043}"));
-            // Needs a key, and no capacity.
+            // This route requires a key but uses no capacity.
             tokio::spawn(async move { client.send(client.request(Method::GET, "/v1/models")).await.unwrap() })
         })
         .collect();
@@ -38,15 +39,15 @@ async fn many_new_keys_at_once_are_served() {
     assert_eq!(app.client.metrics().await.unwrap().get("tokligence_token_lookup_total", &errors), Some(0.0));
 }
 
-/// More than any pool has connections.
+/// The number of concurrent reports, which exceeds the size of every connection pool.
 const REPORTS: usize = 24;
 
 #[tokio::test]
-async fn reports_wait_for_each_other_and_nobody_waits_for_them() {
+async fn reports_run_serially_and_block_no_other_requests() {
     let postgres = Arc::new(PostgresServer::start().unwrap());
     let url = postgres.create("gateway").unwrap();
     let app = app().pool("m", |pool| pool).set("identity.database_url", url).start().await.unwrap();
-    // No report ends while somebody has the tables.
+    // No report can finish while another transaction has the tables locked.
     let held = tokio::task::spawn_blocking({
         let postgres = postgres.clone();
         move || postgres.sql("gateway", "BEGIN; LOCK TABLE usage_entries, usage_groups; SELECT pg_sleep(120)")
@@ -63,7 +64,8 @@ async fn reports_wait_for_each_other_and_nobody_waits_for_them() {
             tokio::spawn(async move { client.admin(Method::GET, path, None).await.unwrap() })
         })
         .collect();
-    until(async || count("wait_event_type = 'Lock' AND query LIKE '%usage_%'") >= 2).await;
+    // PostgreSQL shows only the first 1,023 bytes of a query, which may not include the table's name.
+    until(async || count("wait_event = 'relation' AND query NOT LIKE 'INSERT%'") >= 2).await;
     for number in 0..10 {
         let client = client_with(&app, json!({ "name": format!("new {number}") })).await;
         assert_eq!(client.chat(&chat_body("m", "hello", 20)).await.unwrap().status, 200);
@@ -86,10 +88,10 @@ async fn respond(client: &GatewayClient, body: &Value) -> ChatReply {
 }
 
 #[tokio::test]
-async fn what_is_said_to_be_stored_is_stored() {
+async fn data_acknowledged_as_stored_is_stored() {
     let reply = Reply::tokens(5).text("fine");
     let app = app().pool("m", |pool| pool).script(reply).set("responses.max_bytes", 4_000).start().await.unwrap();
-    // The answer is what takes it over the bound, so that nobody knew at the beginning.
+    // The response is what pushes the size over the limit, so the outcome is not known when the request starts.
     for (input, is_kept) in [(1_000, true), (3_900, false), (5_000, false)] {
         let body = json!({"model": "m", "input": "x".repeat(input)});
         let said = respond(&app.client, &body).await.json();
@@ -108,13 +110,13 @@ async fn what_is_said_to_be_stored_is_stored() {
 }
 
 #[tokio::test]
-async fn a_conversation_that_has_become_too_long_is_told_what_to_do() {
+async fn an_oversized_conversation_gets_an_actionable_error() {
     let postgres = PostgresServer::start().unwrap();
     let url = postgres.create("gateway").unwrap();
     let app = app().pool("m", |pool| pool).script(Reply::tokens(5)).set("identity.database_url", url);
     let app = app.set("http.max_body_bytes", 200_000).start().await.unwrap();
     let first = respond(&app.client, &json!({"model": "m", "input": "hello"})).await.json();
-    // As if it had gone on from there.
+    // Simulate a long conversation that continued from this response.
     let go_on = "INSERT INTO responses (id, key_id, previous_id, created_at, input, response) \
                  SELECT 'resp_' || i, key_id, CASE WHEN i = 2 THEN id ELSE 'resp_' || i - 1 END, created_at, '[]', '{\"output\":[]}' \
                  FROM responses, generate_series(2, 2000) AS i";
@@ -124,25 +126,30 @@ async fn a_conversation_that_has_become_too_long_is_told_what_to_do() {
     let refused = respond(&app.client, &next("resp_2000", true, 1)).await;
     let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
     assert_eq!((refused.status, &refused.json()["error"]["param"]), (400, &json!("previous_response_id")));
-    assert!(message.contains("2000 responses") && message.contains("begin a new one"), "{message}");
+    assert!(message.contains("2000 stored responses") && message.contains("Start a new conversation"), "{message}");
     assert_eq!(respond(&app.client, &next("resp_2000", false, 1)).await.status, 200);
-    // Each turn is short enough, and all of them together are not.
+    // Each turn is within the limit, but the whole conversation is not.
     let long = respond(&app.client, &next(first["id"].as_str().unwrap(), true, 150_000)).await.json();
     let refused = respond(&app.client, &next(long["id"].as_str().unwrap(), true, 100_000)).await;
     let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
-    assert!(refused.status == 400 && message.contains("200000 are the most"), "{} {message}", refused.status);
+    assert!(
+        refused.status == 400 && message.contains("exceeds the limit of 200,000 bytes"),
+        "{} {message}",
+        refused.status
+    );
 }
 
 #[tokio::test]
-async fn answers_under_idempotency_keys_keep_to_their_room_and_the_newest_are_there() {
+async fn idempotent_responses_stay_within_their_size_limit_and_the_newest_are_kept() {
     let app =
         app().pool("m", |pool| pool).script(Reply::tokens(5)).set("idempotency.max_total_mb", 1).start().await.unwrap();
     let ask = async |number: usize| {
         let key = format!("k-{number}");
         app.client.chat_with(&chat_body("m", "hello", 20), &[("idempotency-key", &key)]).await.unwrap()
     };
-    // An answer takes a block of 4 KiB, and one key that is alone has half of the room.
-    let (room, more) = (128, 12);
+    // A response occupies one 4 KiB block, and a key that is the only user of the store gets half of the space.
+    let room = 128;
+    let more = 12;
     for number in 0..room + more {
         assert_eq!(ask(number).await.status, 200);
     }
@@ -154,7 +161,7 @@ async fn answers_under_idempotency_keys_keep_to_their_room_and_the_newest_are_th
     for number in [more, room + more - 1] {
         assert_ne!(ask(number).await.header("x-tokligence-replay-of"), "", "{number}");
     }
-    // What is gone is not run again, since it was charged.
+    // A request whose response was evicted is not run again, because it was already charged.
     let gone = ask(more - 1).await;
     assert_eq!((gone.status, gone.error_code().as_str()), (409, "idempotency_outcome_unknown"));
     assert_eq!(app.upstream.stats().requests, (room + more) as u64);

@@ -1,4 +1,4 @@
-//! Scenarios of capacity: bursts, permits, context lengths, and that each model has limits of its own.
+//! Tests capacity limits: bursts, concurrency permits, context lengths, and separate limits for each model.
 
 use crate::rig::{app, begin, replies, served, sized, usage, waiting};
 use serde_json::{Value, json};
@@ -11,13 +11,13 @@ async fn p0_cap_001_the_eleventh_request_waits_for_refill() {
     let script = Script::from(Reply::default().held()).on_model("warm", Reply::tokens(1));
     let limited = app().pool("m", |pool| pool.tokens_per_sec(1_000).burst_tokens(1_000));
     let app = limited.pool("warm", |pool| pool).script(script).start().await.unwrap();
-    // The key is known and connections are open, so that the burst is over before much flows back.
+    // Warm up the key cache and the connections, so that the burst ends before much capacity is refilled.
     let warm = (0..11).map(|_| begin(&app.client, chat_body("warm", "hello", 1), &[])).collect();
     replies(warm).await;
     app.upstream.clear();
 
     let first: Vec<_> = (0..11).map(|i| begin(&app.client, sized("m", &format!("{i:02}"), 100), &[])).collect();
-    // Those behind them take what flows back; none of the burst is left while they wait.
+    // The requests queued behind the burst consume the refill, so no burst capacity is available while they wait.
     let behind: Vec<_> = (0..20).map(|i| begin(&app.client, sized("m", &format!("behind {i}"), 100), &[])).collect();
     let full = |metrics: &support::Metrics| usage(metrics, "tokens", "m").1 >= 0.96;
     let metrics = app.client.metrics_until(Duration::from_secs(5), full).await.unwrap();
@@ -30,8 +30,9 @@ async fn p0_cap_001_the_eleventh_request_waits_for_refill() {
         waits.push(reply.queue_wait_ms());
     }
     waits.sort_by(f64::total_cmp);
-    // The refill of one request takes 100 ms: the first ten did not wait for any, though perhaps for the leader's decision, which
-    // takes its time on a busy disk; the eleventh did, and each behind it for 100 ms more.
+    // Refilling the capacity for one request takes 100 ms. The first ten requests did not wait for a refill, although
+    // they may have waited for the leader's decision, which is slow on a busy disk. The eleventh request waited for a
+    // refill, and each later request waited another 100 ms.
     assert!(waits[9] < 95.0 && waits[10] >= 60.0 && waits[10] > waits[9], "{waits:?}");
     assert!(waits[10] < 1_000.0 && waits[30] >= 1_500.0, "{waits:?}");
 }
@@ -68,7 +69,7 @@ fn assert_too_long(reply: &ChatReply) {
 }
 
 #[tokio::test]
-async fn p0_cap_003_a_prompt_over_the_context_limit_is_refused() {
+async fn p0_cap_003_a_prompt_over_the_context_limit_is_rejected() {
     let app = app().pool("m", |pool| pool.context(128_000)).start().await.unwrap();
     assert_eq!(app.client.chat(&long("m", 100_000)).await.unwrap().status, 200);
     let refused = app.client.chat(&long("m", 150_000)).await.unwrap();
@@ -76,12 +77,13 @@ async fn p0_cap_003_a_prompt_over_the_context_limit_is_refused() {
     let said = refused.json()["error"]["message"].as_str().unwrap().to_owned();
     assert!(said.contains("128000") && said.contains("151012"), "{said}");
     assert_eq!(app.upstream.stats().requests, 1);
-    // A prompt that fits, with an answer that does not: agents ask for the longest that any model gives.
+    // The input fits in the context but the requested output does not. Agents request the longest output that any model
+    // supports.
     let shorter = app.client.chat(&chat_body("m", &"a".repeat(100_000), 28_000)).await.unwrap();
     assert_eq!((shorter.status, shorter.header("x-tokligence-output-capped-by")), (200, "context"));
     let sent: Value = serde_json::from_slice(&app.upstream.calls()[1].body).unwrap();
     assert_eq!(sent["max_tokens"], 128_000 - 100_012);
-    // With hardly any room for one the conversation is too long.
+    // The conversation is too long when it leaves almost no room for output.
     assert_too_long(&app.client.chat(&chat_body("m", &"a".repeat(127_500), 28_000)).await.unwrap());
 }
 
@@ -118,7 +120,7 @@ async fn p0_loc_001_the_models_are_listed_with_provider_and_capacity() {
 }
 
 #[tokio::test]
-async fn p0_loc_002_a_model_at_its_limit_does_not_touch_another() {
+async fn p0_loc_002_a_model_at_its_limit_does_not_affect_another() {
     let pools = app().pool("full", |pool| pool.concurrent(1)).pool("free", |pool| pool.concurrent(1));
     let script = Script::default().on_model("full", Reply::tokens(1).held());
     let app = pools.script(script).start().await.unwrap();
@@ -139,7 +141,7 @@ async fn p0_loc_002_a_model_at_its_limit_does_not_touch_another() {
 }
 
 #[tokio::test]
-async fn a_raised_limit_serves_those_that_wait_and_a_lowered_one_holds_from_then_on() {
+async fn a_raised_limit_admits_queued_requests_and_a_lowered_one_applies_from_then_on() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let mut pending: Vec<_> = (0..6).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])).collect();
     waiting(&app.client, 5).await;
@@ -147,7 +149,7 @@ async fn a_raised_limit_serves_those_that_wait_and_a_lowered_one_holds_from_then
     app.upstream.in_flight(4).await;
     waiting(&app.client, 2).await;
     app.client.set_pool("m", &json!({"concurrent": 2})).await.unwrap();
-    // Two go, and nobody takes their place; the third makes room for one.
+    // Two requests complete and no queued request replaces them. Only a third completion frees a permit.
     app.upstream.release(2);
     app.upstream.ended(2).await;
     app.upstream.in_flight(2).await;
@@ -161,10 +163,10 @@ async fn a_raised_limit_serves_those_that_wait_and_a_lowered_one_holds_from_then
 }
 
 #[tokio::test]
-async fn limits_are_set_only_of_a_pool_that_the_configuration_has() {
+async fn limits_can_be_set_only_on_a_configured_pool() {
     let app = app().pool("gpt-4", |pool| pool.concurrent(1)).start().await.unwrap();
     let refused = app.client.set_pool("gtp-4", &json!({"concurrent": 4})).await.unwrap_err().to_string();
-    assert!(refused.contains("404") && refused.contains("the nearest is `gpt-4`"), "{refused}");
+    assert!(refused.contains("404") && refused.contains(r#"Did you mean \"gpt-4\"?"#), "{refused}");
     let listed = app.client.admin(reqwest::Method::GET, "/pools", None).await.unwrap().1;
     let names: Vec<_> = listed["pools"].as_array().unwrap().iter().map(|pool| pool["model"].clone()).collect();
     assert!(names.contains(&json!("gpt-4")) && !names.contains(&json!("gtp-4")), "{names:?}");
@@ -189,7 +191,7 @@ async fn all_models_of_a_wildcard_pool_share_its_limits_and_an_alias_has_none_of
 }
 
 #[tokio::test]
-async fn with_scheduling_off_limits_do_not_count_but_keys_and_usage_do() {
+async fn with_scheduling_off_limits_are_ignored_but_keys_and_usage_still_apply() {
     let app = app().pool("m", |pool| pool.concurrent(1).rps(1)).set("scheduling.enabled", false);
     let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
     let pending: Vec<_> = (0..10).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])).collect();

@@ -1,20 +1,20 @@
-//! A catalogue of thousands of models, as aggregators have it; and a queue that says how long it really is.
+//! Tests a catalog of thousands of models, as aggregators have, and that a queue reports its real length.
 
 use crate::rig::{Pending, app, assert_told_to_wait, begin, replies, sized, usage, waiting};
 use reqwest::Method;
 use std::time::Duration;
 use support::{Reply, clock};
 
-/// Several times what an entry of the log holds.
+/// The number of models, which is several times what fits in one log entry.
 const MODELS: usize = 3_000;
 
-/// A name of 65 letters.
+/// Returns a model name of 65 characters.
 fn name(number: usize) -> String {
     format!("openrouter/some-organisation/Some-Large-Model-Instruct-AWQ-{number:06}")
 }
 
 #[tokio::test]
-async fn thousands_of_models_with_long_names_start_and_are_served_and_shown() {
+async fn thousands_of_models_with_long_names_start_and_are_served_and_listed() {
     let app = (0..MODELS).fold(app(), |app, number| app.pool(&name(number), |pool| pool.concurrent(100)));
     let mut app = app.script(Reply::tokens(1)).start().await.unwrap();
     let last = name(MODELS - 1);
@@ -34,24 +34,25 @@ async fn thousands_of_models_with_long_names_start_and_are_served_and_shown() {
             Some(1.0)
         );
         if start == 1 {
-            // Then the ledger knows them all.
+            // After the restart, the ledger contains all the models.
             app.restart().await.unwrap();
         }
     }
 }
 
 #[tokio::test]
-async fn who_comes_back_to_a_full_queue_when_it_was_told_is_served() {
+async fn a_client_that_honors_retry_after_on_a_full_queue_is_served() {
     const EACH: Duration = Duration::from_millis(700);
     let pool = app().pool("m", |pool| pool.concurrent(1)).set("scheduling.queue_depth", 4);
     let app = pool.script(Reply::tokens(1).head_delay(EACH)).start().await.unwrap();
-    // What a request takes is known from one that has ended.
+    // The gateway learns the duration of a request from a completed request.
     assert_eq!(app.client.chat(&sized("m", "first", 100)).await.unwrap().status, 200);
     let mut pending: Vec<Pending> = vec![begin(&app.client, sized("m", "runs", 100), &[])];
     app.upstream.in_flight(1).await;
     pending.extend((0..4).map(|number| begin(&app.client, sized("m", &format!("{number}"), 100), &[])));
     waiting(&app.client, 4).await;
-    let (refused, began_us) = (app.client.chat(&sized("m", "refused", 100)).await.unwrap(), clock::boot_us());
+    let refused = app.client.chat(&sized("m", "refused", 100)).await.unwrap();
+    let began_us = clock::boot_us();
     assert_told_to_wait(&refused);
     let told = Duration::from_millis(refused.header("retry-after-ms").parse().unwrap());
     assert!((2 * EACH..=8 * EACH).contains(&told), "one runs and four wait, of {EACH:?} each: told {told:?}");

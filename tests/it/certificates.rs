@@ -1,4 +1,5 @@
-//! Certificates of nodes that end: told ahead, renewed while the group serves, and made anew when all of them have ended.
+//! Tests the expiry of node certificates: advance warnings, renewal while the cluster is serving, and recovery after
+//! all certificates have expired.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, sized, until};
@@ -15,17 +16,17 @@ const MONTH: Duration = Duration::from_secs(31 * 86_400);
 
 async fn three() -> Cluster {
     let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(10_000));
-    // On a busy machine requests wait; only a node that is really alone refuses them.
+    // On a busy machine, requests should wait. Only a node that is really isolated should reject them.
     let builder = builder.set("cluster.degraded_after_ms", 15_000);
     builder.mutual_tls(Authority::new().unwrap()).start().await.unwrap()
 }
 
-/// Where a node reads its files.
+/// Returns the directory from which a node reads its TLS files.
 fn files_of(cluster: &Cluster, node: usize) -> PathBuf {
     cluster.dir().join(format!("tls{node}"))
 }
 
-/// Puts certificates that end soon in force on every node.
+/// Activates certificates that expire after `within` on every node.
 async fn let_all_end(cluster: &Cluster, within: Duration) {
     for node in 1..=3 {
         cluster.authority().unwrap().write_ending(&files_of(cluster, node), node, within).unwrap();
@@ -35,7 +36,7 @@ async fn let_all_end(cluster: &Cluster, within: Duration) {
     }
 }
 
-/// When the certificate of a node ends, as its metrics say.
+/// Returns the expiry of a node's certificate, as reported by the node's metrics.
 async fn end(client: &GatewayClient) -> Duration {
     let metrics = client.metrics().await.unwrap();
     Duration::from_secs(metrics.get("tokligence_certificate_expires_seconds", &[("file", "cert")]).unwrap() as u64)
@@ -50,7 +51,7 @@ async fn warnings(client: &GatewayClient) -> Value {
     health.json::<Value>().await.unwrap()["warnings"].clone()
 }
 
-/// The directory of whoever makes the certificates, with the authority's key.
+/// Creates the certificate issuer's directory, which contains the CA key, and returns its path.
 fn kept(cluster: &Cluster) -> PathBuf {
     let dir = cluster.dir().join("kept");
     std::fs::create_dir_all(&dir).unwrap();
@@ -62,14 +63,14 @@ fn kept(cluster: &Cluster) -> PathBuf {
     dir
 }
 
-/// `config/cluster/certificates.sh renew`.
+/// Runs `config/cluster/certificates.sh renew`.
 fn renew(dir: &Path, nodes: &[&str]) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../config/cluster/certificates.sh");
     let ran = Command::new("sh").arg(script).arg("renew").arg(dir).args(nodes).output().unwrap();
     assert!(ran.status.success(), "{}", said(&ran));
 }
 
-/// Copies the files of a node to its machine.
+/// Copies a node's certificate and key to the node's TLS directory.
 fn copy(cluster: &Cluster, dir: &Path, node: usize) {
     let files = CertificateFiles::within(&files_of(cluster, node));
     std::fs::copy(dir.join(format!("node-{node}.pem")), files.cert).unwrap();
@@ -91,7 +92,7 @@ async fn all_answer(cluster: &Cluster) -> bool {
     true
 }
 
-/// Requests to every node, one after another at each, for as long as this lives.
+/// A load generator that sends sequential requests to every node for as long as it exists.
 struct Load {
     stop: Arc<AtomicBool>,
     served: Arc<AtomicU64>,
@@ -100,9 +101,11 @@ struct Load {
 
 impl Load {
     fn begin(cluster: &Cluster) -> Self {
-        let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let served = Arc::new(AtomicU64::new(0));
         let tasks = cluster.clients.iter().cloned().map(|client| {
-            let (stop, served) = (stop.clone(), served.clone());
+            let stop = stop.clone();
+            let served = served.clone();
             tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
                     let reply = client.chat(&sized("m", "x", 50)).await.unwrap();
@@ -115,7 +118,7 @@ impl Load {
         Self { tasks: tasks.collect(), stop, served }
     }
 
-    /// Every request was served.
+    /// Stops the load, asserts that every request was served, and returns the number of requests.
     async fn end(self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
@@ -133,7 +136,7 @@ async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_serv
     let_all_end(&cluster, Duration::from_secs(15)).await;
     let ended = end(&cluster.clients[2]).await;
     assert_eq!(warnings(&cluster.clients[0]).await.as_array().unwrap().len(), 1);
-    assert!(cluster.nodes[0].log().contains("tls1/cert.pem: the certificate end"), "{}", cluster.nodes[0].log());
+    assert!(cluster.nodes[0].log().contains("tls1/cert.pem: the certificate expire"), "{}", cluster.nodes[0].log());
 
     let dir = kept(&cluster);
     for node in 1..=3 {
@@ -141,9 +144,9 @@ async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_serv
         renew(&dir, &[&node.to_string()]);
         let files = CertificateFiles::within(&files_of(&cluster, node));
         if node == 1 {
-            // The key is not there yet, for longer than it takes to look thrice.
+            // The private key arrives later than the certificate, after more than three checks of the files.
             std::fs::copy(dir.join("node-1.pem"), &files.cert).unwrap();
-            let refusals = || cluster.nodes[0].log().matches("changed certificates do not do").count();
+            let refusals = || cluster.nodes[0].log().matches("the new certificates are invalid").count();
             until(async || refusals() > 0).await;
             tokio::time::sleep(Duration::from_millis(1_500)).await;
             assert_eq!(refusals(), 1, "{}", cluster.nodes[0].log());
@@ -154,7 +157,7 @@ async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_serv
     }
     assert_eq!(warnings(&cluster.clients[0]).await, serde_json::json!([]));
 
-    // What was in force before is over; every question for the status opens a connection.
+    // Wait until the previous certificates have expired. Every status query opens a new connection.
     until(async || Duration::from_micros(clock::wall_us()) > ended + Duration::from_secs(1)).await;
     until(async || all_answer(&cluster).await).await;
     let leader = cluster.leader().await.unwrap();
@@ -164,7 +167,7 @@ async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_serv
 }
 
 #[tokio::test]
-async fn a_cluster_whose_certificates_have_all_ended_comes_back_by_one_command() {
+async fn one_command_recovers_a_cluster_whose_certificates_have_all_expired() {
     let cluster = three().await;
     let_all_end(&cluster, Duration::from_secs(5)).await;
     let soon = checked(&cluster, 1);
@@ -173,22 +176,23 @@ async fn a_cluster_whose_certificates_have_all_ended_comes_back_by_one_command()
     }
     let ended = end(&cluster.clients[2]).await;
     until(async || Duration::from_micros(clock::wall_us()) > ended + Duration::from_secs(1)).await;
-    // Connections that stand go on; these break.
+    // Established connections survive the expiry, so break them.
     (1..=3).for_each(|node| cluster.isolate(node, true));
     let is_lost = async |at: usize| gateway(&cluster.nodes[at], &["cluster", "status"]).await.status.code() == Some(5);
     until(async || is_lost(0).await && is_lost(1).await && is_lost(2).await).await;
     (1..=3).for_each(|node| cluster.isolate(node, false));
     let says = |log: &str| {
-        log.contains("node 2 cannot be called") && log.contains("the certificate in its `peer.cert` ended on 2")
+        log.contains("failed to connect to node 2")
+            && log.contains("the certificate in the peer's `peer.cert` expired on 2")
     };
     until(async || says(&cluster.nodes[0].log())).await;
     assert!(is_lost(0).await, "the nodes do not trust each other");
     let status = said(&gateway(&cluster.nodes[0], &["cluster", "status"]).await);
-    assert!(status.contains("node 2: the certificate in its `peer.cert` ended on"), "{status}");
+    assert!(status.contains("Node 2: the certificate in the peer's `peer.cert` expired on"), "{status}");
     crate::doctor::says_first(&cluster.nodes[0], "certificate_expired").await;
     let over = checked(&cluster, 1);
     assert_eq!(over.status.code(), Some(2), "{}", said(&over));
-    assert!(said(&over).contains("tls1/cert.pem: the certificate ended on"), "{}", said(&over));
+    assert!(said(&over).contains("tls1/cert.pem: the certificate expired on"), "{}", said(&over));
 
     let dir = kept(&cluster);
     renew(&dir, &[]);

@@ -1,5 +1,7 @@
-//! Circuits over the whole cluster: failures of all nodes open one, one probe tries it, and the rest goes elsewhere or is told
-//! so at once. The upstream counts. P1-CB-001, P1-CB-002, INT-002.
+//! Tests cluster-wide circuit breakers (P1-CB-001, P1-CB-002, INT-002).
+//!
+//! Failures on all nodes count toward opening a breaker, and a single probe tests the target. Other requests are routed
+//! elsewhere or rejected immediately. The tests rely on the upstream's own request count.
 
 use crate::rig::{GATEWAYD, PATIENCE, Pending, app, begin, idle, replies};
 use reqwest::Method;
@@ -18,14 +20,14 @@ fn hello() -> Json {
     chat_body("m", "hello", 50)
 }
 
-/// Three nodes whose circuits are tried again after a while that a test can wait for.
+/// Starts three nodes whose circuit breakers allow a probe after `open_ms` milliseconds.
 async fn three(open_ms: i64) -> Cluster {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(20));
     let cluster = cluster.set("circuit.failures", 3).set("circuit.open_ms", open_ms);
     cluster.start().await.unwrap()
 }
 
-/// Waits until a node sees a circuit so.
+/// Waits until a node reports `state` for the circuit breaker of `target`.
 async fn stands(client: &GatewayClient, target: &str, state: f64) {
     let labels = [("provider", target)];
     let is_so = |metrics: &support::Metrics| metrics.get("tokligence_circuit_breaker_state", &labels) == Some(state);
@@ -38,7 +40,7 @@ async fn everywhere(cluster: &Cluster, state: f64) {
     }
 }
 
-/// Each node sees one failure.
+/// Causes one upstream failure on each node.
 async fn fail_once_on_each(cluster: &Cluster) {
     cluster.upstream.set(Reply::status(500));
     for client in &cluster.clients {
@@ -47,7 +49,8 @@ async fn fail_once_on_each(cluster: &Cluster) {
     everywhere(cluster, OPEN).await;
 }
 
-/// Sends one request after another on every node, until the upstream has seen another one; of these it gets none but that.
+/// Sends sequential requests to every node until the upstream has received `calls` requests, and returns the pending
+/// probe. No other request may reach the upstream.
 async fn until_probed(cluster: &Cluster, calls: u64) -> Pending {
     tokio::time::timeout(PATIENCE, ask_for_probe(cluster, calls)).await.expect("a probe goes out")
 }
@@ -67,7 +70,7 @@ async fn ask_for_probe(cluster: &Cluster, calls: u64) -> Pending {
 
 #[tokio::test]
 async fn p1_cb_001_three_failures_on_three_nodes_open_the_circuit_on_every_node() {
-    // One that stays open for as long as the test takes.
+    // This circuit breaker stays open for the whole test.
     let cluster = three(600_000).await;
     fail_once_on_each(&cluster).await;
     let calls = cluster.upstream.stats().requests;
@@ -85,10 +88,10 @@ async fn p1_cb_001_three_failures_on_three_nodes_open_the_circuit_on_every_node(
 }
 
 #[tokio::test]
-async fn p1_cb_002_one_probe_over_the_cluster_closes_the_circuit_or_opens_it_again() {
+async fn p1_cb_002_one_cluster_wide_probe_closes_or_reopens_the_circuit() {
     let cluster = three(1_000).await;
     fail_once_on_each(&cluster).await;
-    // The first probe fails: open again, for as long again.
+    // The first probe fails, so the circuit breaker reopens for the same duration.
     let failed = until_probed(&cluster, 4).await;
     assert_eq!(failed.await.unwrap().status, 500);
     everywhere(&cluster, OPEN).await;
@@ -112,7 +115,7 @@ async fn p1_cb_002_one_probe_over_the_cluster_closes_the_circuit_or_opens_it_aga
 }
 
 #[tokio::test]
-async fn a_probe_ends_with_the_process_that_made_it() {
+async fn a_probe_ends_when_its_process_exits() {
     let mut cluster = three(300).await;
     fail_once_on_each(&cluster).await;
     cluster.upstream.set(Reply::hang());
@@ -121,7 +124,7 @@ async fn a_probe_ends_with_the_process_that_made_it() {
     let (status, circuit) = cluster.clients[0].admin(Method::GET, "/circuits/m", None).await.unwrap();
     assert_eq!((status, &circuit["state"]), (200, &json!("half_open")), "{circuit}");
     let node = usize::try_from(circuit["probe_node"].as_u64().unwrap()).unwrap();
-    // Stopped first, so that it cannot tell that its client went.
+    // Pause the node first, so that it cannot report that its client disconnected.
     cluster.nodes[node - 1].pause().unwrap();
     probe.abort();
     cluster.nodes[node - 1].kill9().await.unwrap();
@@ -133,7 +136,7 @@ async fn a_probe_ends_with_the_process_that_made_it() {
 }
 
 #[tokio::test]
-async fn a_probe_whose_client_goes_lets_another_one_go() {
+async fn a_probe_whose_client_disconnects_allows_another_probe() {
     let cluster = three(300).await;
     fail_once_on_each(&cluster).await;
     cluster.upstream.set(Reply::hang());
@@ -172,9 +175,10 @@ async fn int_002_when_a_provider_fails_its_requests_go_to_the_fallback() {
     idle(&app.client).await;
 }
 
-/// The second of them waited for a lock that it held itself, and with it the whole node.
+/// Guards against a deadlock in which the second request waits for a lock that it already holds, which blocks the whole
+/// node.
 #[tokio::test]
-async fn requests_that_ask_for_one_probe_at_once_are_all_answered() {
+async fn concurrent_requests_for_one_probe_all_get_responses() {
     let app = app().pool("m", |pool| pool.concurrent(20)).set("circuit.failures", 1).set("circuit.open_ms", 50);
     let app = app.start().await.unwrap();
     app.upstream.set(Reply::status(500));
@@ -188,16 +192,16 @@ async fn requests_that_ask_for_one_probe_at_once_are_all_answered() {
 }
 
 #[tokio::test]
-async fn an_answer_between_failures_keeps_the_circuit_closed_and_refusals_are_answers() {
+async fn a_response_or_rejection_between_failures_keeps_the_circuit_closed() {
     let app = app().pool("m", |pool| pool.concurrent(4)).set("circuit.failures", 3);
-    // After a 429 requests wait for longer than this.
+    // After a 429, requests would wait longer than this timeout.
     let app = app.set("scheduling.queue_timeout_ms", 200).start().await.unwrap();
     for status in [500, 500, 400, 503, 502, 403, 504, 529, 429] {
         app.upstream.set(Reply::status(status));
         assert_eq!(app.client.chat(&hello()).await.unwrap().status, status);
-        // The next call comes once the ledger has heard of this one.
-        let (failed, known) =
-            (status >= 500, async || app.client.admin(Method::GET, "/circuits/m", None).await.unwrap().1);
+        // Send the next request only after the ledger has recorded this outcome.
+        let failed = status >= 500;
+        let known = async || app.client.admin(Method::GET, "/circuits/m", None).await.unwrap().1;
         let heard = async {
             while (known().await["failures"] != 0) != failed {
                 tokio::task::yield_now().await;
@@ -218,10 +222,10 @@ pub(crate) async fn gateway(client: &GatewayClient, line: &str) -> (i32, String)
 }
 
 #[tokio::test]
-async fn an_operator_opens_and_closes_a_circuit_by_hand() {
+async fn an_operator_opens_and_closes_a_circuit_manually() {
     let app = app().pool("m", |pool| pool.concurrent(4)).script(Reply::tokens(1)).start().await.unwrap();
     let (code, shown) = gateway(&app.client, "circuit open m").await;
-    assert!(code == 0 && shown.contains("open by hand"), "{code}: {shown}");
+    assert!(code == 0 && shown.contains("open (manual)"), "{code}: {shown}");
     let refused = app.client.chat(&hello()).await.unwrap();
     assert_eq!((refused.status, refused.error_code().as_str()), (503, "circuit_open"));
     let (code, shown) = gateway(&app.client, "circuit list --output json").await;

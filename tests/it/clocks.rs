@@ -1,4 +1,5 @@
-//! Nodes whose wall clock is wrong, and processes that stood still: noticed, named, and without harm to keys that end.
+//! Tests nodes with a wrong wall clock and processes that were paused. Both conditions are detected and reported, and
+//! neither affects key expiry.
 
 use crate::command::{gateway, said};
 use crate::rig::{GATEWAYD, app, sized, until};
@@ -9,7 +10,7 @@ use support::{Cluster, ClusterBuilder, GatewayClient, WallClock};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Three nodes, of which these go by a clock that the test sets.
+/// Starts three nodes. The nodes listed in `nodes` use a clock that the test controls.
 async fn three(clock: &WallClock, nodes: &[usize]) -> Cluster {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000)).start().await.unwrap();
     for &node in nodes {
@@ -30,7 +31,7 @@ async fn warnings(client: &GatewayClient) -> Value {
 }
 
 #[tokio::test]
-async fn a_node_whose_clock_is_two_days_ahead_refuses_no_valid_key_and_is_named() {
+async fn a_node_whose_clock_is_two_days_ahead_rejects_no_valid_key_and_is_reported() {
     let clock = WallClock::new().unwrap();
     let mut cluster = three(&clock, &[3]).await;
     let key = json!({"name": "ends", "expires_in_s": DAY.as_secs()});
@@ -48,12 +49,12 @@ async fn a_node_whose_clock_is_two_days_ahead_refuses_no_valid_key_and_is_named(
     let is_told = |metrics: &support::Metrics| ahead(metrics).is_some_and(|ahead| (ahead - 172_800.0).abs() < 5.0);
     for (node, client) in cluster.nodes.iter().zip(&cluster.clients) {
         client.metrics_until(crate::rig::PATIENCE, is_told).await.unwrap();
-        until(async || node.log().contains("the wall clock of node 3 is 17")).await;
+        until(async || node.log().contains("the clock of node 3 is 17")).await;
         let shown = gateway(node, &["cluster", "status"]).await;
         assert_eq!(shown.status.code(), Some(3), "{}", said(&shown));
-        assert!(said(&shown).contains("node 3: its clock is 2days ahead"), "{}", said(&shown));
+        assert!(said(&shown).contains("Node 3: its clock is 2 days ahead"), "{}", said(&shown));
         crate::doctor::says_first(node, "clock_off").await;
-        assert_eq!(node.log().matches("the wall clock of node 3 is").count(), 1, "{}", node.log());
+        assert_eq!(node.log().matches("the clock of node 3 is").count(), 1, "{}", node.log());
     }
     cluster.restart(3).await.unwrap();
     until(async || status(&cluster.clients[2].with_key(&key)).await == 200).await;
@@ -62,13 +63,13 @@ async fn a_node_whose_clock_is_two_days_ahead_refuses_no_valid_key_and_is_named(
 }
 
 #[tokio::test]
-async fn a_node_that_starts_with_a_wrong_clock_goes_by_the_time_of_the_others() {
+async fn a_node_that_starts_with_a_wrong_clock_uses_its_peers_time() {
     let clock = WallClock::new().unwrap();
     let mut cluster = three(&clock, &[1, 2]).await;
     let key = json!({"name": "ends", "expires_in_s": DAY.as_secs()});
     let key = cluster.clients[2].create_key(&key).await.unwrap();
     until(async || status(&cluster.clients[2].with_key(&key)).await == 200).await;
-    // The clock of the third one is behind now, as far as anybody can tell.
+    // From the cluster's point of view, the third node's clock is now behind.
     clock.set_ahead(2 * DAY).unwrap();
     for node in [1, 2, 3] {
         cluster.restart(node).await.unwrap();
@@ -81,12 +82,12 @@ async fn a_node_that_starts_with_a_wrong_clock_goes_by_the_time_of_the_others() 
 }
 
 #[tokio::test]
-async fn a_process_that_was_stopped_says_for_how_long() {
+async fn a_paused_process_reports_the_pause_duration() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.gateway.pause().unwrap();
     tokio::time::sleep(Duration::from_secs(4)).await;
     app.gateway.resume().unwrap();
-    until(async || app.gateway.log().contains("this process stood still for")).await;
+    until(async || app.gateway.log().contains("this process stalled for")).await;
     let stalled = app.client.metrics().await.unwrap().sum("tokligence_stalled_seconds_total", &[]);
     assert!(stalled >= 3.0, "{stalled}");
     crate::doctor::says_first(&app.gateway, "stood_still").await;

@@ -1,17 +1,18 @@
-//! Models of Vertex AI, Azure and Bedrock, by the identity of the machine, in front of a server on loopback that stands for all three.
+//! Tests Vertex AI, Azure and Bedrock models that authenticate with the machine's identity, against a loopback server
+//! that mocks all three clouds.
 
 mod identities;
+mod mock_server;
 mod model_services;
 mod regions;
 mod requests;
-mod stand_in;
 mod token_services;
 
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{ChatReply, GatewayClient};
 
-/// A model of each cloud, named as its `auth`.
+/// The configuration of one model per cloud, each named after its `auth` value.
 const ONE_OF_EACH: &str = r#"
     google = { auth = "google", upstream_model = "gemini-3.5-flash" }
     azure = { auth = "azure", base_url = "URL/azure/openai/v1" }
@@ -27,7 +28,7 @@ async fn post(client: &GatewayClient, path: &str, body: &Value, headers: &[(&str
     client.send(headers.iter().fold(request, |request, (name, value)| request.header(*name, *value))).await.unwrap()
 }
 
-/// A request of Anthropic's dialect, with more members.
+/// Returns a request in the Anthropic format, extended with the fields of `more`.
 fn message(model: &str, more: Value) -> Value {
     let mut body = json!({ "model": model, "max_tokens": 50, "messages": [{ "role": "user", "content": "hello" }] });
     body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());

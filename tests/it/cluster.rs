@@ -1,4 +1,5 @@
-//! Three nodes, one limit: exact over the cluster, whatever fails. The upstream counts.
+//! Tests that a limit shared by three nodes is enforced exactly across the cluster under any failure. The tests rely on
+//! the upstream's own request count.
 
 use crate::rig::{GATEWAYD, PATIENCE, begin, replies, report, sized};
 use reqwest::Method;
@@ -10,12 +11,12 @@ use support::{Cluster, ClusterBuilder, GatewayClient, Reply};
 const BURST: u64 = 60;
 
 fn three() -> ClusterBuilder {
-    // 60 a minute, all of them at once at first.
+    // The limit is 60 requests per minute, with an initial burst of 60.
     let of_60_rpm = |pool: support::Pool| pool.set("max_rpm", 60).set("burst_requests", 60);
     ClusterBuilder::new(GATEWAYD, 3).pool("m", of_60_rpm)
 }
 
-/// Sends `count` requests over the nodes that run, one after another on each; says how many were served.
+/// Spreads `count` requests over the running nodes, sequentially on each node, and returns the number that were served.
 async fn send(cluster: &Cluster, count: usize) -> u64 {
     let running: Vec<_> = cluster.nodes.iter().zip(&cluster.clients).filter(|(node, _)| node.pid().is_some()).collect();
     let senders = running.iter().enumerate().map(|(at, (_, client))| {
@@ -33,7 +34,7 @@ async fn send(cluster: &Cluster, count: usize) -> u64 {
     futures_util::future::join_all(senders).await.into_iter().sum()
 }
 
-/// The most that a limit of 60 a minute with a burst of 60 lets through in that time.
+/// Returns the maximum number of requests that a limit of 60 RPM with a burst of 60 can admit since `began_us`.
 fn most(began_us: u64) -> u64 {
     BURST + clock::since(began_us).as_secs() + 1
 }
@@ -48,11 +49,12 @@ async fn nothing_is_out(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn a_limit_of_60_rpm_over_three_nodes_lets_60_and_the_refill_through() {
+async fn a_60_rpm_limit_across_three_nodes_admits_60_plus_the_refill() {
     let cluster = three().start().await.unwrap();
     let began = clock::boot_us();
     let served = send(&cluster, 300).await;
-    let (passed, seconds) = (cluster.upstream.stats().requests, clock::since(began).as_secs_f64());
+    let passed = cluster.upstream.stats().requests;
+    let seconds = clock::since(began).as_secs_f64();
     report(&format!("{passed} of 300 passed in {seconds:.1} s"));
     assert_eq!(passed, served);
     assert!(passed <= most(began), "{passed} in {seconds:.1} s");
@@ -61,7 +63,7 @@ async fn a_limit_of_60_rpm_over_three_nodes_lets_60_and_the_refill_through() {
 }
 
 #[tokio::test]
-async fn the_limit_holds_when_the_leader_is_killed_and_the_rest_serves_on() {
+async fn the_limit_holds_and_other_nodes_keep_serving_when_the_leader_is_killed() {
     let mut cluster = three().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let began = clock::boot_us();
@@ -77,7 +79,7 @@ async fn the_limit_holds_when_the_leader_is_killed_and_the_rest_serves_on() {
     let passed = cluster.upstream.stats().requests;
     assert!(passed <= most(began), "{passed} after {:?}", clock::since(began));
     assert!(before == 30 && after > 0, "{before} before, {after} after");
-    // What the dead node held of the rate is burned at its lease's end, and comes back by refill.
+    // The rate capacity that the dead node held is burned when its lease expires, and is restored by refill.
     cluster.restart(leader).await.unwrap();
     cluster.leader().await.unwrap();
     send(&cluster, 30).await;
@@ -86,7 +88,7 @@ async fn the_limit_holds_when_the_leader_is_killed_and_the_rest_serves_on() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_cut_off_stops_admitting_when_its_lease_ends() {
+async fn a_partitioned_node_stops_admitting_when_its_lease_expires() {
     let cluster = three().start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let cut = leader % 3 + 1;
@@ -96,7 +98,7 @@ async fn a_node_that_is_cut_off_stops_admitting_when_its_lease_ends() {
     let served = send(&cluster, 240).await;
     assert!(cluster.upstream.stats().requests <= most(began), "{served} more");
     tokio::time::timeout(PATIENCE, async {
-        // Its lease ended: whatever it admits now would be too much.
+        // The node's lease has expired, so any request that it admits now would exceed the limit.
         while cluster.clients[cut - 1].chat_with(&sized("m", "late", 50), &[]).await.unwrap().status == 200 {}
     })
     .await
@@ -112,8 +114,8 @@ async fn a_node_that_is_cut_off_stops_admitting_when_its_lease_ends() {
     assert!(cluster.upstream.stats().requests <= most(began));
 }
 
-/// Sends, lets `harm` strike, sends on, heals, and sends again; at no time more than the limit passes, and each of the nodes that
-/// are in order serves.
+/// Sends requests before `harm`, after `harm` and after `heal`. Asserts that the limit is never exceeded and that every
+/// healthy node serves requests.
 async fn holds_through(
     harm: impl AsyncFnOnce(&mut Cluster, usize),
     heal: impl AsyncFnOnce(&mut Cluster, usize),
@@ -129,7 +131,9 @@ async fn holds_through(
         cluster.clients.iter().enumerate().filter(|(at, _)| at + 1 != struck).map(|(_, client)| client.clone());
     let others: Vec<_> = others.collect();
     let struck_at = clock::boot_us();
-    let (mut served, mut longest_us, mut last_us) = (0, 0, struck_at);
+    let mut served = 0;
+    let mut longest_us = 0;
+    let mut last_us = struck_at;
     while clock::since(struck_at) < Duration::from_secs(6) {
         for client in &others {
             let headers = [("x-tokligence-timeout-ms", "1500")];
@@ -150,7 +154,7 @@ async fn holds_through(
     send(&cluster, 30).await;
     let passed = cluster.upstream.stats().requests;
     assert!(passed <= most(began), "{passed} after {:?}", clock::since(began));
-    // What was lost with the node is burned once; from then on all of the rate is admitted.
+    // The capacity lost with the node is burned once. After that, the full rate is admitted.
     assert!(passed + BURST / 2 >= most(began), "{passed} after {:?}", clock::since(began));
 }
 
@@ -161,25 +165,25 @@ async fn the_limit_holds_when_a_follower_is_killed() {
 }
 
 #[tokio::test]
-async fn the_limit_holds_when_a_node_is_stopped_past_its_lease_and_goes_on() {
+async fn the_limit_holds_when_a_node_is_paused_past_its_lease_and_resumes() {
     let pause = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].pause().unwrap();
     holds_through(pause, async |cluster, node| cluster.nodes[node - 1].resume().unwrap(), false).await;
 }
 
 #[tokio::test]
-async fn the_limit_holds_when_the_leader_is_stopped_past_its_lease_and_goes_on() {
+async fn the_limit_holds_when_the_leader_is_paused_past_its_lease_and_resumes() {
     let pause = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].pause().unwrap();
     holds_through(pause, async |cluster, node| cluster.nodes[node - 1].resume().unwrap(), true).await;
 }
 
 #[tokio::test]
-async fn the_limit_holds_when_the_leader_is_cut_off() {
+async fn the_limit_holds_when_the_leader_is_partitioned() {
     let cut = async |cluster: &mut Cluster, node: usize| cluster.isolate(node, true);
     holds_through(cut, async |cluster, node| cluster.isolate(node, false), true).await;
 }
 
 #[tokio::test]
-async fn the_limit_holds_when_the_leader_hears_and_is_not_heard() {
+async fn the_limit_holds_when_the_leader_can_receive_but_not_send() {
     let mute = async |cluster: &mut Cluster, node: usize| cluster.mute(node, true);
     holds_through(mute, async |cluster, node| cluster.mute(node, false), true).await;
 }
@@ -192,7 +196,7 @@ async fn the_limit_holds_when_all_nodes_are_killed_and_start_again() {
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
     }
-    // None of them is up before a majority is.
+    // Start the nodes concurrently, because no node is ready until a majority is running.
     let starts = cluster.nodes.iter_mut().map(support::GatewayProcess::restart);
     futures_util::future::try_join_all(starts).await.unwrap();
     cluster.point_clients();
@@ -208,7 +212,7 @@ async fn the_limit_holds_when_all_nodes_are_killed_and_start_again() {
 }
 
 #[tokio::test]
-async fn ten_permits_over_three_nodes_are_never_eleven() {
+async fn a_limit_of_ten_permits_across_three_nodes_is_never_exceeded() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(10));
     let cluster = cluster.script(Reply::tokens(1).held()).start().await.unwrap();
     let pending: Vec<_> =
@@ -239,7 +243,7 @@ async fn one_slot_goes_to_priority_0_on_one_node_before_priority_9_on_others() {
     let urgent = begin(&cluster.clients[0], sized("m", "0", 50), &[("x-tokligence-priority", "0".to_owned())]);
     let one_waits = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == 1.0;
     cluster.clients[0].metrics_until(PATIENCE, one_waits).await.unwrap();
-    // Its demand is on its way to the leader for a moment yet.
+    // Allow time for the node's demand to reach the leader.
     tokio::time::sleep(Duration::from_millis(100)).await;
     cluster.upstream.release(1);
     cluster.upstream.arrived(2).await;
@@ -249,7 +253,7 @@ async fn one_slot_goes_to_priority_0_on_one_node_before_priority_9_on_others() {
 }
 
 #[tokio::test]
-async fn writes_at_any_node_find_the_leader_and_hold_everywhere() {
+async fn writes_at_any_node_reach_the_leader_and_apply_everywhere() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(100)).start().await.unwrap();
     for (at, client) in cluster.clients.iter().enumerate() {
         client.set_pool("m", &json!({"rps": 10 + at})).await.unwrap();
@@ -293,7 +297,7 @@ async fn int_001_the_next_slot_goes_to_the_high_request_on_whichever_node_it_wai
         pending.push(at(node, 1, &format!("high {node}")));
         let three = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == 3.0;
         cluster.clients[node].metrics_until(PATIENCE, three).await.unwrap();
-        // Its demand is on its way to the leader for a moment yet.
+        // Allow time for the node's demand to reach the leader.
         tokio::time::sleep(Duration::from_millis(100)).await;
         cluster.upstream.release(1);
         cluster.upstream.arrived(11 + node as u64).await;
@@ -305,10 +309,10 @@ async fn int_001_the_next_slot_goes_to_the_high_request_on_whichever_node_it_wai
 }
 
 #[tokio::test]
-async fn a_token_rate_over_three_nodes_keeps_its_curve_in_every_interval() {
+async fn a_token_rate_limit_across_three_nodes_holds_in_every_interval() {
     let limited = |pool: support::Pool| pool.tokens_per_sec(2_000).burst_tokens(4_000);
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", limited).start().await.unwrap();
-    // Nothing is refunded: the upstream says that it used all of it.
+    // Nothing is refunded, because the upstream reports that all reserved tokens were used.
     cluster.upstream.set(
         Reply::tokens(100)
             .usage(support::Usage::Raw(json!({"prompt_tokens": 0, "completion_tokens": 100, "total_tokens": 100}))),
@@ -324,14 +328,15 @@ async fn a_token_rate_over_three_nodes_keeps_its_curve_in_every_interval() {
         }
     });
     futures_util::future::join_all(senders).await;
-    let (passed, seconds) = (cluster.upstream.stats().requests * 100, clock::since(began).as_secs_f64());
+    let passed = cluster.upstream.stats().requests * 100;
+    let seconds = clock::since(began).as_secs_f64();
     report(&format!("{passed} tokens in {seconds:.1} s at 2,000 a second with a burst of 4,000"));
     assert!(passed as f64 <= 4_000.0 + 2_000.0 * seconds + 100.0);
     assert!(passed as f64 >= 0.85 * 2_000.0 * seconds, "{passed} in {seconds}");
 }
 
-/// Loads all nodes until they know what they need, and then once more: says how many admissions were local, of how many, and
-/// how many entries the log grew by.
+/// Warms up all nodes until they know their demand, and then measures another round of load. Returns the number of
+/// local admissions, the total admissions, and the number of new log entries.
 pub(crate) async fn admissions(cluster: &Cluster, clients: &[GatewayClient]) -> (f64, f64, u64) {
     let load = async |each: usize| {
         let senders = (0..12).map(|at| {
@@ -345,7 +350,8 @@ pub(crate) async fn admissions(cluster: &Cluster, clients: &[GatewayClient]) -> 
         futures_util::future::join_all(senders).await;
     };
     let counted = async || {
-        let (mut local, mut all) = (0.0, 0.0);
+        let mut local = 0.0;
+        let mut all = 0.0;
         for client in &cluster.clients {
             let metrics = client.metrics().await.unwrap();
             local += metrics.sum("tokligence_admissions_total", &[("path", "local")]);
@@ -354,7 +360,7 @@ pub(crate) async fn admissions(cluster: &Cluster, clients: &[GatewayClient]) -> 
         let (_, shown) = cluster.clients[0].admin(Method::GET, "/cluster", None).await.unwrap();
         (local, all, shown["applied_index"].as_u64().unwrap())
     };
-    // The slices grow to what the load needs.
+    // The slices grow to match the load.
     load(100).await;
     let before = counted().await;
     load(250).await;
@@ -362,14 +368,14 @@ pub(crate) async fn admissions(cluster: &Cluster, clients: &[GatewayClient]) -> 
     (after.0 - before.0, after.1 - before.1, after.2 - before.2)
 }
 
-/// Three nodes in front of a pool that is never short.
+/// Returns a builder for three nodes with a model that never runs out of capacity.
 pub(crate) fn plenty() -> ClusterBuilder {
     let limits = |pool: support::Pool| pool.tokens_per_sec(1_000_000).rps(5_000).concurrent(500);
     ClusterBuilder::new(GATEWAYD, 3).pool("m", limits)
 }
 
 #[tokio::test]
-async fn while_capacity_is_plenty_nodes_admit_from_memory() {
+async fn nodes_admit_from_memory_while_capacity_is_plentiful() {
     let cluster = plenty().start().await.unwrap();
     let (local, all, _) = admissions(&cluster, &cluster.clients).await;
     report(&format!("{local} of {all} admissions were local"));
@@ -377,7 +383,7 @@ async fn while_capacity_is_plenty_nodes_admit_from_memory() {
 }
 
 #[tokio::test]
-async fn a_key_revoked_at_one_node_is_refused_at_all() {
+async fn a_key_revoked_on_one_node_is_rejected_on_all_nodes() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let key = cluster.clients[0].create_key(&json!({"name": "short-lived"})).await.unwrap();
     let clients: Vec<_> = cluster.clients.iter().map(|client| client.with_key(&key)).collect();

@@ -102,7 +102,8 @@ async fn a_concurrency_limit_rejects_excess_but_never_a_sequential_client() {
     }
     let sequential = async |clients: &Vec<GatewayClient>| {
         for (number, node) in [3, 1, 3, 2, 1, 2, 3, 1, 3, 2, 3, 1].into_iter().enumerate() {
-            let (client, body) = (&clients[node - 1], sized("m", "x", 60));
+            let client = &clients[node - 1];
+            let body = sized("m", "x", 60);
             let status = match number < 6 {
                 true => client.chat(&body).await.unwrap().status,
                 false => client.chat_stream(&body).await.unwrap().status,

@@ -1,4 +1,4 @@
-//! The pages of `docs/tasks`, as an operator follows them: each command is taken out of the page and typed, while clients go on asking.
+//! Runs the commands of the cluster guides in `docs/operations` while clients keep sending requests.
 
 use crate::command::{GATEWAY, said};
 use crate::rig::{GATEWAYD, PATIENCE, sized};
@@ -11,19 +11,19 @@ use std::time::Duration;
 use support::{Authority, Cluster, ClusterBuilder, GatewayClient};
 use tokio::task::JoinHandle;
 
-/// How often a client tries another node before it gives up.
+/// The number of times that a client tries another node before it gives up.
 const TRIES: usize = 6;
 
-/// The machine of an operator, with the addresses of a page as they are here.
+/// A simulated operator's machine, which maps the addresses in the guides to those of the test cluster.
 struct Desk {
     dir: tempfile::TempDir,
-    /// Each address of the pages, and the one that stands for it.
+    /// Each address in the guides, paired with the test address that replaces it.
     places: Vec<(String, String)>,
     clients: Arc<Mutex<Vec<GatewayClient>>>,
 }
 
 impl Desk {
-    /// Has a cluster of three, and what its operator has of it.
+    /// Starts a three-node cluster and sets up its operator's machine.
     async fn of_cluster() -> (Cluster, Self) {
         let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(10_000));
         let cluster = builder.mutual_tls(Authority::new().unwrap()).start().await.unwrap();
@@ -52,7 +52,8 @@ impl Desk {
             places.push((format!("10.0.0.{node}:7081"), peer));
         }
         let desk = Self { dir, places, clients: Arc::new(Mutex::new(cluster.clients.clone())) };
-        // A node that is started by hand goes on behind the shell, and a copy to another machine is one to its folder here.
+        // A manually started node keeps running in the background, and a copy to another machine goes to that node's
+        // local folder.
         desk.program("gateway", &format!("exec {GATEWAY} \"$@\""));
         let serve = format!(
             "{GATEWAYD} \"$@\" > \"$3.log\" 2>&1 &\necho $! >> pids\n\
@@ -71,20 +72,20 @@ impl Desk {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// A client of the node at an address of the pages.
+    /// Returns a client for the node at `place`, an address in the guides.
     fn client(&self, place: &str) -> GatewayClient {
         let known = self.clients.lock().unwrap()[0].clone();
         let (_, address) = self.places.iter().find(|(named, _)| named == place).unwrap();
         GatewayClient::new(&format!("http://{address}"), known.key(), known.admin_key())
     }
 
-    /// Types the commands of a page, from one word of it to another.
+    /// Runs the commands of a guide that lie between the two marker strings in `part`.
     async fn follow(&self, cluster: &Cluster, page: &str, part: std::ops::Range<&str>) -> Output {
         let text = page_of(page);
         let begin = text.find(part.start).unwrap();
         let end = if part.end.is_empty() { text.len() } else { text.find(part.end).unwrap() };
         let blocks = text[begin..end].split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap());
-        // What was said of the shell before still holds.
+        // Variables that were exported earlier in the guide still apply.
         let exports = text[..begin].lines().filter(|line| line.starts_with("export ")).map(|line| format!("{line}\n"));
         let mut script = exports.chain(blocks.map(str::to_owned)).collect::<String>();
         for (named, here) in &self.places {
@@ -108,7 +109,7 @@ impl Drop for Desk {
     }
 }
 
-/// Nodes with a vote that are up, in the last table that was shown.
+/// Returns the number of voters that are up, according to the last table in the output.
 fn voters(ran: &Output) -> usize {
     let said = String::from_utf8_lossy(&ran.stdout).into_owned();
     let last = said.rsplit("NODE ").next().unwrap_or_default();
@@ -118,11 +119,11 @@ fn voters(ran: &Output) -> usize {
 }
 
 fn page_of(name: &str) -> String {
-    let page: PathBuf = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/tasks").join(name).with_extension("md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations").join(name).with_extension("md");
     std::fs::read_to_string(page).unwrap()
 }
 
-/// Clients that go on asking. One that gets no answer tries another node.
+/// Clients that keep sending requests. A client that gets no response tries another node.
 struct Load {
     stop: Arc<AtomicBool>,
     served: Arc<AtomicU64>,
@@ -131,9 +132,12 @@ struct Load {
 
 impl Load {
     fn on(desk: &Desk) -> Self {
-        let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let served = Arc::new(AtomicU64::new(0));
         let tasks = (0..3).map(|task| {
-            let (stop, served, clients) = (stop.clone(), served.clone(), desk.clients.clone());
+            let stop = stop.clone();
+            let served = served.clone();
+            let clients = desk.clients.clone();
             tokio::spawn(async move {
                 for turn in task.. {
                     if stop.load(Ordering::Relaxed) {
@@ -162,7 +166,7 @@ impl Load {
         Self { stop, served, tasks }
     }
 
-    /// All that were asked were served.
+    /// Stops the clients and asserts that all of their requests were served.
     async fn end(self) {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
@@ -173,36 +177,36 @@ impl Load {
 }
 
 #[tokio::test]
-async fn a_node_is_added_and_another_taken_out_by_the_page() {
+async fn a_node_is_added_and_another_removed_by_following_the_guide() {
     let (cluster, desk) = Desk::of_cluster().await;
     let load = Load::on(&desk);
-    let ran = desk.follow(&cluster, "nodes", "# Add".."To take a node out").await;
+    let ran = desk.follow(&cluster, "add-remove-nodes", "## Add a node".."## Remove a node").await;
     assert_eq!(voters(&ran), 4, "{}", said(&ran));
     let new = desk.client("10.0.0.4:8081");
     assert_eq!(new.chat(&sized("m", "x", 40)).await.unwrap().status, 200, "it has the models of the others");
     desk.clients.lock().unwrap().push(new);
-    let ran = desk.follow(&cluster, "nodes", "To take a node out".."An id is never").await;
+    let ran = desk.follow(&cluster, "add-remove-nodes", "## Remove a node".."## Drain a node").await;
     assert!(ran.status.success());
     load.end().await;
 }
 
 #[tokio::test]
-async fn a_dead_machine_is_replaced_by_the_page() {
+async fn a_dead_machine_is_replaced_by_following_the_guide() {
     let (mut cluster, desk) = Desk::of_cluster().await;
     let load = Load::on(&desk);
     cluster.nodes[2].kill9().await.unwrap();
     std::fs::remove_dir_all(cluster.nodes[2].data_dir()).unwrap();
-    let ran = desk.follow(&cluster, "replace", "# Replace".."").await;
+    let ran = desk.follow(&cluster, "replace-a-node", "# Replace a node".."## Fencing").await;
     assert_eq!(voters(&ran), 3, "{}", said(&ran));
     assert_eq!(desk.client("10.0.0.5:8081").chat(&sized("m", "x", 40)).await.unwrap().status, 200);
     load.end().await;
 }
 
 #[tokio::test]
-async fn certificates_are_renewed_by_the_page() {
+async fn certificates_are_renewed_by_following_the_guide() {
     let (cluster, desk) = Desk::of_cluster().await;
     let load = Load::on(&desk);
-    desk.follow(&cluster, "certificates", "# Renew".."").await;
+    desk.follow(&cluster, "certificates", "## Renew certificates".."## Expiration warnings").await;
     let of = |file: PathBuf| std::fs::read(file).unwrap();
     for node in 1..=3 {
         let there = of(cluster.dir().join(format!("tls{node}/cert.pem")));
@@ -212,17 +216,17 @@ async fn certificates_are_renewed_by_the_page() {
 }
 
 #[tokio::test]
-async fn a_cluster_is_restored_elsewhere_by_the_page() {
+async fn a_cluster_is_restored_elsewhere_by_following_the_guide() {
     let (mut cluster, desk) = Desk::of_cluster().await;
     let load = Load::on(&desk);
-    desk.follow(&cluster, "restore", "# Restore".."All three machines").await;
+    desk.follow(&cluster, "backup-and-restore", "## Create a backup".."## Restore a cluster").await;
     load.end().await;
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
     }
-    // The old cluster counts as gone when nobody has led it for a while.
+    // The old cluster is considered gone once it has had no leader for a while.
     tokio::time::sleep(Duration::from_secs(6)).await;
-    let ran = desk.follow(&cluster, "restore", "All three machines".."").await;
+    let ran = desk.follow(&cluster, "backup-and-restore", "## Restore a cluster".."## What a backup contains").await;
     assert_eq!(voters(&ran), 1, "{}", said(&ran));
     assert_eq!(desk.client("10.0.0.6:8081").chat(&sized("m", "x", 40)).await.unwrap().status, 200);
 }

@@ -78,9 +78,9 @@ async fn the_litellm_importer_uses_the_source_url_or_skips_the_model() {
         ("model: gpt-4.1, api_base: ['http://own.test']", "", "is not a string"),
         ("model: gpt-4.1, api_base: own.test", "", "is not an HTTP or HTTPS URL"),
         ("model: openai/llama", "environment_variables: { OPENAI_API_BASE: os.environ/ABSENT }", "Set ABSENT"),
-        ("model: openai/llama, litellm_credential_name: stored", "", "`stored` cannot be read"),
+        ("model: openai/llama, litellm_credential_name: stored", "", r#"\"stored\" cannot be read"#),
         ("model: openai/gpt-oss, custom_llm_provider: hosted_vllm", "", "HOSTED_VLLM_API_BASE"),
-        ("model: llama-3", "", "provider of `llama-3` is unknown"),
+        ("model: llama-3", "", r#"provider of \"llama-3\" is unknown"#),
         ("model: gemini-2.5-pro", "", "--auth google"),
     ] {
         let verdicts = planned(&app, params, rest, &[]).await.unwrap_err();
@@ -112,7 +112,7 @@ async fn team_access_settings_pass_through_export_diff_and_apply() {
     });
     assert_eq!(app.client.admin(reqwest::Method::PATCH, "/teams/legal", Some(&settings)).await.unwrap().0, 200);
     let restricted = export().await;
-    assert!(restricted.contains("# Not included:") && restricted.contains("`pool set`"), "{restricted}");
+    assert!(restricted.contains("# Not included:") && restricted.contains("`model limits update`"), "{restricted}");
 
     let set = json!(SETTINGS.map(|name| &settings[name]));
     assert_eq!(apply(&restricted).await, (0, set.clone()));

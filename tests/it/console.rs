@@ -1,4 +1,4 @@
-//! The console: who gets in, what pages show of what people typed, and the main task of each page in a real browser.
+//! Tests the console: access control, how pages display user input, and the main task of each page in a real browser.
 
 use crate::browser::Browser;
 use crate::rig::{GATEWAYD, app, client_with, sized, until, usage_rows};
@@ -8,7 +8,8 @@ use reqwest::{Client, Method, Response};
 use serde_json::{Value, json};
 use support::{ClusterBuilder, GatewayProcess, PostgresServer, TestApp};
 
-/// What would be a script on a careless page. Names of people and keys may hold the half of it.
+/// Markup that would run as a script on a page without escaping. User and key names can contain only some of these
+/// characters.
 const MARKUP: &str = "<img src=x onerror=document.title='run'>&\"'";
 const NAME: &str = "Tom & 'Jerry' (R&D)";
 
@@ -52,7 +53,7 @@ pub(crate) async fn signed_in(app: &TestApp) -> Visitor {
 }
 
 #[tokio::test]
-async fn an_admin_gets_in_and_nobody_else() {
+async fn only_admins_can_access_the_console() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for key in ["", "wrong"] {
         let (status, visitor) = Visitor::new(&app.gateway, key).await;
@@ -60,9 +61,9 @@ async fn an_admin_gets_in_and_nobody_else() {
         let (status, page) = visitor.get("/console/people").await;
         assert!(status == 401 && page.contains("Sign in") && !page.contains("New key"), "{page}");
     }
-    // With any other key somebody sees what that key may, and nothing else.
+    // Any other key shows only what that key is allowed to see.
     let (_, person) = Visitor::new(&app.gateway, app.client.key()).await;
-    assert!(person.get("/console/me").await.1.contains("Models that you may ask"));
+    assert!(person.get("/console/me").await.1.contains("Available models"));
     assert!(!person.get("/console/people").await.1.contains("tok_"));
     assert_eq!(
         person.post("/console/call", &[("_call", "post /teams"), ("name", "x")], "same-origin").await.status(),
@@ -75,17 +76,30 @@ async fn an_admin_gets_in_and_nobody_else() {
         assert_eq!(admin.get(&format!("/console{page}")).await.0, 200, "{page}");
     }
     assert_eq!(admin.get("/console/nothing").await.0, 404);
-    // A change from another site is not made, and one from here is.
+    // A cross-site change is rejected, and a same-origin change is applied.
     let team = [("_call", "post /teams"), ("name", "search"), ("_back", "//elsewhere.example")];
     assert_eq!(admin.post("/console/call", &team, "cross-site").await.status(), 403);
     assert!(!admin.get("/console/people?show=teams").await.1.contains("search</a>"));
     let made = admin.post("/console/call", &team, "same-origin").await;
     assert_eq!((made.status().as_u16(), made.headers()[LOCATION].to_str().unwrap()), (303, "/console"));
     assert!(admin.get("/console/people?show=teams").await.1.contains("search</a>"));
+
+    // A rate limit is shown wherever the key is.
+    let limited = client_with(&app, json!({ "name": "limited", "team": "search", "rpm": 30 })).await;
+    for (page, expected) in [("/people", ">30 RPM<"), ("/people/key:limited", "Rate limits: 30 RPM")] {
+        let shown = admin.get(&format!("/console{page}")).await.1;
+        assert!(shown.contains(expected), "{page}: {shown}");
+    }
+    let usage = Visitor::new(&app.gateway, limited.key()).await.1.get("/console/me").await.1;
+    assert!(usage.contains("<h1>My usage</h1>") && usage.contains("Rate limits: 30 RPM"), "{usage}");
+    // Without a user, the page does not start with a stray period, whether or not the key has a team.
+    assert!(usage.contains("<p class=\"quiet\">Your requests are charged to team <strong>search</strong>."), "{usage}");
+    let usage = person.get("/console/me").await.1;
+    assert!(usage.contains("<h1>My usage</h1>") && !usage.contains("<p class=\"quiet\">."), "{usage}");
 }
 
 #[tokio::test]
-async fn what_people_type_stays_text_on_every_page() {
+async fn user_input_is_escaped_on_every_page() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": NAME }))).await.unwrap();
     let fields = json!({ "name": NAME, "team": NAME, "requests_per_day": 1, "tag": MARKUP });
@@ -114,7 +128,7 @@ async fn what_people_type_stays_text_on_every_page() {
 }
 
 #[tokio::test]
-async fn pages_stand_without_the_database() {
+async fn pages_render_without_the_database() {
     let mut server = PostgresServer::start().unwrap();
     let url = server.create("console").unwrap();
     let app = app().pool("m", |pool| pool).set("identity.database_url", url).start().await.unwrap();
@@ -130,14 +144,14 @@ async fn pages_stand_without_the_database() {
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429);
     for page in pages {
         let (status, shown) = admin.get(&format!("/console{page}")).await;
-        assert!(status == 200 && shown.contains("this is from 20"), "{page}: {shown}");
+        assert!(status == 200 && shown.contains("Showing data from 20"), "{page}: {shown}");
     }
     let (status, now) = admin.get("/console").await;
-    assert!(status == 200 && now.contains("1 of 1") && !now.contains("this is from"), "{now}");
-    assert!(admin.get("/console/requests").await.1.contains("you exceeded your current quota"));
-    // What was never seen is unknown, and not nothing.
+    assert!(status == 200 && now.contains("1 of 1") && !now.contains("Showing data from"), "{now}");
+    assert!(admin.get("/console/requests").await.1.contains("You exceeded your current quota"));
+    // Data that was never loaded is shown as unavailable, not as empty.
     let never = admin.get("/console/people?show=teams").await.1;
-    assert!(never.contains("Unknown for now") && !never.contains("There is none yet"), "{never}");
+    assert!(never.contains("This data is unavailable right now") && !never.contains("No teams yet"), "{never}");
 }
 
 #[tokio::test]
@@ -149,59 +163,59 @@ async fn each_page_does_its_task_in_a_browser() {
     browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
     browser.press("Sign in").await;
 
-    // People and keys: a slip stays beside what was typed, and the key is shown once.
+    // Users and keys: a validation error appears next to the input, and the key is shown only once.
     browser.read("New key").await;
     browser.fill("Name", NAME).await;
-    browser.fill("Tokens a day", "2,5").await;
-    browser.press("Make it").await;
-    browser.read("`2,5` is no whole number").await;
-    browser.fill("Tokens a day", "200 000").await;
-    browser.press("Make it").await;
-    let page = browser.read("it is shown this once").await;
+    browser.fill("Tokens per day", "2,5").await;
+    browser.press("Create key").await;
+    browser.read("`2,5` is not a whole number").await;
+    browser.fill("Tokens per day", "200 000").await;
+    browser.press("Create key").await;
+    let page = browser.read("It will not be shown again").await;
     let key = page.split_whitespace().find(|word| word.starts_with("tok_")).unwrap().to_owned();
     let client = app.client.with_key(&key);
     let answer = client.chat(&sized("m", "x", 50)).await.unwrap();
     assert_eq!(answer.status, 200);
     usage_rows(&app.client, 1).await;
-    browser.press("I have it").await;
+    browser.press("Done").await;
     browser.read("left of 200").await;
-    // A limit asks first, and says what it would have done.
+    // Changing a limit requires confirmation, and previews the effect that the limit would have had.
     browser.fill("tokens per day", "1").await;
-    browser.press("Change").await;
-    browser.read("Of 1 recorded request, this would have refused 1 more request").await;
-    browser.press("Yes, do it").await;
+    browser.press("Save limit").await;
+    browser.read("Out of 1 recorded request, this change would have rejected 1 more request").await;
+    browser.press("Confirm").await;
     browser.read("0 left of 1").await;
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429);
 
-    // Now: what is refused shows by itself.
+    // Overview: rejections appear automatically.
     browser.open(&console).await;
-    browser.read("Near their limit").await;
+    browser.read("Budgets and quotas near their limit").await;
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429);
-    browser.read("refused in the last five minutes").await;
+    browser.read("rejected in the last five minutes:").await;
 
-    // Models: one is added, tried, and taken back.
+    // Models: add a model, test it, and undo the change.
     browser.open(&format!("{console}/models")).await;
     browser.fill("Name", "second").await;
-    browser.fill("Provider", &app.upstream.base_url()).await;
-    browser.press("Try it and add it").await;
-    browser.read("plain works").await;
+    browser.fill("Base URL", &app.upstream.base_url()).await;
+    browser.press("Test and add").await;
+    browser.read("plain request succeeded").await;
     assert_eq!(app.client.chat(&sized("second", "x", 50)).await.unwrap().status, 200);
     browser.open(&format!("{console}/changes")).await;
     browser.read("second added").await;
-    browser.press("Go back to before").await;
+    browser.press("Roll back").await;
     browser.read("second removed").await;
     until(async || app.client.chat(&sized("second", "x", 50)).await.unwrap().status == 404).await;
 
-    // Money: a month opens its days. Requests: one by its id. Both over a slow network.
+    // Spend: a month expands into days. Requests: look up a request by ID. Both run over a slow network.
     browser.slow(300, 20_000).await;
     browser.open(&format!("{console}/money")).await;
     browser.run("document.querySelector('td a').click()").await;
-    browser.read("Until before").await;
+    browser.read("From\nTo").await;
     until(async || browser.url().await.contains("by=day&from=")).await;
     browser.open(&format!("{console}/requests")).await;
-    browser.fill("Id of the request", answer.header("x-request-id")).await;
-    browser.press("Find").await;
-    browser.read("Calls that were made for it").await;
+    browser.fill("Request ID", answer.header("x-request-id")).await;
+    browser.press("Search").await;
+    browser.read("Upstream requests").await;
     browser.slow(0, 10_000_000).await;
 
     // Playground.
@@ -213,18 +227,18 @@ async fn each_page_does_its_task_in_a_browser() {
     until(async || browser.run("return document.getElementById('answer').textContent.length").await.as_u64() > Some(0))
         .await;
 
-    // A node that dies is said, and the page goes on with it.
+    // The page reports that its node is down, and keeps showing its last content.
     browser.open(&console).await;
-    browser.read("Near their limit").await;
+    browser.read("Budgets and quotas near their limit").await;
     app.gateway.kill9().await.unwrap();
-    browser.read("This node does not answer").await;
-    assert!(browser.text().await.contains("Near their limit"));
+    browser.read("This node is not responding").await;
+    assert!(browser.text().await.contains("Budgets and quotas near their limit"));
     assert_ne!(browser.run("return document.title").await, "run");
     browser.close().await;
 }
 
 #[tokio::test]
-async fn more_until_monday_is_one_click_and_so_is_the_price_of_before() {
+async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
     let Some(browser) = Browser::start(false).await else { return };
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let admin = async |method, path: &str, body: Value| {
@@ -243,14 +257,14 @@ async fn more_until_monday_is_one_click_and_so_is_the_price_of_before() {
     browser.open(&console).await;
     browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
     browser.press("Sign in").await;
-    browser.read("$50.00 more until Monday").await;
-    browser.press("$50.00 more until Monday").await;
+    browser.read("Add $50.00 until Monday").await;
+    browser.press("Add $50.00 until Monday").await;
     until(async || client.chat(&sized("m", "x", 50)).await.unwrap().status == 200).await;
 
     admin(Method::PUT, "/prices/m", price(9_000_000)).await;
     browser.open(&format!("{console}/changes")).await;
     let changes = browser.read("Undo").await;
-    assert!(changes.contains("extra give app") && changes.contains("input $9.00 a million"), "{changes}");
+    assert!(changes.contains("extra give app") && changes.contains("input $9.00 per million"), "{changes}");
     browser.press("Undo").await;
     until(async || {
         !admin(Method::GET, "/prices", Value::Null).await["prices"]
@@ -265,7 +279,7 @@ async fn more_until_monday_is_one_click_and_so_is_the_price_of_before() {
     browser.close().await;
 }
 
-/// Also on a phone and in the dark. `PICTURES` names a folder for what was seen.
+/// Also checks a phone-sized window and dark mode. Set `PICTURES` to a directory to save screenshots.
 #[tokio::test]
 async fn every_page_fits_its_window() {
     let folder = std::env::var_os("PICTURES").map(std::path::PathBuf::from);
@@ -291,7 +305,7 @@ async fn every_page_fits_its_window() {
         browser.open(&console).await;
         browser.fill("Key", &app.gateway.admin_key().unwrap()).await;
         browser.press("Sign in").await;
-        browser.read("Near their limit").await;
+        browser.read("Budgets and quotas near their limit").await;
         for (page, name) in [
             ("", "now"),
             ("people", "people"),
@@ -326,7 +340,7 @@ async fn every_page_fits_its_window() {
 }
 
 #[tokio::test]
-async fn changes_are_undone_people_found_by_a_part_of_their_names_and_the_past_is_shown() {
+async fn the_console_supports_undo_partial_name_search_and_history() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let admin = &cluster.clients[0];
     let key = admin.create_key(&json!({ "name": "search-prod", "requests_per_day": 5 })).await.unwrap();
@@ -336,7 +350,7 @@ async fn changes_are_undone_people_found_by_a_part_of_their_names_and_the_past_i
     admin.admin(Method::PATCH, path, Some(&json!({ "requests_per_day": 1 }))).await.unwrap();
     admin.admin(Method::PUT, "/pools/m", Some(&json!({ "rpm": 600 }))).await.unwrap();
 
-    // Each change has its way back, as the page writes it.
+    // Undo each change by submitting the form that the page renders for it.
     let undo = async |call: &str| {
         let page = first.get("/console/changes").await.1;
         let form = page.split("<form").find(|form| form.contains(call) && form.contains(">Undo<"));
@@ -376,40 +390,43 @@ async fn changes_are_undone_people_found_by_a_part_of_their_names_and_the_past_i
     let found = first.get("/console/people?find=EARCH-p").await.1;
     assert!(found.contains(">search-prod</a>") && !found.contains(">test</a>"), "{found}");
 
-    // A refusal at one node is seen at every other.
+    // A rejection on one node is visible on every other node.
     admin.admin(Method::PATCH, path, Some(&json!({ "requests_per_day": 1 }))).await.unwrap();
     let client = cluster.clients[2].with_key(&key);
     until(async || client.chat(&sized("m", "x", 50)).await.unwrap().status == 429).await;
     let seen = first.get("/console/requests").await.1;
-    assert!(seen.contains("you exceeded your current quota"), "{seen}");
+    assert!(seen.contains("You exceeded your current quota"), "{seen}");
 
-    // What was spent opens up to whoever spent it.
+    // Spend can be broken down by the key that incurred it.
     until(async || first.get("/console/money?by=key").await.1.contains("by=model&amp;key=search%2Dprod")).await;
     let of_key = first.get("/console/money?by=model&key=search%2Dprod").await.1;
-    assert!(of_key.contains("Only key") && of_key.contains("All again") && of_key.contains(">m</a>"), "{of_key}");
+    assert!(
+        of_key.contains("Filtered by key") && of_key.contains("Clear filter") && of_key.contains(">m</a>"),
+        "{of_key}"
+    );
 
     assert!(of_key.contains("by=day&amp;from=20"), "its days begin with the last three months: {of_key}");
 
-    // The ledger as it was.
+    // The page shows the ledger's state at a past time.
     until(async || {
-        let now: String = store::written::moment(base::clock::wall_us()).chars().take(19).collect();
+        let now: String = store::format::moment(base::clock::wall_us()).chars().take(19).collect();
         let past = first.get(&format!("/console/changes/ledger?at={now}")).await.1;
         past.contains("key search-prod") && past.contains("requests per day")
     })
     .await;
     let before = first.get("/console/changes/ledger?at=2020-01-01T00:00").await.1;
-    assert!(before.contains("does not reach back"), "{before}");
+    assert!(before.contains("does not go back that far"), "{before}");
 
-    // A key is suspended after a question, and let in again.
+    // A key is suspended after a confirmation, and then resumed.
     let suspend = [("_call", "patch /keys/search-prod"), ("suspended:json", "true"), ("_back", "/console")];
     let asked = first.post("/console/call", &suspend, "same-origin").await.text().await.unwrap();
-    assert!(asked.contains("until it is let in again"), "{asked}");
+    assert!(asked.contains("until you resume it"), "{asked}");
     first.post("/console/call", &[&suspend[..], &[("_sure", "yes")]].concat(), "same-origin").await;
-    assert!(first.get("/console/people/key:search-prod").await.1.contains("Let it in again"));
+    assert!(first.get("/console/people/key:search-prod").await.1.contains("Resume key"));
 }
 
 #[tokio::test]
-async fn a_request_tells_its_story_a_limit_shows_its_preview_and_a_budget_is_given_back() {
+async fn the_console_explains_requests_previews_limits_and_refunds_budgets() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let client = client_with(&app, json!({ "name": NAME, "requests_per_day": 2 })).await;
     let mut last = String::new();
@@ -417,14 +434,18 @@ async fn a_request_tells_its_story_a_limit_shows_its_preview_and_a_budget_is_giv
         client.chat(&sized("m", "x", 50)).await.unwrap().header("x-request-id").clone_into(&mut last);
     }
     let marked = client.chat(&sized(MARKUP, "x", 50)).await.unwrap();
-    let (admin, (_, person)) = (signed_in(&app).await, Visitor::new(&app.gateway, client.key()).await);
+    let admin = signed_in(&app).await;
+    let (_, person) = Visitor::new(&app.gateway, client.key()).await;
     let page = admin.get(&format!("/console/requests/{}", marked.header("x-request-id"))).await.1;
-    assert!(page.contains("was refused (404)") && page.contains("&lt;img") && !page.contains("<img"), "{page}");
-    let limit = "has a limit of 2 requests a day";
+    assert!(
+        page.contains("was rejected with status 404") && page.contains("&lt;img") && !page.contains("<img"),
+        "{page}"
+    );
+    let limit = "has a limit of 2 requests per day";
     let page = admin.get(&format!("/console/requests/{last}")).await.1;
-    assert!(page.contains(limit) && page.contains("Who held the limit"), "{page}");
+    assert!(page.contains(limit) && page.contains("Keys that used the limit"), "{page}");
     assert!(person.get(&format!("/console/me?why={last}")).await.1.contains(limit));
-    assert!(admin.get("/console/requests/advice").await.1.contains("Limits that bind daily"));
+    assert!(admin.get("/console/requests/advice").await.1.contains("Limits reached daily"));
 
     let key = app.client.admin(Method::GET, &format!("/why?id={last}"), None).await.unwrap().1["key_id"].take();
     let (key, call) = (format!("key:{}", key.as_str().unwrap()), format!("patch /keys/{}", key.as_str().unwrap()));
@@ -433,14 +454,14 @@ async fn a_request_tells_its_story_a_limit_shows_its_preview_and_a_budget_is_giv
     assert!(asked.contains("Are you sure?") && asked.contains("would have served 1 more request"), "{asked}");
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 429, "nothing is saved yet");
     let page = admin.get(&format!("/console/requests/damage?limit={key}&from=1h+ago")).await.1;
-    assert!(page.contains("Give it back"), "{page}");
+    assert!(page.contains(">Refund<"), "{page}");
     let back = [("_call", "post /damage"), ("limit", &key), ("from", "1h ago")];
     assert_eq!(admin.post("/console/call", &back, "same-origin").await.status(), 303);
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
 }
 
 #[tokio::test]
-async fn one_sign_in_holds_on_every_node_and_a_node_is_drained_and_taken_back() {
+async fn one_sign_in_works_on_every_node_and_a_node_can_be_drained_and_resumed() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let (_, first) = Visitor::new(&cluster.nodes[0], &cluster.nodes[0].admin_key().unwrap()).await;
     let second = Visitor { base_url: cluster.nodes[1].base_url(), ..first };
@@ -451,14 +472,14 @@ async fn one_sign_in_holds_on_every_node_and_a_node_is_drained_and_taken_back() 
     assert!(asked.status() == 200 && asked.text().await.unwrap().contains("Are you sure?"));
     let sure = [&drain[..], &[("_sure", "yes")]].concat();
     assert_eq!(second.post("/console/call", &sure, "same-origin").await.status(), 303);
-    until(async || changes().await.contains("Take part again")).await;
+    until(async || changes().await.contains("Undrain")).await;
     let back = [("_call", "delete /cluster/members/3/drain"), ("_back", "/console/changes")];
     assert_eq!(second.post("/console/call", &back, "same-origin").await.status(), 303);
-    until(async || !changes().await.contains("Take part again")).await;
+    until(async || !changes().await.contains("Undrain")).await;
 }
 
 #[tokio::test]
-async fn the_firewall_is_set_and_its_findings_are_seen_in_the_console() {
+async fn the_console_configures_the_firewall_and_shows_its_findings() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let admin = signed_in(&app).await;
     for fields in [
@@ -469,7 +490,7 @@ async fn the_firewall_is_set_and_its_findings_are_seen_in_the_console() {
     }
     app.client.chat(&support::client::chat_body("m", "mail ann@example.com", 20)).await.unwrap();
     let page = admin.get("/console/firewall?by=key").await.1;
-    for words in ["monitor for everybody", "mail [xxx@example.com]", "model m"] {
+    for words in ["monitor for all requests", "mail [xxx@example.com]", "model m"] {
         assert!(page.contains(words), "{words}: {page}");
     }
 }

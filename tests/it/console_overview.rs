@@ -1,4 +1,4 @@
-//! What the console shows at a glance, and how things are found there, in a real browser.
+//! Tests the console's overview and search in a real browser.
 
 use crate::browser::Browser;
 use crate::rig::{GATEWAYD, app, begin, client_with, replies, sized, until, usage_rows, waiting};
@@ -7,16 +7,17 @@ use serde_json::json;
 use support::{ClusterBuilder, GatewayProcess, Reply};
 
 pub(crate) async fn signed_in(node: &GatewayProcess) -> Option<(Browser, String)> {
-    let (browser, console) = (Browser::start(false).await?, format!("{}/console", node.base_url()));
+    let browser = Browser::start(false).await?;
+    let console = format!("{}/console", node.base_url());
     browser.open(&console).await;
     browser.fill("Key", &node.admin_key().unwrap()).await;
     browser.press("Sign in").await;
-    browser.read("Near their limit").await;
+    browser.read("Budgets and quotas near their limit").await;
     Some((browser, console))
 }
 
 #[tokio::test]
-async fn who_waits_at_any_node_is_seen_at_every_other() {
+async fn requests_queued_on_any_node_are_visible_on_every_other_node() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held());
     let cluster = cluster.start().await.unwrap();
     let signed_in = signed_in(&cluster.nodes[0]).await;
@@ -38,13 +39,13 @@ async fn who_waits_at_any_node_is_seen_at_every_other() {
     if let Some((browser, _)) = &signed_in {
         browser.read("batch\tm\t2\t").await;
         browser.press("m").await;
-        let page = browser.read("Waiting time").await;
-        assert!(page.contains("At most 1 requests at once") && page.contains("is called"), "{page}");
+        let page = browser.read("Queue time").await;
+        assert!(page.contains("Limits: 1 concurrent") && page.contains("Healthy"), "{page}");
     }
     cluster.upstream.open();
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
     let Some((browser, _)) = signed_in else { return };
-    browser.read("Of its last 3 calls half waited").await;
+    browser.read("Last 3 requests: p50").await;
     browser.close().await;
 }
 
@@ -58,17 +59,17 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
     let answer = client_with(&app, key).await.chat(&sized("search-model", "x", 50)).await.unwrap();
     usage_rows(&app.client, 1).await;
     let search = async |text: &str| {
-        // Control and K, as WebDriver writes them; then Enter.
+        // Press Ctrl+K and then Enter, using WebDriver's key codes.
         browser.keys("\u{e009}k").await;
         browser.keys(&format!("{text}\u{e007}")).await;
     };
     search("EARCH").await;
-    let page = browser.read("Is a").await;
+    let page = browser.read("Name\tType\tTeam").await;
     for line in ["search-prod\tkey\tsearch", "search\tteam", "search-model\tmodel"] {
         assert!(page.contains(line), "{line}: {page}");
     }
     search(answer.header("x-request-id")).await;
-    browser.read("Calls that were made for it").await;
+    browser.read("Upstream requests").await;
     search("<b>none").await;
     browser.read("has <b>none in its name").await;
 
@@ -77,13 +78,13 @@ async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_o
         browser.read(nearest).await;
     }
     browser.open(&format!("{console}/people/team:search")).await;
-    browser.fill("Stay in the regions", "eu").await;
+    browser.fill("Allowed regions", "eu").await;
     browser.press("Save").await;
     until(async || app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"] == json!(["eu"]))
         .await;
-    browser.press("Let it go to any region").await;
+    browser.press("Allow all regions").await;
     until(async || app.client.admin(Method::GET, "/teams/search", None).await.unwrap().1["regions"][0].is_null()).await;
-    until(async || !browser.text().await.contains("Let it go to any region")).await;
+    until(async || !browser.text().await.contains("Allow all regions")).await;
     browser.open(&format!("{console}/money")).await;
     browser.click(".columns a").await;
     until(async || browser.url().await.contains("by=day&from=")).await;

@@ -1,5 +1,7 @@
-//! `docker-compose.yml` and the Dockerfile, checked without an engine: what they name exists, and every node's file and
-//! environment together are a configuration that `gatewayd` takes.
+//! Checks `docker-compose.yml` and the Dockerfile without a container engine.
+//!
+//! Everything that they reference must exist. Each node's file and environment must together form a configuration that
+//! `gatewayd` accepts.
 
 use crate::rig::GATEWAYD;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +27,7 @@ fn texts(list: &Yaml) -> Vec<String> {
     list.as_vec().into_iter().flatten().map(|item| item.as_str().unwrap().to_owned()).collect()
 }
 
-/// A value with `${NAME:-default}` and `${NAME:?message}` put in, as compose does when nothing else is set.
+/// Expands `${NAME:-default}` and `${NAME:?message}` in `text`, as Compose does when nothing else is set.
 fn substituted(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -48,7 +50,7 @@ fn nodes(compose: &Yaml) -> Vec<(u8, Yaml)> {
 }
 
 #[test]
-fn compose_names_only_what_is_there() {
+fn compose_references_only_things_that_exist() {
     let compose = read("docker-compose.yml");
     let services = keys(&compose["services"]);
     let profile = |name: &String| texts(&compose["services"][name.as_str()]["profiles"]).concat();
@@ -77,7 +79,7 @@ fn compose_names_only_what_is_there() {
 }
 
 #[test]
-fn every_node_of_compose_has_a_configuration_that_gatewayd_takes() {
+fn every_compose_node_has_a_valid_configuration() {
     let compose = read("docker-compose.yml");
     let mut members = BTreeSet::new();
     for (node, service) in nodes(&compose) {
@@ -88,7 +90,7 @@ fn every_node_of_compose_has_a_configuration_that_gatewayd_takes() {
         check.current_dir(root()).args(["config", "check", "--config", &command[2]]).env_clear().envs(&environment);
         let checked = check.output().unwrap();
         assert!(checked.status.success(), "n{node}: {}", String::from_utf8_lossy(&checked.stderr));
-        // What is published is what it listens on.
+        // The published port must be the port on which the node listens.
         let port = environment["TOKLIGENCE_HTTP__LISTEN"].rsplit_once(':').unwrap().1.to_owned();
         assert_eq!(texts(&service["ports"]), [format!("127.0.0.1:{port}:{port}")]);
         let peer = environment["TOKLIGENCE_PEER__LISTEN"].rsplit_once(':').unwrap().1;
@@ -109,8 +111,9 @@ fn every_node_of_compose_has_a_configuration_that_gatewayd_takes() {
 }
 
 #[test]
-fn prometheus_asks_every_node_where_it_listens() {
-    let (compose, prometheus) = (read("docker-compose.yml"), read("config/cluster/prometheus.yml"));
+fn prometheus_scrapes_every_node_at_its_listen_address() {
+    let compose = read("docker-compose.yml");
+    let prometheus = read("config/cluster/prometheus.yml");
     let targets = texts(&prometheus["scrape_configs"][0]["static_configs"][0]["targets"]);
     let listens = nodes(&compose).into_iter().map(|(node, service)| {
         let listen = environment(&service)["TOKLIGENCE_HTTP__LISTEN"].clone();
@@ -120,9 +123,9 @@ fn prometheus_asks_every_node_where_it_listens() {
 }
 
 #[test]
-fn the_image_copies_what_is_there_and_runs_the_daemon() {
+fn the_image_copies_existing_files_and_runs_the_daemon() {
     let text = std::fs::read_to_string(root().join("Dockerfile")).unwrap();
-    // What is built when nobody names a stage.
+    // The last stage is the one that is built by default.
     let text = &text[text.rfind("\nFROM ").unwrap()..];
     let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
     let of = |word: &str| lines.iter().filter(|line| line.first() == Some(&word)).cloned().collect::<Vec<_>>();

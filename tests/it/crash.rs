@@ -1,5 +1,5 @@
-//! `kill -9` in the middle of requests: every reply that a client saw complete is in the books once, limits hold over
-//! the restart, and the node serves again at once.
+//! Tests `kill -9` during requests. Every response that a client received in full is recorded exactly once, limits hold
+//! across the restart, and the node serves again immediately.
 
 use crate::rig::{PATIENCE, app, client_with, idle, prompt_tokens, report, sized};
 use reqwest::Method;
@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use support::curve::{Curve, Event};
+use support::arrival_curve::{Curve, Event};
 use support::{GatewayClient, Reply, TestApp, Upstream, clock};
 
 const REQUESTS: u64 = 500;
@@ -18,10 +18,11 @@ const PERMITS: u64 = 20;
 const RATE: u64 = 20_000;
 const BURST: u64 = 10_000;
 
-/// Ids of the replies that came complete, each with whether it was streamed.
+/// The IDs of the responses that were received in full, each with a flag for whether it was streamed.
 type Complete = Vec<(String, bool)>;
 
-/// One client: takes requests until there are none left, every second one streamed; a request that breaks off is over.
+/// Runs one client, which sends requests until none are left and streams every second request. An interrupted request
+/// is not retried.
 async fn client(client: GatewayClient, next: Arc<AtomicU64>, until: u64) -> Complete {
     let mut complete = Vec::new();
     loop {
@@ -59,7 +60,7 @@ async fn load(gateway: &GatewayClient, requests: u64) -> Complete {
     complete
 }
 
-/// Checks what reached the upstream, over all lives of the gateway, against the pool's limits.
+/// Checks the requests that reached the upstream, across all gateway restarts, against the model's limits.
 fn assert_limits_held(upstream: &Upstream) {
     let calls = upstream.calls();
     let events: Vec<Event> = calls.iter().map(|call| (call.arrived_us, COST)).collect();
@@ -74,14 +75,14 @@ async fn rows(client: &GatewayClient) -> Vec<Value> {
     rows.as_array().unwrap().clone()
 }
 
-/// Waits until every one of these replies has a row, then checks that it is one of status ok.
+/// Waits until every complete response has a usage record, and then checks that each has exactly one with status `ok`.
 async fn assert_in_the_books(client: &GatewayClient, complete: &Complete) {
     let find = async {
         loop {
             let rows = rows(client).await;
             let mut known: HashMap<&str, Vec<&Value>> = HashMap::new();
             for row in &rows {
-                // The calls of one request share its id up to the dot.
+                // All attempts of a request share the part of the ID before the dot.
                 let id = row["request_id"].as_str().unwrap().split('.').next().unwrap();
                 known.entry(id).or_default().push(row);
             }
@@ -102,7 +103,7 @@ async fn assert_in_the_books(client: &GatewayClient, complete: &Complete) {
     report(&format!("{} complete replies among {count} usage rows", complete.len()));
 }
 
-/// The time from the start of the process to the first answer.
+/// Restarts the gateway and returns the time from process start to the first response.
 async fn restart(app: &mut TestApp) -> Duration {
     let began_us = clock::boot_us();
     app.restart().await.unwrap();
@@ -112,7 +113,7 @@ async fn restart(app: &mut TestApp) -> Duration {
 }
 
 #[tokio::test]
-async fn after_kill_9_amid_500_requests_the_books_are_complete_and_the_limits_held() {
+async fn after_kill_9_during_500_requests_usage_is_complete_and_limits_hold() {
     let limits = |pool: support::Pool| {
         pool.concurrent(20).tokens_per_sec(20_000).burst_tokens(10_000).set("max_rps", 400).set("burst_requests", 200)
     };
@@ -139,11 +140,12 @@ async fn after_kill_9_amid_500_requests_the_books_are_complete_and_the_limits_he
 }
 
 #[tokio::test]
-async fn calls_that_were_cut_by_kill_9_are_charged_and_give_their_permits_back() {
+async fn requests_interrupted_by_kill_9_are_charged_and_release_their_permits() {
     let mut app = app().pool("m", |pool| pool.concurrent(4)).script(Reply::tokens(1).held()).start().await.unwrap();
     let pending: Vec<_> = (0..4)
         .map(|i| {
-            let (client, body) = (app.client.clone(), sized("m", &format!("{i}"), COST));
+            let client = app.client.clone();
+            let body = sized("m", &format!("{i}"), COST);
             tokio::spawn(async move { client.chat(&body).await })
         })
         .collect();
@@ -160,7 +162,7 @@ async fn calls_that_were_cut_by_kill_9_are_charged_and_give_their_permits_back()
     for row in lost {
         assert_eq!((&row["status"], &row["charged_tokens"]), (&json!("lost"), &json!(COST)), "{row}");
     }
-    // All four permits are there again, so that four are in flight at once.
+    // All four permits are available again, so four requests run concurrently.
     app.upstream.set(Reply::tokens(1).held_at("second"));
     let again: Vec<_> =
         (0..4).map(|i| crate::rig::begin(&app.client, sized("m", &format!("again {i}"), COST), &[])).collect();
@@ -171,19 +173,20 @@ async fn calls_that_were_cut_by_kill_9_are_charged_and_give_their_permits_back()
 }
 
 #[tokio::test]
-async fn what_a_node_held_when_its_journal_was_lost_is_one_row() {
+async fn reservations_of_a_node_that_lost_its_journal_become_one_usage_record() {
     let limits = |pool: support::Pool| pool.tokens_per_sec(20_000).burst_tokens(10_000);
     let mut app = app().pool("m", limits).script(Reply::tokens(1)).start().await.unwrap();
     assert_eq!(load(&app.client, 20).await.len(), 20);
     app.upstream.set(Reply::tokens(1).held());
-    let (client, body) = (app.client.clone(), sized("m", "cut", COST));
+    let client = app.client.clone();
+    let body = sized("m", "cut", COST);
     let cut = tokio::spawn(async move { client.chat(&body).await });
     app.upstream.in_flight(1).await;
     app.gateway.kill9().await.unwrap();
     assert!(cut.await.unwrap().is_err());
     std::fs::remove_dir_all(app.gateway.data_dir().join("usage")).unwrap();
     app.upstream.set(Reply::tokens(1));
-    // Another life that dies makes no second row of it.
+    // Another crash does not create a second usage record for the request.
     restart(&mut app).await;
     crate::doctor::says_first(&app.gateway, "journal_lost").await;
     app.gateway.kill9().await.unwrap();
@@ -199,7 +202,7 @@ async fn what_a_node_held_when_its_journal_was_lost_is_one_row() {
 }
 
 #[tokio::test]
-async fn a_days_quota_survives_kill_9() {
+async fn a_daily_quota_survives_kill_9() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let mut app = app.start().await.unwrap();
     let daily = client_with(&app, json!({"name": "daily", "tokens_per_day": 1_000})).await;
@@ -216,12 +219,12 @@ async fn a_days_quota_survives_kill_9() {
 }
 
 #[tokio::test]
-async fn after_kill_9_a_days_quota_is_charged_what_the_usage_rows_say() {
+async fn after_kill_9_a_daily_quota_matches_the_usage_records() {
     is_charged_what_the_rows_say(json!({"name": "daily", "tokens_per_day": DAY, "concurrency": 100})).await;
 }
 
 #[tokio::test]
-async fn after_kill_9_a_quota_of_which_the_node_held_slices_is_charged_what_the_usage_rows_say() {
+async fn after_kill_9_a_quota_with_leased_slices_matches_the_usage_records() {
     is_charged_what_the_rows_say(json!({"name": "daily", "tokens_per_day": DAY})).await;
 }
 
@@ -240,7 +243,8 @@ async fn is_charged_what_the_rows_say(key: Value) {
         app.restart().await.unwrap();
     }
     idle(&app.client).await;
-    // Every call that the upstream heard of has its row, and so may have some whose intent was all that came of them.
+    // Every request that reached the upstream has a usage record. A request whose intent was recorded but that was
+    // never sent may also have a record.
     let calls = usize::try_from(app.upstream.stats().requests).unwrap();
     let daily = app.client.with_key(daily.key());
     let last = daily.chat(&sized("m", &text(1), COST)).await.unwrap();
@@ -253,7 +257,7 @@ async fn is_charged_what_the_rows_say(key: Value) {
 }
 
 #[tokio::test]
-async fn a_second_start_finds_the_same_keys_and_pools() {
+async fn keys_and_pools_survive_a_restart() {
     let pools = app().pool("m", |pool| pool.concurrent(7)).pool("other", |pool| pool.rps(5));
     let mut app = pools.start().await.unwrap();
     app.client.set_pool("m", &json!({"concurrent": 9, "rps": 100})).await.unwrap();

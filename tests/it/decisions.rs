@@ -1,4 +1,5 @@
-//! What was decided of each request: `why`, `preview`, `advise` and `damage`, as people and scripts use them.
+//! Tests the commands that explain decisions about requests (`why`, `preview`, `advise` and `damage`), as users and
+//! scripts run them.
 
 use crate::command::{done, gateway, run, said};
 use crate::rig::{GATEWAYD, app, begin, client_with, prompt_tokens, replies, sized, until, usage_rows, waiting};
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use support::{ChatReply, ClusterBuilder, GatewayClient, GatewayProcess, PostgresServer, Reply, TestApp};
 
-/// A cent a token: a request of a hundred costs a dollar.
+/// The price of one cent per token, in nano-USD per 1,000 tokens. A request of 100 tokens costs one dollar.
 const CENT: i64 = 10_000_000_000;
 
 fn hundred() -> Reply {
@@ -33,19 +34,19 @@ fn sentences(story: &Value) -> String {
     all.join(" ")
 }
 
-/// Keys, or their lack, with a number of each line.
+/// Maps each line's key to the line's value of `field`. A line without a key is listed as `others`.
 fn of_keys(lines: &Value, field: &str) -> Value {
     let lines = lines.as_array().unwrap().iter();
     lines.map(|line| (line["key"].as_str().unwrap_or("others").to_owned(), line[field].clone())).collect()
 }
 
-/// `gateway` for somebody who has no admin's key.
+/// Runs `gateway` with an ordinary API key instead of an admin key, and returns the output.
 async fn as_caller(node: &GatewayProcess, key: &str, args: &[&str]) -> String {
     said(&run(&[args, &["--endpoint", &node.base_url(), "--api-key", key]].concat()).await)
 }
 
 #[tokio::test]
-async fn a_refusal_is_explained_by_any_node_after_all_were_killed_and_names_others_to_leads_and_admins_alone() {
+async fn any_node_explains_a_rejection_after_a_crash_naming_others_only_to_leads_and_admins() {
     let database = PostgresServer::start().unwrap();
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).script(hundred());
     let cluster = cluster.set("prices.m.input_nano_usd_per_1k", CENT).set("prices.m.output_nano_usd_per_1k", CENT);
@@ -64,7 +65,7 @@ async fn a_refusal_is_explained_by_any_node_after_all_were_killed_and_names_othe
     let refused = ask(&cluster.clients[2].with_key(&keys[1])).await;
     assert_eq!((answered.iter().filter(|reply| reply.status == 200).count(), refused.status), (4, 429));
     assert!(refused.json()["error"]["message"].as_str().unwrap().ends_with(&format!("(request {})", id(&refused))));
-    // Sooner than anything is shipped.
+    // Kill the nodes before they ship any records.
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
     }
@@ -80,13 +81,16 @@ async fn a_refusal_is_explained_by_any_node_after_all_were_killed_and_names_othe
     let story = done(node, &["why", id(&refused)]).await;
     let told = sentences(&story);
     assert!(
-        told.starts_with("The request of the key search for m on 20") && told.contains(" UTC was refused (429)"),
+        told.starts_with("On 20")
+            && told.contains(" UTC, the request from key \"search\" to model \"m\" was rejected with status 429"),
         "{told}"
     );
-    let why = "The team core has a limit of $4.00 a day, and $4.00 had been used (25 % by this caller), and this request needed $1.00. \
-               It begins anew on";
+    let why = "Team \"core\" has a limit of $4.00 per day. At that time, $4.00 had already been used (25% by this \
+               caller), and this request needed $1.00. The limit resets on";
     assert!(
-        told.contains(why) && told.ends_with("at 00:00 UTC; for more, ask an admin.") && !told.contains("looper"),
+        told.contains(why)
+            && told.ends_with("at 00:00 UTC. To raise the limit, ask an admin.")
+            && !told.contains("looper"),
         "{told}"
     );
     assert_eq!(
@@ -97,18 +101,22 @@ async fn a_refusal_is_explained_by_any_node_after_all_were_killed_and_names_othe
     let tried = &first["tries"][0];
     assert_eq!((&first["outcome"], &tried["charged"]["cost_nano_usd"]), (&json!("served"), &json!(1_000_000_000)));
     assert_eq!((&tried["reserved"]["tokens"], &tried["price"]["input_nano_usd_per_1k"]), (&json!(100), &json!(CENT)));
-    // By the key and the time, and with the sentence that the client got.
+    // Look up the request by key and time, and by pasting the error message that the client received.
     assert_eq!(done(node, &["why", "search", "1s", "ago"]).await["id"], id(&refused));
     let pasted = said(&gateway(node, &["why", &format!("(request {})", id(&refused))]).await);
     assert!(
-        pasted.contains("Who held the limit, since") && pasted.lines().any(|line| line.starts_with("looper ")),
+        pasted.contains("API keys that used the limit since") && pasted.lines().any(|line| line.starts_with("looper ")),
         "{pasted}"
     );
 
     let own = as_caller(node, &keys[1], &["why", id(&refused), "--output", "json"]).await;
-    assert!(own.contains("$4.00 a day") && !own.contains("looper") && !own.contains("held_by"), "{own}");
-    assert!(as_caller(node, &keys[1], &["why", "now"]).await.contains("was refused (429)"));
-    assert!(as_caller(node, &keys[2], &["why", id(&refused)]).await.contains("nothing is known of req_"));
+    assert!(own.contains("$4.00 per day") && !own.contains("looper") && !own.contains("held_by"), "{own}");
+    assert!(as_caller(node, &keys[1], &["why", "now"]).await.contains("was rejected with status 429"));
+    assert!(
+        as_caller(node, &keys[2], &["why", id(&refused)])
+            .await
+            .contains(&format!("Request {} was not found among your requests", id(&refused)))
+    );
     for (team, sees) in [("core", true), ("sales", false)] {
         done(node, &["user", "create", "--name", team, "--team", team, "--role", "team_lead"]).await;
         let lead =
@@ -119,7 +127,27 @@ async fn a_refusal_is_explained_by_any_node_after_all_were_killed_and_names_othe
 }
 
 #[tokio::test]
-async fn a_wait_names_who_held_the_model_and_who_went_first() {
+async fn a_rejected_burst_is_explained_by_the_burst_allowance() {
+    let app = priced(hundred()).await;
+    let client = client_with(&app, json!({ "name": "app", "rpm": 30 })).await;
+    let burst = replies((0..8).map(|_| begin(&client, sized("m", "x", 100), &[])).collect()).await;
+    let rejected: Vec<_> = burst.iter().filter(|reply| reply.status == 429).collect();
+    assert!(!rejected.is_empty());
+    for reply in rejected {
+        let explanation = sentences(&done(&app.gateway, &["why", id(reply)]).await);
+        assert!(explanation.contains("its burst allowance was exhausted"), "{explanation}");
+    }
+}
+
+#[tokio::test]
+async fn a_provider_error_is_explained_as_an_upstream_error() {
+    let app = priced(Reply::status(400)).await;
+    let explanation = sentences(&done(&app.gateway, &["why", id(&ask(&app.client).await)]).await);
+    assert!(explanation.contains("failed with an upstream error (status 400)"), "{explanation}");
+}
+
+#[tokio::test]
+async fn a_wait_is_explained_by_who_occupied_the_model_and_who_went_first() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(hundred().held()).start().await.unwrap();
     let mut clients = Vec::new();
     for (name, tier) in [("holder", "standard"), ("batch", "external"), ("chat", "internal")] {
@@ -137,10 +165,14 @@ async fn a_wait_names_who_held_the_model_and_who_went_first() {
     leaves.abort();
     waiting(&app.client, 3).await;
     let timed_out = done(&app.gateway, &["why", id(&late)]).await;
-    assert!(sentences(&timed_out).contains("The model was full: it waited as long as it may."), "{timed_out}");
+    assert!(
+        sentences(&timed_out)
+            .contains("The model was at capacity. The gateway returned: the request timed out in the queue."),
+        "{timed_out}"
+    );
     assert_eq!(
         (&timed_out["limit"]["in_words"], &timed_out["holders_unknown"]),
-        (&json!("1 request at once"), &json!(1))
+        (&json!("1 request at a time"), &json!(1))
     );
     app.upstream.open();
     let answers = replies(pending).await;
@@ -149,7 +181,8 @@ async fn a_wait_names_who_held_the_model_and_who_went_first() {
     let story = done(&app.gateway, &["why", id(&answers[1])]).await;
     let told = sentences(&story);
     assert!(
-        told.contains("was answered after a wait of") && told.contains("The model was full: 2 requests went first."),
+        told.contains("succeeded after waiting")
+            && told.contains("The model was at capacity, with 2 requests ahead of it."),
         "{told}"
     );
     assert_eq!(
@@ -158,13 +191,19 @@ async fn a_wait_names_who_held_the_model_and_who_went_first() {
     );
     assert!((story["wait_us"].as_f64().unwrap() / 1_000.0 - answers[1].queue_wait_ms()).abs() < 100.0, "{story}");
     let own = as_caller(&app.gateway, clients[1].key(), &["why", id(&answers[1])]).await;
-    assert!(own.contains("m: the model was full") && !own.contains("chat") && !own.contains("at once"), "{own}");
+    assert!(
+        own.contains("m: the model was at capacity") && !own.contains("chat") && !own.contains("at a time"),
+        "{own}"
+    );
     let left = done(&app.gateway, &["why", "holder"]).await;
-    assert!(sentences(&left).contains("was given up by its client after a wait of"), "{left}");
+    assert!(sentences(&left).contains("was canceled by the client after waiting"), "{left}");
 
     let advice = done(&app.gateway, &["advise"]).await;
     assert!(
-        advice["binds_daily"][0]["sentence"].as_str().unwrap().starts_with("m, 1 request at once: on 1 of 1 day it "),
+        advice["binds_daily"][0]["sentence"]
+            .as_str()
+            .unwrap()
+            .starts_with("The limit of 1 request at a time for m: reached on 1 of 1 day. It "),
         "{advice}"
     );
     let behind = advice["waits_behind"].as_array().unwrap().iter().find(|line| line["key"] == "batch").unwrap();
@@ -178,7 +217,7 @@ async fn a_wait_names_who_held_the_model_and_who_went_first() {
 }
 
 #[tokio::test]
-async fn what_is_no_limit_is_told_with_every_target_and_without_the_prompt() {
+async fn a_non_limit_outcome_is_explained_with_every_target_and_without_the_prompt() {
     let closed = format!("http://{}/v1", support::free_addresses(1).unwrap()[0]);
     let app = app().pool("m", move |pool| pool.set("base_url", closed).set("fallback", vec!["spare"]));
     let mut app = app.pool("spare", |pool| pool).start().await.unwrap();
@@ -190,12 +229,14 @@ async fn what_is_no_limit_is_told_with_every_target_and_without_the_prompt() {
         (&json!("unreached"), &json!("spare")),
         "{story}"
     );
-    assert!(sentences(&story).contains("could not be reached, then"), "{story}");
+    assert!(sentences(&story).contains("could not be reached; then"), "{story}");
 
     let wrong =
         json!({ "model": "m", "max_tokens": "my secret", "messages": [{ "role": "user", "content": "my secret" }] });
     let invalid = app.client.chat(&wrong).await.unwrap();
-    assert!(sentences(&done(&app.gateway, &["why", id(&invalid)]).await).contains("It was no limit: "));
+    assert!(
+        sentences(&done(&app.gateway, &["why", id(&invalid)]).await).contains("The error was not caused by a limit. ")
+    );
     let mut unknown = Vec::new();
     for _ in 0..30 {
         unknown.push(app.client.with_key("tok_wrong").chat(&wrong).await.unwrap());
@@ -203,11 +244,15 @@ async fn what_is_no_limit_is_told_with_every_target_and_without_the_prompt() {
     done(&app.gateway, &["why", id(&unknown[29])]).await;
     let ends =
         [done(&app.gateway, &["why", id(&unknown[0])]).await, done(&app.gateway, &["why", id(&unknown[29])]).await];
-    // They may have come in two tens of seconds.
+    // The rejections may span two ten-second intervals.
     let [first, last] = ends.each_ref().map(|story| story["equal_refusals"].as_u64().unwrap());
     assert!(first == 30 || first + last == 30, "{ends:?}");
-    assert!(sentences(&ends[0]).contains("without a known key") && sentences(&ends[0]).contains("(invalid_api_key)"));
-    for (args, problem) in [(&["why", "req_1"][..], "32 hexadecimal digits"), (&["why", "nobody"], "key not found")] {
+    assert!(
+        sentences(&ends[0]).contains("without a valid API key") && sentences(&ends[0]).contains("`invalid_api_key`")
+    );
+    for (args, problem) in
+        [(&["why", "req_1"][..], "32 hexadecimal digits"), (&["why", "nobody"], "API key \"nobody\" was not found")]
+    {
         assert!(said(&gateway(&app.gateway, args).await).contains(problem), "{args:?}");
     }
     app.gateway.kill9().await.unwrap();
@@ -219,7 +264,7 @@ async fn what_is_no_limit_is_told_with_every_target_and_without_the_prompt() {
 }
 
 #[tokio::test]
-async fn a_preview_changes_nothing_and_is_what_then_happens() {
+async fn a_preview_changes_nothing_and_predicts_the_outcome() {
     let app = priced(hundred().head_delay(Duration::from_millis(100))).await;
     done(&app.gateway, &["team", "create", "--name", "core"]).await;
     let client = client_with(&app, json!({ "name": "search", "team": "core" })).await;
@@ -259,26 +304,31 @@ async fn a_preview_changes_nothing_and_is_what_then_happens() {
         slow["all"]["changed"]["wait_median_ms"].as_u64().unwrap() > 500 && slow["all"]["today"]["waited"] == 0,
         "{slow}"
     );
-    assert_eq!(slow["notes"][0], "It cannot tell what models would do, and leaves that out.");
+    assert_eq!(slow["notes"][0], "The preview ignores changes to models, because it cannot simulate them.");
     let for_people =
         said(&gateway(&app.gateway, &["preview", "quota set team:core --budget-usd-per-day 5", "--last", "7d"]).await);
-    let summary = "Of 24 recorded requests, this would have refused 7 more requests (7 of search). Waits stay as they are. \
-                   It would have cost $17.00 instead of $24.00.";
+    let summary = "Out of 24 recorded requests, this change would have rejected 7 more requests (7 from key \"search\"). \
+                   Queue times would not change. The cost would have been $17.00 instead of $24.00.";
     assert!(for_people.contains(summary) && for_people.contains("0 -> 7"), "{for_people}");
-    for (command, problem) in
-        [("key revoke search", "changes no limit"), ("pool set n --rpm 1", "no pool"), ("pool set m --rpm x", "2M")]
-    {
+    for (command, problem) in [
+        ("key revoke search", "does not change a limit"),
+        ("pool set n --rpm 1", "Model \"n\" was not found"),
+        ("pool set m --rpm x", "2M"),
+    ] {
         assert!(said(&gateway(&app.gateway, &["preview", command]).await).contains(problem), "{command}");
     }
     assert_eq!(done(&app.gateway, &["time-rule", "list"]).await, json!([]));
     let never = &done(&app.gateway, &["advise"]).await["never_binds"];
-    assert_eq!(never[0]["sentence"], "key:other, 6,000 requests a minute: at most 1 % of it was taken, in 1 day.");
+    assert_eq!(
+        never[0]["sentence"],
+        "The limit of 6,000 requests per minute for key:other: never reached. Peak usage was 1% over 1 day."
+    );
 
-    let from = store::written::moment(support::clock::wall_us());
+    let from = store::format::moment(support::clock::wall_us());
     done(&app.gateway, &["quota", "set", "team:core", "--budget-usd-per-day", "5"]).await;
     assert_eq!(day().await, 7);
     usage_rows(&app.client, 24 + 17).await;
-    // And back: those that were refused are served after all.
+    // Preview the reverse change, under which the rejected requests would have been served.
     let back = preview(&["quota set team:core --budget-usd-per-day none", "--from", &from]).await;
     assert_eq!(
         (&back["all"]["served_after_all"], &back["all"]["changed"]["cost_nano_usd"]),
@@ -286,17 +336,17 @@ async fn a_preview_changes_nothing_and_is_what_then_happens() {
         "{back}"
     );
     assert_eq!((&back["is_close"], &back["all"]["range"]["refused"]), (&json!(true), &json!([0, 0])), "{back}");
-    // Over both days the limits were not those of today.
+    // Over the two days, the limits differed from the current limits.
     let both = preview(&["pool set m --concurrent 9"]).await;
     assert!(
-        both["notes"][0].as_str().unwrap().starts_with("For search it is not confirmed")
+        both["notes"][0].as_str().unwrap().starts_with("The results for search may be unreliable")
             && both["is_confirmed"] == false,
         "{both}"
     );
 }
 
 #[tokio::test]
-async fn what_a_loop_has_spent_is_given_back_once_and_noted() {
+async fn the_spend_of_a_loop_is_refunded_once_and_recorded() {
     let app = priced(hundred()).await;
     let node = &app.gateway;
     done(node, &["team", "create", "--name", "core", "--budget-usd", "6"]).await;
@@ -322,7 +372,7 @@ async fn what_a_loop_has_spent_is_given_back_once_and_noted() {
     assert_eq!(done(node, &[&damage[..], &["--repair", "--yes"]].concat()).await["is_repaired"], true);
     let used = async || done(node, &["quota", "show", "team:core"]).await["quotas"][0]["used"].clone();
     assert_eq!(used().await, 1_000_000_000);
-    // Another way to name the same calls.
+    // Select the same requests in a different way.
     let again = json!({ "limit": "key:looper", "last_s": 7_200 });
     let (_, again) = app.client.admin(Method::POST, "/damage", Some(&again)).await.unwrap();
     assert_eq!(
@@ -344,11 +394,11 @@ async fn what_a_loop_has_spent_is_given_back_once_and_noted() {
 }
 
 #[tokio::test]
-async fn without_days_nothing_is_recorded_and_the_commands_say_so() {
+async fn zero_retention_days_disables_recording_and_the_commands_report_it() {
     let app = app().pool("m", |pool| pool).set("usage.decisions_days", 0).start().await.unwrap();
     let reply = ask(&app.client).await;
     usage_rows(&app.client, 1).await;
     let why = said(&gateway(&app.gateway, &["why", id(&reply)]).await);
-    assert!(why.contains("`gateway usage show req_") && why.contains("usage.decisions_days is 0"), "{why}");
-    assert!(said(&gateway(&app.gateway, &["advise"]).await).contains("usage.decisions_days: is 0"));
+    assert!(why.contains("`gateway usage show req_") && why.contains("`usage.decisions_days` is 0"), "{why}");
+    assert!(said(&gateway(&app.gateway, &["advise"]).await).contains("`usage.decisions_days` is 0"));
 }

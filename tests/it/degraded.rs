@@ -1,4 +1,5 @@
-//! Nodes without a majority: each pool goes on as its mode says, and in `fair_share` the limit holds whoever is cut off.
+//! Tests nodes that have lost the majority. Each model behaves according to its degraded mode, and in `fair_share` mode
+//! the limit holds no matter which nodes are partitioned.
 
 use crate::rig::{GATEWAYD, PATIENCE, report, sized};
 use reqwest::Method;
@@ -6,9 +7,9 @@ use std::time::Duration;
 use support::clock;
 use support::{ChatReply, Cluster, ClusterBuilder, GatewayClient};
 
-/// Requests each second, all of one second at once.
+/// The rate limit in requests per second. The burst is one second's worth of requests.
 const RATE: u64 = 30;
-/// What each of three nodes owns, of three fifths.
+/// The rate that each node owns: one third of 60% of the limit.
 const SHARE: u64 = RATE * 60 / 100 / 3;
 
 fn builder() -> ClusterBuilder {
@@ -18,7 +19,7 @@ fn builder() -> ClusterBuilder {
     cluster.set("scheduling.fair_share_percent", 60).set("cluster.degraded_after_ms", 300)
 }
 
-/// Three nodes that each own a share.
+/// Starts three nodes and waits until each node owns a share.
 async fn shared() -> Cluster {
     let cluster = builder().start().await.unwrap();
     for client in &cluster.clients {
@@ -40,7 +41,8 @@ async fn ask(client: &GatewayClient, model: &str) -> ChatReply {
     client.chat_with(&sized(model, "x", 50), &[("x-tokligence-timeout-ms", "400")]).await.unwrap()
 }
 
-/// Sends from several clients at once for a while; says how many were served by each.
+/// Sends requests from several clients concurrently for `seconds` seconds, and returns the number served for each
+/// client.
 async fn press(clients: &[GatewayClient], seconds: u64) -> Vec<u64> {
     let began = clock::boot_us();
     let all = clients.iter().map(|client| async move {
@@ -60,7 +62,7 @@ async fn is_cut_off(client: &GatewayClient, mode: &str) {
     let active =
         |metrics: &support::Metrics| metrics.get("tokligence_degradation_mode_active", &[("mode", mode)]) == Some(1.0);
     let cut_off = async {
-        // An idle node does not miss its leader.
+        // An idle node does not notice that it has lost the leader.
         while !client.metrics().await.is_ok_and(|metrics| active(&metrics)) {
             ask(client, "m").await;
         }
@@ -68,22 +70,24 @@ async fn is_cut_off(client: &GatewayClient, mode: &str) {
     tokio::time::timeout(PATIENCE, cut_off).await.expect("the node finds out that it is alone");
 }
 
-/// The most that the pool's limit lets through since then.
+/// Returns the maximum number of requests that the model's limit can admit since `began_us`.
 fn most(began_us: u64) -> u64 {
     RATE + (clock::since(began_us).as_secs_f64() * RATE as f64) as u64 + 4
 }
 
 #[tokio::test]
-async fn the_survivor_of_three_serves_its_share_exactly_also_when_it_starts_again() {
+async fn the_last_of_three_nodes_serves_exactly_its_share_even_after_a_restart() {
     let mut cluster = shared().await;
     for node in [1, 2] {
         cluster.nodes[node].kill9().await.unwrap();
     }
     let survivor = cluster.clients[0].clone();
     is_cut_off(&survivor, "scheduling_fair_share").await;
-    let (before, began) = (cluster.upstream.stats().requests, clock::boot_us());
+    let before = cluster.upstream.stats().requests;
+    let began = clock::boot_us();
     press(std::slice::from_ref(&survivor), 6).await;
-    let (served, seconds) = (cluster.upstream.stats().requests - before, clock::since(began).as_secs_f64());
+    let served = cluster.upstream.stats().requests - before;
+    let seconds = clock::since(began).as_secs_f64();
     let rate = SHARE as f64;
     report(&format!("{served} of a share of {rate} a second in {seconds:.1} s"));
     assert!(served as f64 <= rate + rate * seconds + 1.0, "{served} in {seconds}");
@@ -93,13 +97,15 @@ async fn the_survivor_of_three_serves_its_share_exactly_also_when_it_starts_agai
     let ready = survivor.request(Method::GET, "/health/ready").send().await.unwrap();
     assert_eq!(ready.status(), 200);
 
-    // The new process knows its share from its disk, and begins with nothing.
+    // The new process reads its share from disk, and starts with no accumulated capacity.
     cluster.nodes[0].kill9().await.unwrap();
-    let (before, began) = (cluster.upstream.stats().requests, clock::boot_us());
+    let before = cluster.upstream.stats().requests;
+    let began = clock::boot_us();
     cluster.nodes[0].restart().await.unwrap();
     cluster.point_clients();
     press(&cluster.clients[..1], 4).await;
-    let (served, seconds) = (cluster.upstream.stats().requests - before, clock::since(began).as_secs_f64());
+    let served = cluster.upstream.stats().requests - before;
+    let seconds = clock::since(began).as_secs_f64();
     report(&format!("{served} in {seconds:.1} s since the process was killed"));
     assert!(served as f64 <= rate * seconds + 1.0, "{served} in {seconds}");
     assert!(served as f64 >= 0.5 * rate * 4.0, "{served} in {seconds}");
@@ -109,14 +115,15 @@ async fn the_survivor_of_three_serves_its_share_exactly_also_when_it_starts_agai
     assert_eq!((rejected.status, rejected.header("x-tokligence-degraded")), (503, "scheduling_fail_closed"));
     assert_eq!(crate::diagnostics::health(&cluster.clients[0]).await["degraded"], "scheduling_fair_share");
 
-    // With a majority, all of the limit serves again.
+    // Once a majority is back, the full limit is available again.
     for node in [2, 3] {
         cluster.restart(node).await.unwrap();
     }
     cluster.leader().await.unwrap();
     let all = async {
         loop {
-            let (before, began) = (cluster.upstream.stats().requests, clock::boot_us());
+            let before = cluster.upstream.stats().requests;
+            let began = clock::boot_us();
             press(&cluster.clients, 2).await;
             let served = cluster.upstream.stats().requests - before;
             assert!(served <= most(began), "{served} after {:?}", clock::since(began));
@@ -129,7 +136,7 @@ async fn the_survivor_of_three_serves_its_share_exactly_also_when_it_starts_agai
 }
 
 #[tokio::test]
-async fn three_nodes_that_are_all_cut_off_from_each_other_never_add_up_to_more_than_the_limit() {
+async fn three_fully_partitioned_nodes_never_exceed_the_limit_in_total() {
     let cluster = shared().await;
     let began = clock::boot_us();
     press(&cluster.clients, 1).await;
@@ -151,7 +158,7 @@ async fn three_nodes_that_are_all_cut_off_from_each_other_never_add_up_to_more_t
 }
 
 #[tokio::test]
-async fn without_a_majority_fail_open_serves_everything_and_says_so_and_fail_closed_nothing() {
+async fn without_a_majority_fail_open_serves_all_and_reports_it_and_fail_closed_serves_none() {
     let slow = |pool: support::Pool| pool.rps(1).burst_requests(2).set("degraded_mode", "fail_open");
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", slow).pool("closed", |pool| pool.rps(100));
     let mut cluster = cluster.set("cluster.degraded_after_ms", 300).start().await.unwrap();

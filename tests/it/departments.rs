@@ -1,4 +1,5 @@
-//! Departments of a company that sell each other what they have to spare: accounts, regions, times without the marketplace, and what is free.
+//! Tests departments of a company that sell spare capacity to each other: accounts, regions, marketplace outages, and
+//! requests that are free of charge.
 
 use crate::command::{done, gateway, said};
 use crate::market::{Seller, asks, buyers, market, served};
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, MarketplaceProcess, Recorder, Reply};
 
-/// Three nodes of a department that has no account yet.
+/// Starts three nodes for a department that has no marketplace account yet.
 async fn newcomers(market: &MarketplaceProcess) -> Cluster {
     let cluster = ClusterBuilder::new(GATEWAYD, 3)
         .pool("llama", |pool| pool.set("dialect", "marketplace"))
@@ -18,7 +19,7 @@ async fn newcomers(market: &MarketplaceProcess) -> Cluster {
 }
 
 #[tokio::test]
-async fn enabling_makes_the_account_and_the_first_request_is_served_on_every_node() {
+async fn enabling_creates_the_account_and_the_first_request_is_served_on_every_node() {
     let market = market().await;
     let _seller = Seller::start(&market, "seller", 8.0, 8).await;
     let mut cluster = newcomers(&market).await;
@@ -27,7 +28,7 @@ async fn enabling_makes_the_account_and_the_first_request_is_served_on_every_nod
     let enable =
         ["marketplace", "enable", "--buy", "--accept-terms", "1", "--email", "ann@example.org", "--name", "Analysis"];
     let made = gateway(&cluster.nodes[0], &enable).await;
-    assert!(made.status.success() && said(&made).contains("An account was made"), "{}", said(&made));
+    assert!(made.status.success() && said(&made).contains("Created an account"), "{}", said(&made));
     let users = market.ask("GET", "/users", None, Value::Null).await.unwrap();
     let user = users["users"].as_array().unwrap().iter().find(|user| user["email"] == "ann@example.org").unwrap();
     assert_eq!(user["display_name"], "Analysis");
@@ -39,7 +40,7 @@ async fn enabling_makes_the_account_and_the_first_request_is_served_on_every_nod
         assert_eq!(reply.status, 200, "{}", reply.json());
     }
 
-    // The key is on the disks of the nodes, and nowhere else; another one takes its place on all of them.
+    // The key is stored only on the nodes' disks. Rotating the key replaces it on all nodes.
     let renewed = gateway(&cluster.nodes[2], &["marketplace", "renew-key"]).await;
     assert!(renewed.status.success() && !said(&renewed).contains("mkt_"), "{}", said(&renewed));
     cluster.restart(1).await.unwrap();
@@ -90,7 +91,7 @@ async fn only_suppliers_of_the_buyers_region_serve_unless_it_allows_more() {
 }
 
 #[tokio::test]
-async fn in_fail_closed_nothing_is_bought_while_the_marketplace_is_away() {
+async fn fail_closed_buys_nothing_while_the_marketplace_is_unavailable() {
     let mut market = market().await;
     let _seller = Seller::start(&market, "seller", 8.0, 8).await;
     for (mode, expected) in [("fail_open", 200), ("fail_closed", 503)] {
@@ -117,7 +118,7 @@ async fn in_fail_closed_nothing_is_bought_while_the_marketplace_is_away() {
 }
 
 #[tokio::test]
-async fn who_stops_selling_is_never_a_wrong_key_for_its_buyers_applications() {
+async fn a_seller_that_stops_selling_never_causes_invalid_key_errors_for_buyers() {
     let market = market().await;
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
@@ -132,9 +133,10 @@ async fn who_stops_selling_is_never_a_wrong_key_for_its_buyers_applications() {
     }
 }
 
-/// What a supplier breaks off for its own users costs nothing: not at the marketplace, and in no budget of the buyer.
+/// A response that a supplier interrupts for its own users is free. It is charged neither by the marketplace nor to any
+/// of the buyer's budgets.
 #[tokio::test]
-async fn an_answer_that_was_taken_back_counts_in_no_budget() {
+async fn a_preempted_response_counts_against_no_budget() {
     let market = market().await;
     let seller = Seller::start(&market, "seller", 8.0, 1).await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
@@ -158,7 +160,7 @@ async fn an_answer_that_was_taken_back_counts_in_no_budget() {
         });
         seller.upstream.arrived(before + 1).await;
         tokio::time::sleep(Duration::from_millis(500)).await;
-        // An own request takes the only place.
+        // The seller's own request takes the only concurrency permit.
         let own = crate::rig::begin(&seller.client, asks("own"), &[]);
         let ended = tokio::time::timeout(PATIENCE, bought).await.unwrap().unwrap();
         if let Ok(reply) = ended {
@@ -173,7 +175,7 @@ async fn an_answer_that_was_taken_back_counts_in_no_budget() {
     assert_eq!(free, [(0, 0); 2]);
 }
 
-/// Cost and charged tokens of each usage row.
+/// Returns the cost and charged tokens of each usage record.
 async fn used(client: &GatewayClient) -> Vec<(u64, u64)> {
     let rows = all_rows(client).await;
     rows.iter()

@@ -1,5 +1,7 @@
-//! What `deploy/` holds, checked without a cluster, a Grafana or a systemd: it names metrics, sections and files that exist, and
-//! its nodes have a configuration that the programs take.
+//! Checks the files in `deploy/` without a cluster, Grafana or systemd.
+//!
+//! The metrics, sections and files that they reference must exist, and the programs must accept the nodes'
+//! configuration.
 
 use crate::command::GATEWAY;
 use crate::rig::GATEWAYD;
@@ -17,13 +19,14 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// The part of a link behind `#` that GitHub gives a heading: small letters, `-` for spaces, and no other marks.
+/// Returns the link anchor that GitHub generates for a heading: lowercase, with `-` for spaces and other punctuation
+/// removed.
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().chars().filter(|letter| letter.is_alphanumeric() || [' ', '-', '_'].contains(letter));
     kept.map(|letter| if letter == ' ' { '-' } else { letter.to_ascii_lowercase() }).collect()
 }
 
-/// The links to the headings of a page; none where there is no such page.
+/// Returns the anchors of a page's headings, or an empty set if the page does not exist.
 fn anchors(page: &str) -> BTreeSet<String> {
     let text = std::fs::read_to_string(root().join(page)).unwrap_or_default();
     let headings = text.lines().filter(|line| line.starts_with('#'));
@@ -31,7 +34,7 @@ fn anchors(page: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_alert_names_a_section_that_helps() {
+fn every_alert_links_to_a_help_section() {
     let alerts = YamlLoader::load_from_str(&read("deploy/monitoring/alerts.yml")).unwrap();
     let groups = alerts[0]["groups"].as_vec().unwrap();
     let rules: Vec<&Yaml> = groups.iter().flat_map(|group| group["rules"].as_vec().unwrap()).collect();
@@ -46,10 +49,14 @@ fn every_alert_names_a_section_that_helps() {
 }
 
 #[test]
-fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
+fn the_dashboard_and_alerts_query_only_existing_metrics() {
     let sources: String = tidy::files(&[".rs"])
         .into_iter()
-        .filter(|(path, _)| ["engine/src/", "raft/src/", "store/src/"].iter().any(|folder| path.starts_with(folder)))
+        .filter(|(path, _)| {
+            ["crates/serving/engine/src/", "raft/src/", "crates/platform/store/src/"]
+                .iter()
+                .any(|folder| path.starts_with(folder))
+        })
         .map(|(_, text)| text)
         .collect();
     for file in ["deploy/monitoring/dashboard.json", "deploy/monitoring/alerts.yml"] {
@@ -66,23 +73,24 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
     }
 }
 
-/// Runs what a pod runs, up to the start of the daemon: there its configuration is shown and checked instead.
+/// Runs a pod's startup script, but prints and checks the configuration instead of starting the daemon.
 fn pod(name: &str, script: &str, environment: &BTreeMap<String, String>, folder: &Path) -> Output {
     let serve = "exec gatewayd serve --config /etc/gateway/gateway.toml";
     assert!(script.contains(serve), "{script}");
     let checked = format!("env; exec '{GATEWAYD}' config check --config '{}'", folder.join("gateway.toml").display());
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &script.replace(serve, &checked)]).env_clear().envs(environment);
-    // The keys of its Secret.
+    // These variables come from the pod's Secret.
     shell.envs([("POD", name), ("TOKLIGENCE_ADMIN_KEY", "adm_any"), ("DATABASE_URL", "postgres://db/gateway")]);
     shell.output().unwrap()
 }
 
 #[test]
-fn every_pod_is_the_node_of_its_number_with_a_configuration_that_gatewayd_takes() {
+fn every_pod_gets_its_node_id_from_its_ordinal_and_a_valid_configuration() {
     let manifests = YamlLoader::load_from_str(&read("deploy/kubernetes/gateway.yaml")).unwrap();
     let of = |kind: &str| manifests.iter().find(|manifest| manifest["kind"].as_str() == Some(kind)).unwrap();
-    let (config, set) = (&of("ConfigMap")["data"], &of("StatefulSet")["spec"]);
+    let config = &of("ConfigMap")["data"];
+    let set = &of("StatefulSet")["spec"];
     let pods = &set["template"]["spec"];
     let container = &pods["containers"][0];
     let variables = container["env"].as_vec().unwrap().iter();
@@ -106,17 +114,19 @@ fn every_pod_is_the_node_of_its_number_with_a_configuration_that_gatewayd_takes(
         assert_eq!(members[number - 1], format!("{number}=gateway-{number}.gateway-nodes:7081"));
     }
 
-    // Killed only after all that it does when it stops: the notice, the running requests, 5 s for usage rows.
+    // The grace period must cover the whole shutdown: the drain notice, the running requests, and 5 s for usage
+    // records.
     let milliseconds = |name: &str| environment[name].parse::<i64>().unwrap();
     let stops =
         milliseconds("TOKLIGENCE_HTTP__DRAIN_NOTICE_MS") + milliseconds("TOKLIGENCE_HTTP__DRAIN_TIMEOUT_MS") + 5_000;
     assert!(pods["terminationGracePeriodSeconds"].as_i64().unwrap() * 1_000 > stops);
-    // Kubernetes would name services in variables like TOKLIGENCE_PORT, which no configuration has.
+    // Kubernetes would otherwise inject service variables such as TOKLIGENCE_PORT, which are not valid configuration
+    // keys.
     assert_eq!(pods["enableServiceLinks"].as_bool(), Some(false));
 }
 
 #[test]
-fn the_unit_makes_a_configuration_once_and_serves_it() {
+fn the_systemd_unit_creates_a_configuration_once_and_serves_it() {
     let unit = read("deploy/systemd/tokligence-gateway.service");
     let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('=')).unwrap();
     let folder = tempfile::tempdir().unwrap();

@@ -21,7 +21,8 @@ async fn findings(nodes: &[GatewayProcess]) -> Vec<Value> {
     serde_json::from_slice(&ran.stdout).unwrap_or_else(|_| panic!("{}", said(&ran)))
 }
 
-/// Cuts a node off and leaves it so. Another cluster test calls this, which saves starting a cluster.
+/// Isolates a node, leaves it isolated, and asserts that both sides report it. Another cluster test calls this
+/// function, which saves starting a cluster.
 pub(crate) async fn assert_an_isolated_node_is_named_from_both_sides(cluster: &Cluster, id: usize) {
     cluster.isolate(id, true);
     let names_it = async |nodes: &[GatewayProcess], kind: &str| {
@@ -57,25 +58,28 @@ async fn a_failed_provider_is_an_outage_only_when_no_fallback_serves_and_bench_a
     };
 
     assert_eq!(done(&app.gateway, &bench).await["ok"], 5);
-    until(async || primary(&app.gateway).await.to_string().contains("(circuit breaker open): HTTP status 500")).await;
+    until(async || {
+        primary(&app.gateway).await.to_string().contains("(circuit breaker open). Last error: HTTP status 500")
+    })
+    .await;
     let found = primary(&app.gateway).await;
     assert_eq!(
         (&found["severity"], &found["hits"]),
-        (&json!("warning"), &json!("requests for a go to the fallback b"))
+        (&json!("warning"), &json!("Requests for \"a\" go to the fallback \"b\""))
     );
 
     // The circuit breaker survives a restart, and the cause does not.
     app.restart().await.unwrap();
     let found = says_first(&app.gateway, "provider_down").await;
     assert!(found["what"].as_str().unwrap().ends_with("Node 1 has not recorded the cause since it started"), "{found}");
-    assert!(found["next"].as_str().unwrap().starts_with("`gateway model test a`"), "{found}");
+    assert!(found["next"].as_str().unwrap().starts_with("Run `gateway model test a`"), "{found}");
     let tested = said(&gateway(&app.gateway, &["model", "test", "a"]).await);
     assert!(tested.contains("500"), "{tested}");
 
     done(&app.gateway, &["circuit", "open", "backup"]).await;
     assert_eq!(app.client.chat(&sized("a", "x", 50)).await.unwrap().status, 503);
     let found = primary(&app.gateway).await;
-    let hits = "all requests for a: no other target is left, and no fallback is available";
+    let hits = "All requests for \"a\" fail, because no other target or fallback is available";
     assert_eq!((&found["severity"], &found["hits"]), (&json!("critical"), &json!(hits)));
     let failed = gateway(&app.gateway, &bench).await;
     assert_eq!(failed.status.code(), Some(3), "{}", said(&failed));
@@ -92,6 +96,7 @@ async fn a_provider_of_several_models_is_an_outage_if_one_of_them_has_no_other_t
     let app = app.start().await.unwrap();
     done(&app.gateway, &["circuit", "open", "shared"]).await;
     let found = says_first(&app.gateway, "provider_down").await;
-    let hits = "all requests for b: no other target is left; requests for a go to other targets";
+    let hits =
+        "All requests for \"b\" fail, because no other target is available; requests for \"a\" go to other targets";
     assert_eq!((&found["severity"], &found["hits"]), (&json!("critical"), &json!(hits)));
 }

@@ -1,5 +1,5 @@
-//! Every dialect of clients in front of every dialect of upstreams, through the real gateway: what the upstream sent is what
-//! the client reads, and what goes wrong is told in the client's own words.
+//! Tests every client API format against every upstream API format through the real gateway. The client receives what
+//! the upstream sent, and errors are returned in the client's format.
 
 use crate::rig::{app, idle, row_of};
 use reqwest::Method;
@@ -12,7 +12,7 @@ const CLIENTS: [&str; 4] = UPSTREAMS;
 const TEXT: &str = "zażółć 漢字 \u{1f642} \"quoted\"\nline";
 const ARGUMENTS: &str = r#"{"city":"Łódź","days":[1,2]}"#;
 
-/// What a client reads of an answer, whatever its form.
+/// The content that a client reads from a response, independent of the API format.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Read {
     text: String,
@@ -22,7 +22,7 @@ struct Read {
 }
 
 async fn start(script: impl Into<Script>) -> TestApp {
-    // Nobody waits here for a provider that wants a rest.
+    // Keep the wait short when a provider asks the gateway to back off.
     let mut builder = app().script(script).set("scheduling.queue_timeout_ms", 1_000);
     builder = builder.set("upstream.first_byte_timeout_ms", 1_000);
     for upstream in UPSTREAMS {
@@ -33,7 +33,7 @@ async fn start(script: impl Into<Script>) -> TestApp {
     builder.start().await.unwrap()
 }
 
-/// A request of a client of `dialect` for `model`.
+/// Returns the path and body of a request for `model` in the API format `dialect`.
 fn asked(dialect: &str, model: &str, stream: bool) -> (String, Value) {
     let schema = json!({"type": "object", "properties": {"city": {"type": "string"}}});
     match dialect {
@@ -126,7 +126,7 @@ fn read_anthropic(reply: &ChatReply, stream: bool) -> Read {
     read
 }
 
-/// Puts a stream of Anthropic's together as its SDK does.
+/// Assembles a message from Anthropic stream events, as the Anthropic SDK does.
 fn folded(events: &[Value]) -> Value {
     let mut message = Value::Null;
     let mut inputs = std::collections::BTreeMap::<u64, String>::new();
@@ -184,7 +184,8 @@ fn read_gemini(reply: &ChatReply, stream: bool) -> Read {
     read
 }
 
-/// Reads a response, and sees that a stream of it is in order and says the same on the way as at its end.
+/// Reads a Responses API response. For a stream, also checks that the events are in order and that the deltas match the
+/// final response.
 fn read_responses(reply: &ChatReply, stream: bool) -> Read {
     let mut read = Read::default();
     let whole = if stream { walked(&events(reply)) } else { reply.json() };
@@ -267,7 +268,7 @@ async fn every_client_reads_what_every_upstream_sent() {
         (two, "tool_calls", true, 40),
         (Reply::default().prompt_tokens(123).text(TEXT), "length", false, 500),
     ] {
-        // Every byte alone, with the other line ends.
+        // Send one byte at a time, with CRLF line endings.
         app.upstream.set(Reply { split_bytes: Some(1), crlf: true, ..reply });
         for (client, upstream) in CLIENTS.iter().flat_map(|client| UPSTREAMS.map(|upstream| (*client, upstream))) {
             for stream in [false, true] {
@@ -287,7 +288,7 @@ async fn every_client_reads_what_every_upstream_sent() {
 }
 
 #[tokio::test]
-async fn an_upstream_gets_its_own_key_path_and_words() {
+async fn an_upstream_receives_its_own_key_path_and_api_format() {
     let app = start(Reply::tokens(2)).await;
     for client in CLIENTS {
         for (upstream, header, path) in [
@@ -305,7 +306,7 @@ async fn an_upstream_gets_its_own_key_path_and_words() {
             assert_eq!(call.max_tokens, Some(500));
             if client == upstream {
                 let mut sent = asked(client, upstream, false).1;
-                // Only what must change does.
+                // The gateway changes only the fields that it must change.
                 if client == "openai" {
                     sent["stream"] = json!(false);
                 }
@@ -316,7 +317,7 @@ async fn an_upstream_gets_its_own_key_path_and_words() {
 }
 
 #[tokio::test]
-async fn azures_form_has_the_deployment_in_the_path_a_version_and_its_own_header() {
+async fn azure_requests_have_a_deployment_path_an_api_version_and_their_own_header() {
     let upstream = Upstream::start().await;
     let base = format!("http://{}/openai/deployments/mine?api-version=2024-10-21", upstream.addr());
     let app = app().pool("gpt", move |pool| pool.set("base_url", base).set("api_key", "up-key")).start().await.unwrap();
@@ -330,7 +331,7 @@ async fn azures_form_has_the_deployment_in_the_path_a_version_and_its_own_header
 }
 
 #[tokio::test]
-async fn every_failure_is_told_in_the_clients_words() {
+async fn every_failure_is_reported_in_the_client_format() {
     let app = start(Script::default()).await;
     for (reply, status, kinds) in [
         (Reply::status(500), 500, ["", "api_error", "INTERNAL"]),
@@ -340,7 +341,7 @@ async fn every_failure_is_told_in_the_clients_words() {
         (Reply::garbage(), 502, ["upstream_broken", "api_error", "UNAVAILABLE"]),
         (Reply::garbage_json(), 502, ["upstream_broken", "api_error", "UNAVAILABLE"]),
         (Reply::cut_after(1), 502, ["upstream_broken", "api_error", "UNAVAILABLE"]),
-        // The last one: a model that wants a rest gets nothing for a while.
+        // This case must be last, because a rate-limited model receives no requests for a while.
         (Reply::too_many(7), 429, ["rate_limit_exceeded", "rate_limit_error", "RESOURCE_EXHAUSTED"]),
     ] {
         app.upstream.set(reply.clone());
@@ -349,7 +350,7 @@ async fn every_failure_is_told_in_the_clients_words() {
                 let got = send(&app, client, upstream, false).await;
                 let body = got.json();
                 let case = format!("{client} {upstream} {:?}: {body}", reply.act);
-                // The same dialect on both sides: the upstream's own status.
+                // When both sides use the same API format, the upstream's status is passed through.
                 let is_529 = client == "anthropic" && upstream != "anthropic" && status == 503;
                 assert_eq!(got.status, if is_529 { 529 } else { status }, "{case}");
                 let (kind, expected) = match client {
@@ -360,7 +361,7 @@ async fn every_failure_is_told_in_the_clients_words() {
                 assert!(expected.is_empty() || *kind == expected, "{case}");
                 assert!(!body["error"]["message"].as_str().unwrap().is_empty(), "{case}");
                 if got.status == 429 {
-                    // Those who come later are told what is left of the provider's rest.
+                    // Later requests receive the remainder of the provider's backoff time.
                     let wait: u64 = got.header("retry-after").parse().unwrap();
                     assert!((1..=7).contains(&wait), "{wait} s: {case}");
                 }
@@ -371,7 +372,7 @@ async fn every_failure_is_told_in_the_clients_words() {
 }
 
 #[tokio::test]
-async fn a_stream_that_breaks_ends_in_the_clients_words_and_is_charged_once() {
+async fn an_interrupted_stream_ends_in_the_client_format_and_is_charged_once() {
     let app = start(Script::default()).await;
     let slow = |reply: Reply| reply.chunk_delay(Duration::from_millis(5));
     for reply in [
@@ -388,7 +389,7 @@ async fn a_stream_that_breaks_ends_in_the_clients_words_and_is_charged_once() {
                 assert!(!errors.is_empty(), "{case}");
                 assert_eq!(text.contains("event: error\n"), ["anthropic", "responses"].contains(&client), "{case}");
                 assert_eq!(errors[0]["error"]["code"].is_u64(), client == "gemini", "{case}");
-                // A response is told again at its end, as far as it came.
+                // The Responses API repeats the partial output in its final event, so count only the deltas.
                 let is_delta = |line: &&str| client != "responses" || line.contains("output_text.delta\"");
                 let words = text.lines().filter(is_delta).map(|line| line.matches("word ").count()).sum::<usize>();
                 assert_eq!(words, 2, "{case}");
@@ -401,7 +402,7 @@ async fn a_stream_that_breaks_ends_in_the_clients_words_and_is_charged_once() {
 }
 
 #[tokio::test]
-async fn usage_that_an_upstream_leaves_out_is_counted_here() {
+async fn usage_that_an_upstream_omits_is_counted_locally() {
     let app = start(Reply::tokens(4).usage(Usage::Missing)).await;
     for client in CLIENTS {
         for upstream in UPSTREAMS {
@@ -427,7 +428,7 @@ async fn a_stream_without_sse_is_an_array() {
 }
 
 #[tokio::test]
-async fn a_count_is_what_a_request_reserves() {
+async fn the_token_count_equals_what_a_request_reserves() {
     let app = start(Reply::tokens(1).usage(Usage::Missing)).await;
     for (client, count, path, body) in [
         ("anthropic", "input_tokens", "/v1/messages/count_tokens", asked("anthropic", "openai", false).1),
@@ -442,7 +443,7 @@ async fn a_count_is_what_a_request_reserves() {
 }
 
 #[tokio::test]
-async fn what_is_refused_early_is_refused_in_the_routes_words() {
+async fn early_rejections_use_the_api_format_of_the_route() {
     let app = start(Script::default()).await;
     let keyless = app.client.with_key("tok_wrong");
     for (path, status, at, word) in [
@@ -462,7 +463,7 @@ async fn what_is_refused_early_is_refused_in_the_routes_words() {
 }
 
 #[tokio::test]
-async fn a_client_hears_that_a_silent_stream_lasts_and_at_once_what_was_read() {
+async fn a_client_gets_keepalives_on_an_idle_stream_and_chunks_without_delay() {
     let reply = Reply::tokens(2).prompt_tokens(123).chunk_delay(Duration::from_millis(400));
     let mut builder = app().script(reply).set("upstream.ping_interval_ms", 100).set("upstream.idle_timeout_ms", 5_000);
     for upstream in ["openai", "anthropic"] {
@@ -482,14 +483,14 @@ async fn a_client_hears_that_a_silent_stream_lasts_and_at_once_what_was_read() {
             assert_eq!(read(client, &got, true).text.matches("word").count(), 2, "{client} {upstream}: {text}");
         }
     }
-    // OpenAI says what it read at the end only.
+    // OpenAI reports input tokens only at the end of the stream.
     let told = events(&send(&app, "anthropic", "openai", true).await);
     let started = told.iter().find(|event| event["type"] == "message_start").unwrap();
     assert!(number(&started["message"]["usage"]["input_tokens"]) > 0, "{started}");
 }
 
 #[tokio::test]
-async fn a_call_that_nobody_can_read_is_an_error_and_not_the_end() {
+async fn an_unparsable_call_is_an_error_and_not_a_normal_finish() {
     let broken = r#"{"candidates":[{"finishReason":"MALFORMED_FUNCTION_CALL","index":0}],"usageMetadata":{"promptTokenCount":9,"candidatesTokenCount":4}}"#;
     let app = start(Script::default()).await;
     for (client, status) in [("openai", 502), ("anthropic", 502), ("responses", 502), ("gemini", 200)] {
@@ -506,7 +507,7 @@ async fn a_call_that_nobody_can_read_is_an_error_and_not_the_end() {
 }
 
 #[tokio::test]
-async fn a_base_address_may_end_with_its_version_or_not() {
+async fn a_base_url_works_with_or_without_a_version_suffix() {
     let app = start(Reply::tokens(1)).await;
     for (client, paths) in [
         ("openai", ["/chat/completions", "/v1/v1/chat/completions"]),

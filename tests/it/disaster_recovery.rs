@@ -1,4 +1,5 @@
-//! Backup, restore, recovery after the loss of a quorum, and a dead node replaced: the commands against real nodes and disks.
+//! Tests backup, restore, recovery from quorum loss and the replacement of a dead node, by running the commands against
+//! real nodes and disks.
 
 use crate::command::{GATEWAY, done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, sized};
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, GatewayProcess, clock};
 
-/// A file with the configuration of a node.
+/// Writes a node's configuration to a file and returns the path.
 fn file_of(cluster: &Cluster, name: &str, config: &support::Config) -> PathBuf {
     let path = cluster.dir().join(name);
     std::fs::write(&path, config.to_toml()).unwrap();
@@ -27,7 +28,7 @@ async fn until_served(client: &GatewayClient) {
     tokio::time::timeout(PATIENCE, served).await.expect("it serves");
 }
 
-/// Three nodes, and a limit that only the ledger knows: 5 at once of a pool, and then one a minute.
+/// Starts three nodes with a pool limit that exists only in the ledger: a burst of 5 requests, and then one per minute.
 async fn three() -> Cluster {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000)).pool("few", |pool| pool.rps(100));
     let cluster = cluster.start().await.unwrap();
@@ -35,11 +36,11 @@ async fn three() -> Cluster {
     cluster
 }
 
-/// What is left of the 5, found by asking.
+/// Returns how much of the burst of 5 remains, by sending requests until one is rate limited.
 async fn left_of_few(client: &GatewayClient) -> usize {
     let mut served = 0;
     loop {
-        // Long enough for a disk that is busy.
+        // The timeout is long enough for a busy disk.
         let headers = [("x-tokligence-timeout-ms", "1000")];
         match client.chat_with(&sized("few", "x", 50), &headers).await.unwrap().status {
             200 => served += 1,
@@ -60,7 +61,7 @@ async fn a_backup_of_a_running_cluster_is_restored_on_an_empty_disk_with_the_sam
     assert_eq!(left_of_few(&cluster.clients[1]).await, 5);
     let file = cluster.dir().join("ledger.backup");
     let taken = done(&cluster.nodes[2], &["cluster", "backup", text(&file)]).await;
-    // It is not written over.
+    // An existing backup file is not overwritten.
     assert_eq!(gateway(&cluster.nodes[2], &["cluster", "backup", text(&file)]).await.status.code(), Some(6));
 
     let data = cluster.dir().join("restored");
@@ -69,10 +70,10 @@ async fn a_backup_of_a_running_cluster_is_restored_on_an_empty_disk_with_the_sam
     let config = config.set("node.data_dir", text(&data)).set("identity.database_url", database);
     let at = file_of(&cluster, "restored.toml", &config);
     let restore = ["cluster", "restore", text(&file), "--config", text(&at)];
-    // The old cluster lives: both would admit the whole limit.
+    // The restore is rejected while the old cluster is running, because both clusters would admit the full limit.
     let refused = gateway(&cluster.nodes[0], &restore).await;
     assert_eq!(refused.status.code(), Some(6), "{}", said(&refused));
-    assert!(said(&refused).contains("of the old cluster answers at"), "{}", said(&refused));
+    assert!(said(&refused).contains("of the old cluster is still running at"), "{}", said(&refused));
     assert!(!data.exists());
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
@@ -84,7 +85,7 @@ async fn a_backup_of_a_running_cluster_is_restored_on_an_empty_disk_with_the_sam
         assert_eq!(restored[field], taken[field]);
     }
     assert_ne!(restored["cluster_id"], taken["cluster_id"]);
-    // A second time there is something to overwrite.
+    // A second restore fails, because it would overwrite existing data.
     let again = tokio::process::Command::new(GATEWAY).args(restore).output().await.unwrap();
     assert_eq!(again.status.code(), Some(1), "{}", said(&again));
 
@@ -93,13 +94,14 @@ async fn a_backup_of_a_running_cluster_is_restored_on_an_empty_disk_with_the_sam
     until_served(&client).await;
     let status = done(&node, &["cluster", "status"]).await;
     assert_eq!((status["leader_id"].as_u64(), status["nodes"].as_array().unwrap().len()), (Some(1), 1));
-    // The limit is the ledger's, not the file's, and what was used of it is used: one comes back a minute.
+    // The limit comes from the ledger, not from the file, and its usage is preserved. One request is refilled per
+    // minute.
     let left = left_of_few(&client).await as u64;
     assert!(left <= 1 + clock::since(began_us).as_secs() / 60, "{left}");
 }
 
 #[tokio::test]
-async fn a_survivor_of_a_lost_quorum_goes_on_alone_and_takes_new_nodes_in() {
+async fn a_survivor_of_quorum_loss_continues_alone_and_accepts_new_nodes() {
     let mut cluster = three().await;
     let began_us = clock::boot_us();
     assert_eq!(left_of_few(&cluster.clients[1]).await, 5);
@@ -108,15 +110,15 @@ async fn a_survivor_of_a_lost_quorum_goes_on_alone_and_takes_new_nodes_in() {
     let config = cluster.nodes[2].config().unwrap().clone();
     let at = file_of(&cluster, "n3.toml", &config);
     let plan = ["cluster", "recover", "--config", text(&at)];
-    // It runs, so that nobody may work on its data.
+    // The node is running, so no other process may use its data.
     let refused = gateway(&cluster.nodes[2], &plan).await;
     assert_eq!(refused.status.code(), Some(1), "{}", said(&refused));
     assert!(said(&refused).contains("in use by another process"), "{}", said(&refused));
     cluster.nodes[2].kill9().await.unwrap();
     let apply = [&plan[..], &["--apply", "--yes"]].concat();
-    // The others are there: nothing is to be recovered.
+    // The other nodes still exist, so there is nothing to recover.
     let planned = gateway(&cluster.nodes[0], &plan).await;
-    assert!(said(&planned).contains("A majority is there"), "{}", said(&planned));
+    assert!(said(&planned).contains("would restore the majority without data loss"), "{}", said(&planned));
     assert_eq!(gateway(&cluster.nodes[0], &apply).await.status.code(), Some(6));
 
     for lost in [0, 1] {
@@ -147,7 +149,7 @@ async fn a_survivor_of_a_lost_quorum_goes_on_alone_and_takes_new_nodes_in() {
     join(&cluster, &cluster.nodes[2], 4).await;
 }
 
-/// Starts a node with a new id, takes it in and gives it a vote; then it serves.
+/// Starts a node with a new ID, adds it to the cluster and promotes it to a voter, after which it serves requests.
 async fn join(cluster: &Cluster, at: &GatewayProcess, id: u64) {
     let data = cluster.dir().join(format!("n{id}"));
     let listen = support::free_addresses(1).unwrap()[0].to_string();
@@ -172,14 +174,18 @@ async fn a_node_whose_disk_died_is_replaced_by_one_with_a_new_id() {
     cluster.leader().await.unwrap();
     let down = gateway(&cluster.nodes[0], &["cluster", "status"]).await;
     assert_eq!(down.status.code(), Some(3), "{}", said(&down));
-    // Under its old id the empty disk is refused.
+    // A node with an empty disk is rejected under its old ID.
     assert!(cluster.nodes[2].restart().await.is_err() || cluster.nodes[2].wait_exit(PATIENCE).await.is_ok());
-    assert!(cluster.nodes[2].log().contains("lost its data: remove it, add a new id"), "{}", cluster.nodes[2].log());
+    assert!(
+        cluster.nodes[2].log().contains("lost its data; remove it from the cluster and add it again with a new ID"),
+        "{}",
+        cluster.nodes[2].log()
+    );
     done(&cluster.nodes[1], &["cluster", "remove", "3", "--yes"]).await;
-    // The id is used up.
+    // The ID cannot be reused.
     let again = gateway(&cluster.nodes[1], &["cluster", "add", "3", &cluster.peer(3).to_string()]).await;
     assert_eq!(again.status.code(), Some(6), "{}", said(&again));
-    assert!(said(&again).contains("id 3 was used before"), "{}", said(&again));
+    assert!(said(&again).contains("Node ID 3 has been used before"), "{}", said(&again));
     join(&cluster, &cluster.nodes[0], 4).await;
     until_served(&cluster.clients[0]).await;
 }

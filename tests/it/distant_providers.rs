@@ -10,7 +10,7 @@ use support::HttpVersion::{Http1, Http2};
 use support::{Distance, HttpVersion, Reply, Rule, Script};
 use tokio::io::AsyncWriteExt;
 
-/// Three times as long as an admission is valid.
+/// A delay of three times the validity period of an admission.
 pub(crate) const FAR: Duration = Duration::from_micros(3 * ledger::time::SEND_WITHIN_US);
 
 const OCEAN: Distance = Distance::ms(150).jitter_ms(10);
@@ -118,7 +118,7 @@ async fn queued_requests_of_many_keys_hold_no_connections() {
 
 #[tokio::test]
 async fn a_request_that_waited_for_its_connection_keeps_its_place_in_the_queue() {
-    // No connection is used twice.
+    // No connection is reused.
     let provider = FarProvider::start(Http1, OCEAN, "keepalive_timeout 0;").await;
     let upstream = &provider.upstream;
     upstream.set(Reply::tokens(2).held());
@@ -176,13 +176,14 @@ async fn the_previous_api_key_is_used_when_the_new_one_is_rejected_slowly() {
     };
     let refuses = |key: &str| Script::default().rule(with(key, Reply::status(401).head_delay(FAR)));
     let app = app().pool("m", |pool| pool.set("api_key", "sk-old")).start().await.unwrap();
-    let (endpoint, admin_key) = (app.gateway.base_url(), app.gateway.admin_key().unwrap());
+    let endpoint = app.gateway.base_url();
+    let admin_key = app.gateway.admin_key().unwrap();
     let mut set = command(&["target", "key", "set", "m", "--endpoint", &endpoint, "--admin-key", &admin_key]);
     let mut set = set.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     set.stdin.take().unwrap().write_all(b"sk-new\n").await.unwrap();
     assert!(set.wait().await.unwrap().success());
 
-    // And the other way round, once the provider takes only the new one.
+    // The second iteration tests the reverse case, in which the provider accepts only the new key.
     for refused in ["sk-new", "sk-old"] {
         app.upstream.set(refuses(refused));
         app.upstream.clear();

@@ -7,8 +7,8 @@ use reqwest::Method;
 use support::{Authority, Distance, Link, PostgresServer, RedisServer, TestApp};
 
 const FAR: Distance = Distance::ms(100).jitter_ms(5);
-const MARKED_UP: &str = "a key store answers";
-const MARKED_DOWN: &str = "does not answer";
+const MARKED_UP: &str = "a key store is available";
+const MARKED_DOWN: &str = "is unavailable";
 
 /// A PostgreSQL server with TLS and SCRAM, behind a link without delay.
 struct ManagedPostgres {
@@ -62,7 +62,9 @@ async fn a_distant_postgres_is_up_until_it_really_fails() {
     assert_eq!(postgres.server.sql("postgres", &terminate).unwrap(), "1");
     create_and_use_keys(&app, "reconnected").await;
     let log = app.gateway.log();
-    assert!(!log[log_start..].contains(MARKED_DOWN), "{log}");
+    for down in [MARKED_DOWN, "the database connection timed out", "the database did not respond"] {
+        assert!(!log[log_start..].contains(down), "{log}");
+    }
 
     // Without the breaker, this request would hang for as long as the link is cut.
     postgres.link.set_cut(true);

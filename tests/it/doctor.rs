@@ -1,4 +1,4 @@
-//! `gateway doctor`: what it says first while something is wrong.
+//! Tests which issue `gateway doctor` reports first when something is wrong.
 
 use crate::command::{gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, begin, client_with, report, sized};
@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Duration;
 use support::{ClusterBuilder, Config, GatewayBuilder, GatewayClient, GatewayProcess, Pool, Reply, Script};
 
-/// Waits until the first thing that it says is of this kind, and gives it.
+/// Waits until the first issue that `gateway doctor` reports is of type `kind`, and returns that issue.
 pub(crate) async fn says_first(node: &GatewayProcess, kind: &str) -> Value {
     let mut last = String::new();
     let asked = async {
@@ -33,22 +33,22 @@ async fn ask(client: &GatewayClient) -> u16 {
 }
 
 #[tokio::test]
-async fn while_all_is_well_it_finds_nothing() {
+async fn a_healthy_cluster_has_no_findings() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     assert_eq!(ask(&app.client).await, 200);
     let ran = gateway(&app.gateway, &["doctor"]).await;
-    assert_eq!((ran.status.code(), said(&ran).trim()), (Some(0), "nothing is wrong that the nodes know of"));
+    assert_eq!((ran.status.code(), said(&ran).trim()), (Some(0), "No active issues."));
 }
 
 #[tokio::test]
-async fn a_provider_that_fails_is_named_with_its_cause() {
+async fn a_failing_provider_is_reported_with_its_cause() {
     let app = app().pool("m", |pool| pool).set("circuit.failures", 3).script(Reply::status(503)).start().await.unwrap();
     for _ in 0..4 {
         assert_ne!(ask(&app.client).await, 200);
     }
     let found = says_first(&app.gateway, "provider_down").await;
     let text = found.to_string();
-    assert!(text.contains("HTTP status 503") && text.contains("gateway route explain m"), "{text}");
+    assert!(text.contains("HTTP status 503") && text.contains("gateway model explain m"), "{text}");
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.get("tokligence_finding", &[("kind", "provider_down")]), Some(1.0));
     assert!(metrics.sum("tokligence_upstream_errors_total", &[("cause", "status")]) >= 3.0);
@@ -56,36 +56,36 @@ async fn a_provider_that_fails_is_named_with_its_cause() {
         app.client.request(reqwest::Method::GET, "/health").send().await.unwrap().json::<Value>().await.unwrap();
     assert_eq!(health["findings"], json!(["provider_down"]));
     assert!(
-        app.gateway.log().contains("all failed: HTTP status 503")
-            || app.gateway.log().contains("(circuit breaker open): HTTP")
+        app.gateway.log().contains("failed. Last error: HTTP status 503")
+            || app.gateway.log().contains("(circuit breaker open). Last error: HTTP")
     );
 }
 
 #[tokio::test]
-async fn a_provider_that_fails_is_named_with_circuits_off_too() {
+async fn a_failing_provider_is_reported_even_with_circuits_disabled() {
     let app = app().pool("m", |pool| pool).set("circuit.failures", 0).script(Reply::status(503)).start().await.unwrap();
     for _ in 0..5 {
         assert_ne!(ask(&app.client).await, 200);
     }
     let found = says_first(&app.gateway, "provider_down").await.to_string();
-    assert!(found.contains("all failed: HTTP status 503"), "{found}");
+    assert!(found.contains(r#"All recent requests to target \"m\" failed. Last error: HTTP status 503"#), "{found}");
     app.upstream.set(Reply::tokens(1));
     assert_eq!(ask(&app.client).await, 200);
     assert_eq!(gateway(&app.gateway, &["doctor"]).await.status.code(), Some(0));
 }
 
 #[tokio::test]
-async fn a_provider_that_refuses_the_gateways_key_needs_another_one() {
+async fn a_provider_that_rejects_its_api_key_is_reported_as_needing_a_new_one() {
     let app = app().pool("m", |pool| pool).set("circuit.failures", 3).script(Reply::status(401)).start().await.unwrap();
     for _ in 0..3 {
         assert_eq!(ask(&app.client).await, 502);
     }
     let found = says_first(&app.gateway, "provider_down").await.to_string();
-    assert!(found.contains("its API key is rejected: `gateway target key set "), "{found}");
+    assert!(found.contains("rejects the API key. Replace the key with `gateway model target key set "), "{found}");
 }
 
 #[tokio::test]
-async fn a_provider_that_is_slower_than_usual_is_named() {
+async fn an_unusually_slow_provider_is_reported() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for _ in 0..100 {
         assert_eq!(ask(&app.client).await, 200);
@@ -100,7 +100,7 @@ async fn a_provider_that_is_slower_than_usual_is_named() {
 }
 
 #[tokio::test]
-async fn a_database_that_is_down_comes_before_all_else() {
+async fn a_database_outage_is_reported_first() {
     let mut stores = Stores::start();
     let app = stores.app().start().await.unwrap();
     new_key(&app, "known").await;
@@ -108,11 +108,11 @@ async fn a_database_that_is_down_comes_before_all_else() {
     says_first(&app.gateway, "database_down").await;
     let keys = gateway(&app.gateway, &["key", "list"]).await;
     assert_eq!(keys.status.code(), Some(3), "{}", said(&keys));
-    assert!(said(&keys).contains("the database is not available, try again when it is"), "{}", said(&keys));
+    assert!(said(&keys).contains("The database is unavailable. Try again later."), "{}", said(&keys));
 }
 
 #[tokio::test]
-async fn a_redis_that_is_full_is_told_though_it_answers() {
+async fn a_full_redis_is_reported_even_though_it_responds() {
     let stores = Stores::start();
     let app = stores.app().start().await.unwrap();
     new_key(&app, "first").await;
@@ -122,38 +122,41 @@ async fn a_redis_that_is_full_is_told_though_it_answers() {
 }
 
 #[tokio::test]
-async fn a_team_at_its_limit_is_named_and_so_is_a_client_that_goes_round_in_circles() {
+async fn a_team_at_its_limit_and_a_looping_client_are_reported() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    crate::people::done(&app, &["team", "create", "--name", "core", "--rpm", "1"]).await;
+    crate::user_management::done(&app, &["team", "create", "--name", "core", "--rpm", "1"]).await;
     let client = client_with(&app, json!({ "name": "of core", "team": "core" })).await;
     assert_eq!([ask(&client).await, ask(&client).await], [200, 429]);
     let found = says_first(&app.gateway, "limit_reached").await.to_string();
-    assert!(found.contains("team:core is at its limit") && found.contains("gateway quota show team:core"), "{found}");
+    assert!(
+        found.contains(r#"Team \"core\" has reached a rate limit"#) && found.contains("gateway quota show team:core"),
+        "{found}"
+    );
 
     let looping = client_with(&app, json!({ "name": "looping", "models": ["other"] })).await;
     for _ in 0..25 {
         assert_eq!(ask(&looping).await, 403);
     }
     let all = gateway(&app.gateway, &["doctor"]).await;
-    assert!(said(&all).contains("key:looping sends requests that cannot succeed"), "{}", said(&all));
-    let of_key = crate::people::done(&app, &["refusals", "--key", "looping", "--last", "100"]).await;
+    assert!(said(&all).contains("Key \"looping\" keeps sending requests that are rejected"), "{}", said(&all));
+    let of_key = crate::user_management::done(&app, &["refusals", "--key", "looping", "--last", "100"]).await;
     assert_eq!((of_key.as_array().unwrap().len(), &of_key[0]["reason"]), (25, &json!("model_not_allowed")));
     let id = of_key[0]["id"].as_str().unwrap();
-    assert_eq!(crate::people::done(&app, &["refusals", id]).await.as_array().unwrap().len(), 1);
-    let of_team = crate::people::done(&app, &["refusals", "--reason", "rate_limit_exceeded"]).await;
+    assert_eq!(crate::user_management::done(&app, &["refusals", id]).await.as_array().unwrap().len(), 1);
+    let of_team = crate::user_management::done(&app, &["refusals", "--reason", "rate_limit_exceeded"]).await;
     assert_eq!(of_team[0]["limit_of"], "team:core");
     let log = || app.gateway.log();
-    crate::rig::until(async || log().contains("requests were refused")).await;
-    assert!(log().lines().filter(|line| line.contains("requests were refused")).count() <= 2, "{}", log());
+    crate::rig::until(async || log().contains("requests were rejected")).await;
+    assert!(log().lines().filter(|line| line.contains("requests were rejected")).count() <= 2, "{}", log());
 }
 
 #[tokio::test]
-async fn nodes_that_are_gone_are_named_and_then_that_no_majority_is_left() {
+async fn missing_nodes_are_reported_and_then_the_loss_of_the_majority() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     crate::diagnostics::assert_an_isolated_node_is_named_from_both_sides(&cluster, 3).await;
     cluster.nodes[2].kill9().await.unwrap();
     let found = says_first(&cluster.nodes[0], "node_down").await.to_string();
-    assert!(found.contains("node 3") && found.contains("gateway cluster remove 3"), "{found}");
+    assert!(found.contains("Node 3") && found.contains("gateway cluster remove 3"), "{found}");
     cluster.nodes[1].kill9().await.unwrap();
     says_first(&cluster.nodes[0], "not_ready").await;
     let health = crate::diagnostics::health(&cluster.clients[0]).await;
@@ -161,12 +164,13 @@ async fn nodes_that_are_gone_are_named_and_then_that_no_majority_is_left() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_told_by_the_node_that_has_it() {
+async fn a_full_disk_is_reported_by_the_affected_node() {
     let dir = tempfile::tempdir().unwrap();
-    let (data, start) = (dir.path().join("data"), dir.path().join("start"));
+    let data = dir.path().join("data");
+    let start = dir.path().join("start");
     let journal = data.join("usage");
     std::fs::create_dir_all(&journal).unwrap();
-    // The small disk is seen by the gateway alone, and goes with it.
+    // The small file system is visible only to the gateway, and is removed when the gateway exits.
     let within = format!(
         "#!/bin/sh\nexec unshare --map-root-user --mount sh -c 'mount -t tmpfs -o size=16m tmpfs {} && exec \"$@\"' sh {GATEWAYD} \"$@\"\n",
         journal.display()
@@ -191,7 +195,7 @@ async fn a_full_disk_is_told_by_the_node_that_has_it() {
 }
 
 #[tokio::test]
-async fn every_node_says_why_a_provider_is_not_called() {
+async fn every_node_reports_why_a_provider_is_unavailable() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("circuit.failures", 3);
     let cluster = cluster.script(Reply::status(503)).start().await.unwrap();
     for _ in 0..4 {
@@ -203,11 +207,14 @@ async fn every_node_says_why_a_provider_is_not_called() {
     }
     crate::command::done(&cluster.nodes[0], &["circuit", "open", "m"]).await;
     let found = says_first(&cluster.nodes[2], "provider_down").await.to_string();
-    assert!(found.contains("an operator opened its circuit") && found.contains("gateway circuit close m"), "{found}");
+    assert!(
+        found.contains("an operator opened its circuit breaker") && found.contains("gateway model circuit close m"),
+        "{found}"
+    );
 }
 
 #[tokio::test]
-async fn a_model_that_is_full_is_named_with_the_limit_that_binds_and_its_clients_are_not_blamed() {
+async fn a_saturated_model_is_reported_with_its_binding_limit_and_clients_are_not_blamed() {
     let app = app().pool("slim", |pool| pool.rps(1)).pool("wide", |pool| pool).set("scheduling.queue_timeout_ms", 500);
     let app = app.start().await.unwrap();
     let waiting =
@@ -220,7 +227,9 @@ async fn a_model_that_is_full_is_named_with_the_limit_that_binds_and_its_clients
         .collect();
     let found = says_first(&app.gateway, "capacity_full").await.to_string();
     assert!(
-        found.contains("wait for slim: its limit on requests over time") && found.contains("pool set slim --rps"),
+        found.contains(r#"Model \"slim\" has "#)
+            && found.contains("in its queue: its request rate limit has been reached")
+            && found.contains("model limits update slim --rps"),
         "{found}"
     );
     let all = said(&gateway(&app.gateway, &["doctor"]).await);
@@ -229,7 +238,7 @@ async fn a_model_that_is_full_is_named_with_the_limit_that_binds_and_its_clients
 }
 
 #[tokio::test]
-async fn a_call_that_failed_is_found_by_the_id_that_its_client_got() {
+async fn a_failed_request_is_found_by_the_id_that_its_client_received() {
     let failed = Reply::status(500).header("x-request-id", "req_of-the-provider");
     let app = app().pool("m", |pool| pool).script(failed).start().await.unwrap();
     let reply = app.client.chat(&sized("m", "x", 50)).await.unwrap();
@@ -241,9 +250,9 @@ async fn a_call_that_failed_is_found_by_the_id_that_its_client_got() {
     let rows = crate::rig::usage_rows(&app.client, 1).await;
     let row = rows.iter().find(|row| row["request_id"] == *id).unwrap();
     let shown = said(&gateway(&app.gateway, &["usage", "show", &id]).await);
-    assert!(shown.contains("failed") && shown.contains("req_of-the-provider"), "{shown}");
+    assert!(shown.contains("upstream error") && shown.contains("req_of-the-provider"), "{shown}");
     let unknown = said(&gateway(&app.gateway, &["usage", "show", "req_1"]).await);
-    assert!(unknown.contains("gateway refusals --id req_1"), "{unknown}");
+    assert!(unknown.contains("gateway why req_1"), "{unknown}");
     assert_eq!(
         (&row["provider_request_id"], &row["status"]),
         (&json!("req_of-the-provider"), &json!("failed")),
@@ -251,19 +260,19 @@ async fn a_call_that_failed_is_found_by_the_id_that_its_client_got() {
     );
 }
 
-/// What goes wrong when somebody forgets `cluster.join`, and when a folder is copied.
+/// Covers the situation that arises when an operator forgets `cluster.join` or copies a directory.
 #[tokio::test]
-async fn a_second_cluster_on_one_database_is_refused_before_it_serves() {
+async fn a_second_cluster_on_one_database_is_rejected_before_it_serves() {
     let stores = Stores::start();
     let first = stores.app().start().await.unwrap();
     let refused = stores.app().start().await.err().map(|error| format!("{error:?}")).unwrap_or_default();
-    assert!(refused.contains("lives and uses the same database"), "{refused}");
+    assert!(refused.contains("is running and uses the same database"), "{refused}");
     assert_eq!(ask(&first.client).await, 200);
     assert_eq!(gateway(&first.gateway, &["doctor"]).await.status.code(), Some(0));
 }
 
 #[tokio::test]
-async fn a_node_that_is_drained_is_told_from_one_that_misses_others() {
+async fn a_drained_node_is_distinguished_from_one_that_cannot_reach_its_peers() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     crate::command::done(&cluster.nodes[0], &["cluster", "drain", "2"]).await;
     let found = says_first(&cluster.nodes[1], "not_ready").await;

@@ -1,4 +1,5 @@
-//! What is secret at rest is sealed with one key, which can be replaced, and a backup comes back with its passphrase alone.
+//! Tests that secrets at rest are encrypted with one key that can be rotated, and that a backup can be restored with
+//! only its passphrase.
 
 use crate::command::{GATEWAY, done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, sized, until};
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use support::{GatewayBuilder, GatewayClient};
 
-/// Every file below a folder that has a text in it.
+/// Returns every file under `folder` that contains `text`.
 fn with_text(folder: &Path, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap().flatten() {
@@ -28,7 +29,7 @@ async fn kept_answer(client: &GatewayClient) -> (String, String) {
 }
 
 #[tokio::test]
-async fn nothing_secret_lies_open_and_the_key_that_seals_is_replaced() {
+async fn no_secret_is_stored_in_plaintext_and_the_encryption_key_can_be_rotated() {
     let reply = support::Reply::default().text("what nobody else is to read");
     let app = app().pool("m", |pool| pool).script(reply).set("seal.key", "the first key of sixteen").start();
     let mut app = app.await.unwrap();
@@ -50,7 +51,7 @@ async fn nothing_secret_lies_open_and_the_key_that_seals_is_replaced() {
     let earlier = toml::Value::Array(vec!["the first key of sixteen".into()]);
     app.gateway.set_config(config.clone().set("seal.key", "another key of sixteen"));
     assert!(app.gateway.restart().await.is_err());
-    assert!(app.gateway.log().contains("it is sealed with another key"), "{}", app.gateway.log());
+    assert!(app.gateway.log().contains("the data was encrypted with a different key"), "{}", app.gateway.log());
     let both = config.clone().set("seal.key", "another key of sixteen").set("seal.earlier_keys", earlier);
     app.gateway.set_config(both);
     app.gateway.restart().await.unwrap();
@@ -64,14 +65,14 @@ async fn nothing_secret_lies_open_and_the_key_that_seals_is_replaced() {
     let sent = app.upstream.calls().last().unwrap().header("authorization").unwrap().to_owned();
     assert_eq!(sent, "Bearer sk-hunter2");
 
-    // What holds settings is sealed anew, so that the key of before is needed for answers and conversations alone.
+    // Stored settings are re-encrypted, so the previous key is needed only for responses and conversations.
     app.gateway.set_config(config.set("seal.key", "another key of sixteen"));
     app.gateway.restart().await.unwrap();
     assert!(said(&gateway(&app.gateway, &["model", "list"]).await).contains("own"));
 }
 
 #[tokio::test]
-async fn an_empty_machine_comes_back_with_backup_and_passphrase() {
+async fn an_empty_machine_is_restored_from_a_backup_and_its_passphrase() {
     let app = app().pool("m", |pool| pool).set("seal.key", "the key of that machine").start().await.unwrap();
     let url = app.upstream.base_url();
     let dir = tempfile::tempdir().unwrap();
@@ -93,7 +94,7 @@ async fn an_empty_machine_comes_back_with_backup_and_passphrase() {
         command.args(["cluster", "restore", &at("a.backup"), "--config", &at("new.toml")]).args(more);
         tokio::time::timeout(PATIENCE, command.output()).await.unwrap().unwrap()
     };
-    assert!(said(&restore(&[]).await).contains("sealed with a passphrase"));
+    assert!(said(&restore(&[]).await).contains("the file is encrypted; provide its passphrase"));
     let restored = restore(&seals).await;
     assert!(restored.status.success(), "{}", said(&restored));
     let node = GatewayBuilder::serve(GATEWAYD, at("data"), config).start().await.unwrap();

@@ -1,4 +1,4 @@
-//! People behind the key of a chat server, each with limits of their own; and people who leave.
+//! Tests per-user limits for the end users behind a chat server's key, and the handling of users who leave.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{app, client_with, sized, until, usage_rows};
@@ -14,7 +14,7 @@ async fn ask(client: &GatewayClient, person: &str) -> ChatReply {
 }
 
 #[tokio::test]
-async fn each_person_has_an_allowance_over_all_nodes_also_without_the_database() {
+async fn each_end_user_has_a_quota_across_nodes_even_without_the_database() {
     let mut stores = Stores::start();
     let cluster = ClusterBuilder::new(env!("CARGO_BIN_EXE_gatewayd"), 3).pool("m", |pool| pool);
     let cluster = cluster.set("identity.database_url", stores.postgres.url("gateway"));
@@ -31,7 +31,7 @@ async fn each_person_has_an_allowance_over_all_nodes_also_without_the_database()
     };
     assert_eq!([served("ann@example.com").await, served("Ann@Example.com").await, served("<b>/bob").await], [4, 0, 4]);
     let refused = String::from_utf8_lossy(&ask(&clients[1], "ann@example.com").await.body).into_owned();
-    assert!(refused.contains("You have reached your allowance of 4 requests per day. It begins anew"), "{refused}");
+    assert!(refused.contains("You have exhausted your daily quota of 4 requests. Your quota resets at"), "{refused}");
     assert_eq!(ask(&cluster.clients[0], "ann@example.com").await.status, 200, "a key that is not marked names nobody");
     assert_eq!(ask(&clients[0], &"x".repeat(300)).await.status, 400);
 
@@ -42,7 +42,7 @@ async fn each_person_has_an_allowance_over_all_nodes_also_without_the_database()
     lines.sort();
     assert_eq!(lines, [r#""_b__bob (webui)" 4"#, r#""ann@example.com (webui)" 4"#]);
 
-    // What is done to a person at one node holds at the others.
+    // A change to a user on one node applies on the other nodes.
     done(node, &["user", "update", "ann@example.com (webui)", "--profile", "none"]).await;
     until(async || ask(&clients[2], "ann@example.com").await.status == 200).await;
     done(node, &["user", "suspend", "ann@example.com (webui)"]).await;
@@ -54,7 +54,7 @@ async fn each_person_has_an_allowance_over_all_nodes_also_without_the_database()
 }
 
 #[tokio::test]
-async fn who_asks_goes_to_no_provider() {
+async fn the_end_user_identity_is_not_sent_to_providers() {
     let all = toml::Value::Array(vec!["x-openwebui-*".into()]);
     let app = app().pool("m", |pool| pool).set("provider.local.m.client_headers", all).start().await.unwrap();
     let mut body = sized("m", "x", 30);
@@ -79,7 +79,7 @@ async fn who_asks_goes_to_no_provider() {
 }
 
 #[tokio::test]
-async fn somebody_who_is_forgotten_stands_nowhere_in_the_database_and_sums_stay() {
+async fn an_erased_user_appears_nowhere_in_the_database_and_totals_are_kept() {
     let stores = Stores::start();
     for (app, is_server) in [(stores.app(), true), (app().pool("m", |pool| pool), false)] {
         let app = app.start().await.unwrap();
@@ -116,10 +116,13 @@ async fn somebody_who_is_forgotten_stands_nowhere_in_the_database_and_sums_stay(
         let before = done(node, &["usage", "export", "--by", "team,model"]).await;
 
         let asked = said(&gateway(node, &["user", "remove", "Don Quixote"]).await);
-        assert!(asked.contains("stop: quixotes-laptop") && asked.contains("knows): shop, made-by-the-lead"), "{asked}");
+        assert!(
+            asked.contains("will be revoked: quixotes-laptop") && asked.contains("has seen): shop, made-by-the-lead"),
+            "{asked}"
+        );
         done(node, &["user", "forget", "quixote@new.example", "--yes"]).await;
-        assert_eq!(own.chat(&sized("m", "x", 30)).await.unwrap().status, 401);
         assert_eq!(done(node, &["usage", "export", "--by", "team,model"]).await, before);
+        assert_eq!(own.chat(&sized("m", "x", 30)).await.unwrap().status, 401);
         let mut all = if is_server { stores.postgres.dump("gateway").unwrap() } else { String::new() };
         for args in
             [&["audit"][..], &["key", "list"], &["usage", "export"], &["usage", "export", "--by", "user,key,tag"]]
@@ -132,10 +135,10 @@ async fn somebody_who_is_forgotten_stands_nowhere_in_the_database_and_sums_stay(
 }
 
 #[tokio::test]
-async fn a_refusal_tells_a_spent_allowance_from_a_request_that_is_too_large_for_it() {
+async fn a_rejection_distinguishes_an_exhausted_quota_from_an_oversized_request() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let admin = async |method, path: &str, body| app.client.admin(method, path, Some(&body)).await.unwrap();
-    // A cent for each token.
+    // A token costs one cent.
     let price = json!({ "input_nano_usd_per_1k": 10_000_000_000_u64, "output_nano_usd_per_1k": 10_000_000_000_u64 });
     admin(Method::PUT, "/prices/m", price).await;
     let budget = json!({ "budget_nano_usd": 2_000_000_000_u64 });
@@ -149,11 +152,11 @@ async fn a_refusal_tells_a_spent_allowance_from_a_request_that_is_too_large_for_
     };
     let said = told(&chat, 250).await;
     assert!(
-        said.starts_with("This conversation needs $2.50, more than your whole allowance of $2 per month."),
+        said.starts_with("You have a monthly budget of $2.00, but this conversation needs at least $2.50."),
         "{said}"
     );
     let said = told(&plain, 250).await;
-    assert!(said.contains("This request alone needs $2.50:") && !said.contains("begins anew"), "{said}");
+    assert!(said.contains("this request alone needs at least $2.50.") && !said.contains("resets"), "{said}");
     for scope in ["key:plain", "user:ann%20(webui)"] {
         let used = json!({ "quota": "budget_nano_usd", "delta": 1_600_000_000_u64 });
         assert_eq!(admin(Method::POST, &format!("/quotas/{scope}/adjust"), used).await.0, 200);
@@ -161,10 +164,15 @@ async fn a_refusal_tells_a_spent_allowance_from_a_request_that_is_too_large_for_
     let said = told(&chat, 100).await;
     assert!(
         said.starts_with(
-            "You have $0.40 left of your allowance of $2 per month, and this conversation needs $1. It begins"
+            "You have $0.40 left of your monthly budget of $2.00, but this conversation needs at least $1.00. Your budget resets"
         ),
         "{said}"
     );
     let said = told(&plain, 100).await;
-    assert!(said.contains("This request needs $1, and only $0.40 is left. It begins anew"), "{said}");
+    assert!(
+        said.contains(
+            "has $0.40 left of its monthly budget of $2.00, but this request needs at least $1.00. The budget resets"
+        ),
+        "{said}"
+    );
 }

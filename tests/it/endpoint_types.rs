@@ -1,15 +1,16 @@
-//! Pictures, sound, reranking and the other kinds of calls: each reaches its provider as it was sent, and costs what it used.
+//! Tests images, audio, reranking and the other endpoint types. Each request reaches its provider unchanged and is
+//! charged for its actual usage.
 
 pub(crate) mod provider;
 
-use crate::people::done;
 use crate::rig::{app, client_with, idle, row_of, usage_rows};
+use crate::user_management::done;
 use provider::{Provider, hash};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{ChatReply, GatewayClient, TestApp, TestAppBuilder};
 
-/// Models at the provider, each with its price.
+/// The provider's models, each with its prices.
 const PRICES: [(&str, &[(&str, i64)]); 8] = [
     ("tokens", &[("input_nano_usd_per_1k", 1_000_000), ("output_nano_usd_per_1k", 2_000_000)]),
     ("painter", &[("image_nano_usd", 40_000_000)]),
@@ -40,7 +41,7 @@ pub(crate) async fn post(client: &GatewayClient, path: &str, body: &Value) -> Ch
     client.send(client.request(Method::POST, path).json(body)).await.unwrap()
 }
 
-/// A form with the file first, as some clients send it.
+/// Builds a multipart form with the file as the first part, as some clients send it.
 pub(crate) fn form(
     client: &GatewayClient,
     path: &str,
@@ -65,14 +66,15 @@ async fn hear(client: &GatewayClient, file: &[u8], fields: &[(&str, &str)]) -> C
     client.send(form(client, "/v1/audio/transcriptions", ("file", file), &fields)).await.unwrap()
 }
 
-/// A recording whose head says so many milliseconds, with so many in it.
+/// Returns a WAV file whose header declares `said_ms` milliseconds and that contains `has_ms` milliseconds of audio.
 pub(crate) fn wav(said_ms: u32, has_ms: usize) -> Vec<u8> {
     let numbers = [16, 1 | 1 << 16, 16_000, 32_000, 2 | 16 << 16].map(u32::to_le_bytes).concat();
-    let (said, sound) = (said_ms * 32, vec![1; has_ms * 32]);
+    let said = said_ms * 32;
+    let sound = vec![1; has_ms * 32];
     [b"RIFF", &(36 + said).to_le_bytes()[..], b"WAVEfmt ", &numbers, b"data", &said.to_le_bytes(), &sound].concat()
 }
 
-/// Kind, units, cost and doubt of a reply's usage row.
+/// Returns the endpoint type, units, cost and `incomplete` mark from the usage record of `reply`.
 async fn billed(app: &TestApp, reply: &ChatReply) -> Value {
     assert_eq!(reply.status, 200, "{}", String::from_utf8_lossy(&reply.body));
     let row = row_of(&app.client, reply.header("x-request-id")).await;
@@ -80,7 +82,7 @@ async fn billed(app: &TestApp, reply: &ChatReply) -> Value {
 }
 
 #[tokio::test]
-async fn each_kind_passes_as_it_is_and_is_charged_by_its_unit() {
+async fn each_endpoint_type_passes_through_unchanged_and_is_charged_by_its_unit() {
     let provider = Provider::start().await;
     let app = in_front_of(&provider).start().await.unwrap();
     let ranked = |model| json!({"model": model, "query": "q", "documents": ["a", "b"], "top_n": 1});
@@ -169,7 +171,7 @@ async fn each_kind_passes_as_it_is_and_is_charged_by_its_unit() {
 }
 
 #[tokio::test]
-async fn a_recording_counts_as_the_provider_says_else_by_its_head_else_by_its_size() {
+async fn audio_is_measured_by_provider_usage_then_by_its_header_then_by_its_size() {
     let provider = Provider::start().await;
     let app = in_front_of(&provider).start().await.unwrap();
     for (file, fields, expected) in [
@@ -177,7 +179,7 @@ async fn a_recording_counts_as_the_provider_says_else_by_its_head_else_by_its_si
         (wav(2_500, 2_500), &[("response_format", "text")], json!(["transcriptions", "seconds=2.5", 250_000, null])),
         (wav(2_500, 2_500), &[("stream", "true")], json!(["transcriptions", "seconds=2.5", 250_000, null])),
         (vec![7; 20_000], &[], json!(["transcriptions", "seconds=10", 1_000_000, "estimated"])),
-        // Its head says a second, and a minute is behind it.
+        // The header declares one second, but the file contains one minute of audio.
         (wav(1_000, 60_000), &[], json!(["transcriptions", "seconds=960.022", 96_002_200, "estimated"])),
     ] {
         assert_eq!(billed(&app, &hear(&app.client, &file, fields).await).await, expected, "{fields:?}");
@@ -185,7 +187,7 @@ async fn a_recording_counts_as_the_provider_says_else_by_its_head_else_by_its_si
 }
 
 #[tokio::test]
-async fn a_large_recording_is_not_kept_in_memory_and_reaches_the_fallback_whole() {
+async fn a_large_audio_file_is_not_held_in_memory_and_reaches_the_fallback_intact() {
     let provider = Provider::start().await;
     let url = provider.url.clone();
     let down = move |pool: support::Pool| pool.set("base_url", url).set("fallback", vec![toml::Value::from("whisper")]);
@@ -198,7 +200,8 @@ async fn a_large_recording_is_not_kept_in_memory_and_reaches_the_fallback_whole(
             .unwrap()
     };
     assert_eq!(hear(&app.client, &wav(10, 10), &[]).await.status, 200);
-    let (before, file) = (peak_kb(), wav(3_000_000, 3_000_000));
+    let before = peak_kb();
+    let file = wav(3_000_000, 3_000_000);
     let reply = app
         .client
         .send(form(&app.client, "/v1/audio/translations", ("file", &file), &[("model", "down")]))
@@ -226,7 +229,7 @@ async fn a_large_recording_is_not_kept_in_memory_and_reaches_the_fallback_whole(
 }
 
 #[tokio::test]
-async fn a_budget_holds_the_worst_and_refuses_what_has_no_price_with_the_command_that_sets_one() {
+async fn a_budget_reserves_the_worst_case_and_rejects_unpriced_requests_with_a_fix_command() {
     let provider = Provider::start().await;
     let app = in_front_of(&provider).start().await.unwrap();
     let client = client_with(&app, json!({"name": "paid", "budget_nano_usd": 100_000_000})).await;
@@ -235,12 +238,12 @@ async fn a_budget_holds_the_worst_and_refuses_what_has_no_price_with_the_command
     };
     assert_eq!(draw("painter", 3).await.error_code(), "insufficient_quota");
     assert_eq!((draw("painter", 2).await.status, draw("painter", 1).await.status), (200, 429));
-    // Two cents are left: 200 seconds.
+    // The remaining two cents pay for 200 seconds.
     assert_eq!(hear(&client, &wav(201_000, 201_000), &[]).await.error_code(), "insufficient_quota");
     assert_eq!(hear(&client, &wav(100_000, 100_000), &[]).await.status, 200);
     assert_eq!(provider.got().len(), 2, "what is refused is not sent");
 
-    // A price of another unit is none.
+    // A price in a different unit does not count as a price.
     for model in ["unpriced", "whisper"] {
         assert_eq!(draw(model, 1).await.error_code(), "model_without_price");
     }
@@ -254,7 +257,7 @@ async fn a_budget_holds_the_worst_and_refuses_what_has_no_price_with_the_command
 }
 
 #[tokio::test]
-async fn scopes_rates_and_providers_without_a_kind_refuse_it() {
+async fn scopes_rate_limits_and_unsupporting_providers_reject_an_endpoint_type() {
     let provider = Provider::start().await;
     let app = in_front_of(&provider).pool("claude", |pool| pool.set("dialect", "anthropic")).start().await.unwrap();
     let speak = async |client: &GatewayClient, model: &str| {
@@ -269,13 +272,13 @@ async fn scopes_rates_and_providers_without_a_kind_refuse_it() {
     assert_eq!(speak(&speaks, "voice").await.error_code(), "rate_limit_exceeded");
     assert_eq!(speak(&app.client, "claude").await.error_code(), "kind_not_supported");
 
-    // A model that does not chat is tried with what it does.
+    // A model that does not support chat is tested with an endpoint that it does support.
     let added = done(&app, &["model", "add", "new", "--url", &provider.url]).await;
     assert_eq!(added["tried"][0]["calls"][0]["call"], "completions", "{added}");
 }
 
 #[tokio::test]
-async fn the_firewall_reads_their_texts_and_a_retry_with_the_same_file_is_charged_once() {
+async fn the_firewall_scans_their_text_and_a_retry_with_the_same_file_is_charged_once() {
     let provider = Provider::start().await;
     let app = in_front_of(&provider).start().await.unwrap();
     done(&app, &["firewall", "set", "email", "redact"]).await;
@@ -312,8 +315,9 @@ async fn the_firewall_reads_their_texts_and_a_retry_with_the_same_file_is_charge
 }
 
 #[tokio::test]
-async fn they_are_traced_and_open_the_circuit_of_a_provider_that_fails() {
-    let (provider, hook) = (Provider::start().await, support::Hook::start(&[]).await.unwrap());
+async fn endpoint_types_are_traced_and_open_the_circuit_of_a_failing_provider() {
+    let provider = Provider::start().await;
+    let hook = support::Hook::start(&[]).await.unwrap();
     let url = provider.url.clone();
     let app = in_front_of(&provider).pool("down", move |pool| pool.set("base_url", url));
     let app = app.set("traces.endpoint", hook.url()).set("circuit.failures", 2).start().await.unwrap();
@@ -322,7 +326,7 @@ async fn they_are_traced_and_open_the_circuit_of_a_provider_that_fails() {
     let spans = json!(crate::traces::spans(&hook, 3).await).to_string();
     assert!(spans.contains("\"request voice\"") && spans.contains("\"speech voice\""), "{spans}");
 
-    // The ledger opens it a moment after the second failure.
+    // The ledger opens the circuit breaker shortly after the second failure.
     let opened = async { while speak("down").await.error_code() != "circuit_open" {} };
     tokio::time::timeout(crate::rig::PATIENCE, opened).await.unwrap();
     let calls = provider.got().len();

@@ -1,4 +1,5 @@
-//! The log as an event log: told alike by every node, replayed to what every node had, and a ledger that differs is found.
+//! Tests the replicated log as an event log. Every node reports the same events, a replay reproduces each node's state,
+//! and a diverged ledger is detected.
 
 use crate::command::{command, done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, sized};
@@ -17,7 +18,7 @@ async fn three() -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000)).start().await.unwrap()
 }
 
-/// Requests that need the ledger one by one, so that its log grows by more than so many entries.
+/// Sends requests that each need a ledger decision, until the log has grown by more than `entries` entries.
 async fn grow(cluster: &Cluster, entries: u64) {
     let applied =
         async |node: usize| done(&cluster.nodes[node], &["cluster", "status"]).await["applied_index"].as_u64();
@@ -35,7 +36,7 @@ async fn grow(cluster: &Cluster, entries: u64) {
 }
 
 #[tokio::test]
-async fn every_node_tells_the_same_events_and_a_tail_goes_on_where_another_ended() {
+async fn every_node_reports_the_same_events_and_a_tail_resumes_where_another_ended() {
     let cluster = three().await;
     let endpoints = cluster.nodes.iter().map(support::GatewayProcess::base_url).collect::<Vec<_>>();
     let key = cluster.nodes[0].admin_key().unwrap();
@@ -43,7 +44,8 @@ async fn every_node_tells_the_same_events_and_a_tail_goes_on_where_another_ended
     let mut tail = command(&[&args[..], &["--endpoint", &endpoints[1]]].concat());
     let mut tail = tail.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(tail.stdout.take().unwrap()).lines();
-    // It is told by another node, and only what comes after its begin: so it is said until it is heard.
+    // Another node streams the events, and only those that occur after the stream starts. Repeat the change until its
+    // event arrives.
     let first = async {
         for rps in 1_001.. {
             done(&cluster.nodes[2], &["pool", "set", "m", "--rps", &rps.to_string()]).await;
@@ -59,7 +61,7 @@ async fn every_node_tells_the_same_events_and_a_tail_goes_on_where_another_ended
     assert!(event["ops"][0]["limits"]["requests"]["rate"]["units"].as_u64() > Some(1_000), "{event}");
     tail.kill().await.unwrap();
 
-    // From that index on, whichever node is asked.
+    // Every node returns the same events from that index on.
     let from = event["index"].to_string();
     let mut told = Vec::new();
     for node in &cluster.nodes {
@@ -81,7 +83,7 @@ fn json_lines(bytes: &[u8]) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn the_ledger_at_an_index_is_the_same_by_every_nodes_replay_and_what_they_had_then() {
+async fn replaying_to_an_index_gives_every_node_the_ledger_it_had_at_that_index() {
     let cluster = three().await;
     grow(&cluster, 150).await;
     let verified = done(&cluster.nodes[0], &["cluster", "verify"]).await;
@@ -93,21 +95,21 @@ async fn the_ledger_at_an_index_is_the_same_by_every_nodes_replay_and_what_they_
         assert_eq!(was["pools"][0]["limits"]["rps"], 1_000, "the limit of then");
     }
     let table = gateway(&cluster.nodes[0], &["events", "at", &index.to_string()]).await;
-    assert!(said(&table).contains("1000/s"), "{}", said(&table));
+    assert!(said(&table).contains("1,000/s"), "{}", said(&table));
     let to_come = gateway(&cluster.nodes[0], &["events", "at", "99999999"]).await;
     assert_eq!(to_come.status.code(), Some(1), "{}", said(&to_come));
-    assert!(said(&to_come).contains("not yet to 99999999"), "{}", said(&to_come));
+    assert!(said(&to_come).contains("has not reached index 99999999 yet"), "{}", said(&to_come));
 }
 
-/// Writes another limit of a pool into the newest snapshot of a node that does not run: with right checksums, and the digest of
-/// what stands there now.
+/// Changes a model's limit in the newest snapshot of a stopped node. The checksums and the digest are updated to match
+/// the new content.
 fn flip_a_row(data_dir: &Path) {
     let mut snapshots: Vec<_> =
         std::fs::read_dir(data_dir.join("snapshots")).unwrap().map(|file| file.unwrap().path()).collect();
     snapshots.sort();
     let path = snapshots.pop().expect("a snapshot was taken");
     let bytes = std::fs::read(&path).unwrap();
-    // The head says how long the header is; a backup is a snapshot with a name before it.
+    // The file's prefix contains the length of the header. A backup is a snapshot preceded by a name.
     let header = u32::from_le_bytes(bytes[12..16].try_into().unwrap()) as usize;
     let mut named = 1u32.to_le_bytes().to_vec();
     named.extend_from_slice(&[0; 16]);
@@ -129,7 +131,7 @@ fn flip_a_row(data_dir: &Path) {
 }
 
 #[tokio::test]
-async fn a_flipped_row_on_one_node_is_found_and_that_node_stops() {
+async fn a_corrupted_row_on_one_node_is_detected_and_that_node_stops() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3)
         .pool("m", |pool| pool.rps(1_000))
         .set("cluster.snapshot_entries", 40)
@@ -146,20 +148,24 @@ async fn a_flipped_row_on_one_node_is_found_and_that_node_stops() {
     cluster.leader().await.unwrap();
     let found = gateway(&cluster.nodes[0], &["cluster", "verify"]).await;
     assert_eq!(found.status.code(), Some(3), "{}", said(&found));
-    assert!(said(&found).contains("the ledger of node 3 differs from that of the majority"), "{}", said(&found));
+    assert!(said(&found).contains("The cluster state on node 3 differs from the majority"), "{}", said(&found));
 
     let ended = cluster.nodes[2].wait_exit(PATIENCE).await.unwrap();
     assert_eq!(ended.code(), Some(1));
-    assert!(cluster.nodes[2].log().contains("differs from that of a majority"), "{}", cluster.nodes[2].log());
+    assert!(cluster.nodes[2].log().contains("differs from the majority's"), "{}", cluster.nodes[2].log());
     assert_eq!(cluster.clients[0].chat(&sized("m", "x", 50)).await.unwrap().status, 200);
     crate::doctor::says_first(&cluster.nodes[0], "node_down").await;
     for node in [1, 2] {
-        assert!(!cluster.nodes[node - 1].log().contains("ledgers differ"), "{}", cluster.nodes[node - 1].log());
+        assert!(
+            !cluster.nodes[node - 1].log().contains("state differs between nodes"),
+            "{}",
+            cluster.nodes[node - 1].log()
+        );
     }
 }
 
 #[tokio::test]
-async fn ledgers_of_two_nodes_that_differ_are_told_and_both_go_on() {
+async fn diverging_ledgers_on_two_nodes_are_reported_and_both_keep_running() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 2)
         .pool("m", |pool| pool.rps(1_000))
         .set("cluster.snapshot_entries", 40)

@@ -1,4 +1,4 @@
-//! Exactly 60 and one for each second: no more, and no less.
+//! Tests that a limit of 60 RPM admits exactly the burst of 60 requests plus one request per second.
 
 use crate::rig::{GATEWAYD, report, sized};
 use serde_json::json;
@@ -7,11 +7,12 @@ use support::{Cluster, ClusterBuilder, GatewayClient, clock};
 
 const BURST: u64 = 60;
 
-/// Sends through all nodes without a pause, at least 300 requests, until it is well past a full second; gives the requests that were
-/// sent, and the full seconds.
+/// Sends at least 300 requests through all nodes without pausing, and stops well past a whole second. Returns the
+/// number of requests sent and the whole seconds elapsed.
 async fn all_the_time(clients: &[GatewayClient]) -> (u64, u64) {
     let began = clock::boot_us();
-    let (mut sent, mut until) = (0, Duration::from_millis(4_600));
+    let mut sent = 0;
+    let mut until = Duration::from_millis(4_600);
     loop {
         let senders = clients.iter().chain(clients).map(|client| async move {
             let mut sent = 0;
@@ -24,7 +25,7 @@ async fn all_the_time(clients: &[GatewayClient]) -> (u64, u64) {
         });
         sent += futures_util::future::join_all(senders).await.into_iter().sum::<u64>();
         let elapsed = clock::since(began);
-        // A machine that stood still at the wrong moment has to do another second.
+        // If the machine stalled at the wrong moment, continue for another second.
         if sent >= 300 && elapsed.subsec_millis() >= 600 {
             return (sent, elapsed.as_secs());
         }
@@ -33,12 +34,12 @@ async fn all_the_time(clients: &[GatewayClient]) -> (u64, u64) {
 }
 
 async fn three() -> Cluster {
-    // 60 a minute, all of them at once at first.
+    // The limit is 60 requests per minute, with an initial burst of 60.
     let of_60_rpm = |pool: support::Pool| pool.set("max_rpm", 60).set("burst_requests", 60);
     ClusterBuilder::new(GATEWAYD, 3).pool("m", of_60_rpm).start().await.unwrap()
 }
 
-/// How many too few passed in one run on new nodes.
+/// Runs the load once on a new cluster, and returns the number of requests by which admissions fell short of the limit.
 async fn missed() -> u64 {
     let cluster = three().await;
     let key = cluster.clients[0].create_key(&json!({"name": "sixty", "rpm": 60, "burst_requests": 60})).await.unwrap();
@@ -50,11 +51,14 @@ async fn missed() -> u64 {
     BURST + seconds - passed
 }
 
-/// Too many may never pass. Too few do when a process stands still for longer than its lease, which burns what it held: on a
-/// machine that runs every other test at the same time that is seen now and then. `EXACT_AIMS=1`, which `make bench-cluster` sets,
-/// allows none to be missing in one run of three; else 16 of 64 may be, which no slow machine has reached in all three.
+/// The limit must never be exceeded, but a shortfall is tolerated.
+///
+/// A shortfall occurs when a process stalls for longer than its lease, which burns the capacity that it held. This
+/// happens occasionally on a machine that runs all other tests at the same time. With `EXACT_AIMS=1`, which
+/// `make bench-cluster` sets, one of three runs must have no shortfall. Otherwise, a shortfall of 16 out of 64 requests
+/// is allowed, which no slow machine has reached in all three runs.
 #[tokio::test]
-async fn a_key_and_a_pool_of_60_rpm_over_three_nodes_pass_exactly_60_and_one_a_second() {
+async fn a_60_rpm_key_and_pool_on_three_nodes_admit_exactly_60_plus_one_per_second() {
     let few = if std::env::var_os("EXACT_AIMS").is_some() { 0 } else { 16 };
     let mut short = Vec::new();
     while short.last().is_none_or(|missed| *missed > few) {

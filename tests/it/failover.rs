@@ -1,15 +1,15 @@
-//! What clients notice when one of three nodes dies: nothing, as long as their load fits what the others hold; else a gap that
-//! ends with the election.
+//! Tests what clients observe when one of three nodes dies. They notice nothing if the load fits in the capacity that
+//! the other nodes hold. Otherwise, service pauses until the election ends.
 
 use crate::rig::{GATEWAYD, begin, replies, report, sized};
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, Reply, clock};
 
-/// Requests a second over the cluster, in the test at a fifth of the limit.
+/// The cluster-wide load in requests per second, for the test that runs at one fifth of the limit.
 const LOAD: u32 = 50;
 
-/// Sends so many requests a second to some nodes in turn, however long each takes; gives the longest that any of them waited for
-/// admission, by the gateways' own count.
+/// Sends `LOAD` requests per second to `nodes` in turn, without waiting for responses. Returns the longest admission
+/// wait that the gateways reported.
 async fn longest_wait_ms(cluster: &Cluster, nodes: &[usize], lasts: Duration) -> f64 {
     let began = tokio::time::Instant::now();
     let mut pending = Vec::new();
@@ -24,7 +24,7 @@ async fn longest_wait_ms(cluster: &Cluster, nodes: &[usize], lasts: Duration) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_the_leaders_death_nobody_waits_while_the_load_fits_the_slices() {
+async fn no_request_waits_after_the_leader_dies_while_the_load_fits_the_slices() {
     let limits = |pool: support::Pool| pool.rps(LOAD * 5).tokens_per_sec(LOAD * 5 * 60).concurrent(100);
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", limits).start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
@@ -36,9 +36,11 @@ async fn after_the_leaders_death_nobody_waits_while_the_load_fits_the_slices() {
     assert!(after_ms <= 50.0, "{after_ms} ms");
 }
 
-/// Lets time pass, and gives the longest that this process was late for a tick of a millisecond.
+/// Waits for `lasts`, and returns the longest delay that this process experienced for a 1 ms tick.
 async fn longest_stall_us(lasts: Duration) -> u64 {
-    let (began, mut last, mut longest) = (clock::boot_us(), clock::boot_us(), 0);
+    let began = clock::boot_us();
+    let mut last = clock::boot_us();
+    let mut longest = 0;
     while clock::since(began) < lasts {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let now = clock::boot_us();
@@ -59,7 +61,7 @@ async fn at_the_limit_the_rate_is_admitted_in_full_two_seconds_after_the_leaders
         .flat_map(|client| (0..12).map(move |_| client.clone()))
         .map(|client| tokio::spawn(async move { while client.chat(&sized("m", "x", 60)).await.is_ok() {} }))
         .collect();
-    // The burst is gone.
+    // Wait until the burst capacity is exhausted.
     cluster.upstream.arrived(RATE * 3).await;
     cluster.nodes[leader - 1].kill9().await.unwrap();
     let killed = clock::boot_us();
@@ -69,24 +71,27 @@ async fn at_the_limit_the_rate_is_admitted_in_full_two_seconds_after_the_leaders
     arrivals.sort_unstable();
     let gap_us = arrivals.windows(2).filter(|pair| pair[1] > killed).map(|pair| pair[1] - pair[0]).max().unwrap();
     let later = killed + 2_000_000..killed + 8_000_000;
-    let (passed, full) = (arrivals.iter().filter(|at| later.contains(at)).count(), RATE as usize * 6);
+    let passed = arrivals.iter().filter(|at| later.contains(at)).count();
+    let full = RATE as usize * 6;
     report(&format!("a gap of {} ms; {passed} of {full} from 2 s after the leader's death on", gap_us / 1_000));
-    // On a machine that stands still, so does an election: it has some five steps.
+    // A stalled machine also stalls the election, which takes about five steps.
     assert!(gap_us <= 2_000_000 + 5 * stall_us, "a gap of {gap_us} us, with stalls of {stall_us} us");
     assert!(passed * 100 >= full * 95, "{passed} of {full}");
 }
 
 #[tokio::test]
-async fn the_permits_of_a_dead_node_come_back_when_it_starts_again() {
+async fn the_permits_of_a_dead_node_are_released_when_it_restarts() {
     let ten = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(10));
     let mut cluster = ten.script(Reply::tokens(1).held()).start().await.unwrap();
     let dies = cluster.leader().await.unwrap() % 3 + 1;
     let others: Vec<usize> = (1..=3).filter(|&node| node != dies).collect();
-    let (client, body) = (cluster.clients[dies - 1].clone(), sized("m", "dies", 60));
+    let client = cluster.clients[dies - 1].clone();
+    let body = sized("m", "dies", 60);
     let lost: Vec<_> = (0..4)
         .map(|_| {
             tokio::spawn({
-                let (client, body) = (client.clone(), body.clone());
+                let client = client.clone();
+                let body = body.clone();
                 async move { client.chat(&body).await }
             })
         })
@@ -100,7 +105,7 @@ async fn the_permits_of_a_dead_node_come_back_when_it_starts_again() {
         assert!(request.await.unwrap().is_err());
     }
     cluster.upstream.in_flight(6).await;
-    // What it held stays taken: for each that ends one begins, and no more.
+    // The dead node's permits stay reserved, so exactly one request starts for each request that completes.
     for done in 1..=4 {
         cluster.upstream.release(1);
         cluster.upstream.arrived(10 + done).await;

@@ -14,7 +14,7 @@ pub(crate) struct FarProvider {
 }
 
 impl FarProvider {
-    /// `directives` are added to nginx's `server` block.
+    /// Starts the provider. `directives` are added to nginx's `server` block.
     pub(crate) async fn start(version: HttpVersion, distance: Distance, directives: &str) -> Self {
         let upstream = Upstream::start().await;
         let nginx = Nginx::start(upstream.addr(), version, directives).unwrap();
@@ -22,7 +22,8 @@ impl FarProvider {
         Self { upstream, link, nginx }
     }
 
-    /// A gateway that connects directly. One counted failure opens its circuit breaker for the rest of the test.
+    /// Returns a builder for a gateway that connects directly. One counted failure opens its circuit breaker for the
+    /// rest of the test.
     pub(crate) fn gateway(&self, limits: impl FnOnce(Pool) -> Pool + 'static) -> TestAppBuilder {
         let url = format!("https://{}/v1", self.link.address());
         app()
@@ -33,7 +34,7 @@ impl FarProvider {
             .env("SSL_CERT_FILE", self.nginx.ca_file().to_str().unwrap())
     }
 
-    /// A gateway that connects through a proxy next to the provider, so that CONNECT costs another round trip.
+    /// Starts a gateway that connects through a proxy next to the provider, so that CONNECT costs another round trip.
     pub(crate) async fn gateway_with_proxy(&self, distance: Distance) -> (TestApp, Link) {
         let proxy = Link::at(distance, connect_proxy().await).await.unwrap();
         self.link.set_distance(Distance::default());

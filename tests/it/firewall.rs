@@ -1,4 +1,5 @@
-//! The firewall in front of a scripted upstream: what the upstream reads, what the client gets back, and what a refusal costs.
+//! Tests guardrails in front of a scripted upstream: what the upstream receives, what the client gets back, and what a
+//! rejection costs.
 
 mod agents;
 mod filters;
@@ -26,7 +27,7 @@ async fn set(app: &TestApp, rule: &str, change: Value) {
     assert_eq!(status, 200, "{said}");
 }
 
-/// Asks in a client's dialect.
+/// Sends a request in the client API format `dialect`.
 async fn ask(app: &TestApp, dialect: &str, model: &str, text: &str, stream: bool) -> ChatReply {
     let user = json!([{"role": "user", "content": text}]);
     let (path, body) = match dialect {
@@ -52,9 +53,9 @@ fn sent(app: &TestApp) -> String {
     app.upstream.calls().last().unwrap().json().to_string()
 }
 
-/// Personal data reaches no provider, in any dialect.
+/// Personal data never reaches a provider, in any API format.
 #[tokio::test]
-async fn a_model_reads_stand_ins_and_the_client_gets_its_own_values() {
+async fn a_model_receives_placeholders_and_the_client_gets_the_original_values() {
     let app = start().await;
     set(&app, "email", json!({"mode": "redact"})).await;
     ask(&app, "chat", "m", MAIL, false).await;
@@ -65,7 +66,8 @@ async fn a_model_reads_stand_ins_and_the_client_gets_its_own_values() {
         for model in ["m", "a", "g"] {
             for stream in [false, true] {
                 let reply = ask(&app, dialect, model, &format!("write to {MAIL}"), stream).await;
-                let (text, sent) = (said(&reply), sent(&app));
+                let text = said(&reply);
+                let sent = sent(&app);
                 assert!(sent.contains(&stand_in) && !sent.contains(MAIL), "{dialect} to {model}: {sent}");
                 assert_eq!(reply.status, 200, "{text}");
                 assert!(!text.contains("EMAIL_"), "{dialect} to {model}, stream {stream}: {text}");
@@ -78,16 +80,16 @@ async fn a_model_reads_stand_ins_and_the_client_gets_its_own_values() {
     assert_eq!(row["findings"], "email=redact:1", "{row}");
 }
 
-/// Scenario P1-PROT-001.
+/// Covers scenario P1-PROT-001.
 #[tokio::test]
-async fn a_refusal_names_the_rule_and_costs_nothing() {
+async fn a_rejection_names_the_rule_and_costs_nothing() {
     let app = start().await;
     set(&app, "card", json!({"mode": "enforce", "unreadable": "pass"})).await;
     for dialect in ["chat", "responses", "anthropic", "gemini"] {
         let reply = ask(&app, dialect, "m", &format!("pay with {CARD}"), true).await;
         assert_eq!(reply.status, 400, "{dialect}: {}", said(&reply));
         assert!(
-            said(&reply).contains("firewall_blocked") && said(&reply).contains("`card`"),
+            said(&reply).contains("firewall_blocked") && said(&reply).contains(r#"Guardrail \"card\""#),
             "{dialect}: {}",
             said(&reply)
         );
@@ -104,7 +106,7 @@ async fn a_refusal_names_the_rule_and_costs_nothing() {
 }
 
 #[tokio::test]
-async fn a_rule_ends_a_stream_and_what_came_is_charged() {
+async fn a_rule_ends_a_stream_and_the_received_output_is_charged() {
     let app = start().await;
     set(&app, "card", json!({"mode": "enforce", "unreadable": "pass"})).await;
     app.upstream.set(Reply::tokens(9).text(format!("It is {CARD}, as you know.")));
@@ -121,12 +123,16 @@ async fn a_rule_ends_a_stream_and_what_came_is_charged() {
         assert!(row["charged_tokens"].as_u64() > Some(0), "{row}");
         let whole = ask(&app, dialect, "m", "which card?", false).await;
         assert_eq!(whole.status, 400, "{dialect}: {}", said(&whole));
-        assert!(said(&whole).contains("`card`") && !said(&whole).contains("1111"), "{dialect}: {}", said(&whole));
+        assert!(
+            said(&whole).contains(r#"Guardrail \"card\""#) && !said(&whole).contains("1111"),
+            "{dialect}: {}",
+            said(&whole)
+        );
     }
 }
 
 #[tokio::test]
-async fn a_conversation_that_is_kept_has_the_originals_and_the_database_does_not_show_them() {
+async fn a_stored_conversation_keeps_the_originals_without_exposing_them_in_the_database() {
     let app = start().await;
     set(&app, "email", json!({"mode": "redact"})).await;
     let post = async |body: Value| {
@@ -148,14 +154,14 @@ async fn a_conversation_that_is_kept_has_the_originals_and_the_database_does_not
 }
 
 #[tokio::test]
-async fn numbers_of_tokens_are_read_as_text() {
+async fn token_ids_are_scanned_as_text() {
     let app =
         app().script(Reply::tokens(2)).pool("m", |pool| pool.set("tokenizer", "cl100k_base")).start().await.unwrap();
     set(&app, "email", json!({"mode": "enforce", "unreadable": "refuse"})).await;
-    // Every printable byte is a token of its own, by its place behind the space.
+    // Each printable byte is a separate token, whose ID is the byte's position after the space character.
     let tokens: Vec<u8> = MAIL.bytes().map(|byte| byte - b'!').collect();
     let calm: Vec<u8> = b"hello".iter().map(|byte| byte - b'!').collect();
-    // The upstream makes no embeddings, and says so.
+    // The upstream does not support embeddings, so a request that reaches it returns 404.
     for (tokens, status) in [(json!(tokens), 400), (json!([calm, tokens]), 400), (json!(calm), 404)] {
         let request = app.client.request(Method::POST, "/v1/embeddings").json(&json!({"model": "m", "input": tokens}));
         let reply = app.client.send(request).await.unwrap();
@@ -164,10 +170,10 @@ async fn numbers_of_tokens_are_read_as_text() {
     let picture = json!([{"type": "image_url", "image_url": {"url": "data:image/png;base64,iVBORw0KGgo="}}]);
     let body = json!({"model": "m", "messages": [{"role": "user", "content": picture}]});
     let reply = app.client.send(app.client.request(Method::POST, "/v1/chat/completions").json(&body)).await.unwrap();
-    assert!(reply.status == 400 && said(&reply).contains("cannot read"), "{}", said(&reply));
+    assert!(reply.status == 400 && said(&reply).contains("cannot scan"), "{}", said(&reply));
 }
 
-/// A filter that answers as LiteLLM documents it, and what it was asked.
+/// Starts a mock guardrail that responds as LiteLLM documents. Returns its URL and the requests that it receives.
 async fn guardrail(answer: fn(&Value) -> Value) -> (String, Arc<Mutex<Vec<Value>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -211,7 +217,7 @@ async fn serve(mut socket: TcpStream, answer: fn(&Value) -> Value, seen: Arc<Mut
 }
 
 #[tokio::test]
-async fn a_filter_outside_decides_on_requests_and_where_it_is_told_to_on_answers() {
+async fn an_external_filter_checks_requests_and_if_configured_responses() {
     let app = start().await;
     let (url, asked) = guardrail(|body| {
         let texts = body["texts"].to_string();
@@ -234,7 +240,7 @@ async fn a_filter_outside_decides_on_requests_and_where_it_is_told_to_on_answers
     set(&app, "own", rule).await;
     let reply = ask(&app, "chat", "m", "a weapon", false).await;
     assert!(
-        reply.status == 400 && said(&reply).contains("`own`") && !said(&reply).contains("hunter2"),
+        reply.status == 400 && said(&reply).contains(r#"Guardrail \"own\""#) && !said(&reply).contains("hunter2"),
         "{}",
         said(&reply)
     );
@@ -260,7 +266,7 @@ async fn a_filter_outside_decides_on_requests_and_where_it_is_told_to_on_answers
     let reply = ask(&app, "chat", "m", "hello", true).await;
     assert!(said(&reply).contains("content_filter") && !said(&reply).contains("weapon"), "{}", said(&reply));
 
-    // Nobody listens there.
+    // Nothing listens on this port.
     set(&app, "own", json!({"guardrail": "http://127.0.0.1:1"})).await;
     let reply = ask(&app, "chat", "m", "new words", false).await;
     assert_eq!(reply.status, 503, "{}", said(&reply));
@@ -269,7 +275,7 @@ async fn a_filter_outside_decides_on_requests_and_where_it_is_told_to_on_answers
 }
 
 #[tokio::test]
-async fn what_a_filter_outside_finds_in_a_streamed_answer_is_in_the_usage_row() {
+async fn external_filter_findings_in_a_streamed_response_are_in_the_usage_record() {
     let app = start().await;
     let (url, _) = guardrail(|body| {
         let is_found = body["texts"].to_string().contains("weapon");
@@ -294,7 +300,7 @@ async fn what_a_filter_outside_finds_in_a_streamed_answer_is_in_the_usage_row() 
 }
 
 #[tokio::test]
-async fn a_rule_holds_for_whom_it_is_set() {
+async fn a_rule_applies_to_the_callers_it_is_set_for() {
     let app = start().await;
     let (status, team) = app.client.admin(Method::POST, "/teams", Some(&json!({"name": "research"}))).await.unwrap();
     assert!(status == 200 || status == 201, "{team}");
@@ -308,7 +314,7 @@ async fn a_rule_holds_for_whom_it_is_set() {
 }
 
 #[tokio::test]
-async fn the_time_that_a_filter_takes_is_a_part_of_the_time_until_a_request_may_go() {
+async fn filter_latency_counts_toward_the_admission_time() {
     let app = start().await;
     let (url, _) = guardrail(|_| {
         std::thread::sleep(std::time::Duration::from_millis(300));

@@ -1,4 +1,4 @@
-//! What the firewall found is counted and told: in usage rows, statistics, metrics, and by the webhook.
+//! Tests that guardrail matches are counted and reported in usage records, statistics, metrics and webhook alerts.
 
 use crate::command::done;
 use crate::rig::{app, client_with, sized, until, usage_rows};
@@ -9,7 +9,7 @@ use support::Hook;
 use support::client::chat_body;
 
 #[tokio::test]
-async fn what_rules_found_and_refused_is_counted_and_told() {
+async fn rule_findings_and_rejections_are_counted_and_reported() {
     let hook = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).set("quotas.alert_url", hook.url()).start().await.unwrap();
     let chat = async || app.client.chat(&chat_body("m", "write to ann@example.com", 20)).await.unwrap().status;
@@ -33,7 +33,7 @@ async fn what_rules_found_and_refused_is_counted_and_told() {
 }
 
 #[tokio::test]
-async fn findings_are_told_by_key_and_team() {
+async fn findings_are_reported_by_key_and_team() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "core" }))).await.unwrap();
     let ran = crate::command::gateway(&app.gateway, &["firewall", "set", "email", "monitor"]).await;
@@ -46,6 +46,6 @@ async fn findings_are_told_by_key_and_team() {
     for (by, name) in [("team", "core"), ("key", "app")] {
         let ran = crate::command::gateway(&app.gateway, &["firewall", "stats", "--by", by]).await;
         let shown = crate::command::said(&ran);
-        assert!(shown.contains(&format!("{name}  email  monitor  2         4")), "{shown}");
+        assert!(shown.contains(&format!("{name:<5}  email  monitor  2         4")), "{shown}");
     }
 }

@@ -1,4 +1,5 @@
-//! Rules of the firewall over three nodes: the same on all, also on those that were down, after restarts, and after two changes at once.
+//! Tests that guardrail rules are identical on all three nodes, including on nodes that were down, after restarts, and
+//! after two concurrent changes.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, until};
@@ -15,7 +16,7 @@ async fn three() -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap()
 }
 
-/// The rules as a node shows them.
+/// Returns the rules that a node reports.
 async fn rules(cluster: &Cluster, node: usize) -> Value {
     let (status, rules) = cluster.clients[node - 1].admin(Method::GET, "/firewall", None).await.unwrap();
     assert_eq!(status, 200, "{rules}");
@@ -27,7 +28,7 @@ fn mode(rules: &Value, name: &str) -> String {
     rule.map_or_else(String::new, |rule| rule["modes"][0]["mode"].as_str().unwrap().to_owned())
 }
 
-/// What becomes of a request at a node.
+/// Sends a chat request to a node, and returns the response's status and body.
 async fn says(cluster: &Cluster, node: usize, text: &str) -> (u16, String) {
     let reply = cluster.clients[node - 1].chat(&chat_body("m", text, 20)).await.unwrap();
     (reply.status, reply.json().to_string())
@@ -42,12 +43,12 @@ async fn is_on_all(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn a_rule_holds_on_all_nodes_and_on_one_that_was_down_and_after_restarts() {
+async fn a_rule_applies_on_all_nodes_including_after_downtime_and_restarts() {
     let mut cluster = three().await;
     let set = gateway(&cluster.nodes[0], &["firewall", "set", "email"]).await;
     let text = said(&set);
     assert!(
-        set.status.success() && text.contains("email: monitor") && text.contains("in force on 3 of 3 nodes"),
+        set.status.success() && text.contains("email: monitor") && text.contains("Active on 3 of 3 nodes"),
         "{text}"
     );
     for node in 1..=3 {
@@ -60,15 +61,16 @@ async fn a_rule_holds_on_all_nodes_and_on_one_that_was_down_and_after_restarts()
     let args = ["firewall", "set", "ticket", "enforce", "--pattern", "ACME-[0-9]{4,6}"];
     let refused = gateway(&cluster.nodes[1], &args).await;
     assert!(
-        refused.status.code() == Some(1) && said(&refused).contains("unreadable: must be `pass` or `refuse`"),
+        refused.status.code() == Some(1)
+            && said(&refused).contains("Set `unreadable` (`--unreadable` in the CLI) to `pass` or `refuse`"),
         "{}",
         said(&refused)
     );
     let set = gateway(&cluster.nodes[1], &[&args[..], &["--unreadable", "pass"]].concat()).await;
     let text = said(&set);
-    assert!(set.status.success() && text.contains("in force on 2 of 3 nodes") && text.contains("node 3: "), "{text}");
+    assert!(set.status.success() && text.contains("Active on 2 of 3 nodes") && text.contains("Node 3: "), "{text}");
     cluster.restart(3).await.unwrap();
-    // It never serves by the rules of before.
+    // The node never serves requests with the outdated rules.
     let answer = async {
         loop {
             match says(&cluster, 3, "see ACME-12345").await {
@@ -78,7 +80,10 @@ async fn a_rule_holds_on_all_nodes_and_on_one_that_was_down_and_after_restarts()
         }
     };
     let (status, said) = tokio::time::timeout(PATIENCE, answer).await.unwrap();
-    assert!(status == 400 && said.contains("firewall_blocked") && said.contains("`ticket`"), "{status} {said}");
+    assert!(
+        status == 400 && said.contains("firewall_blocked") && said.contains(r#"Guardrail \"ticket\""#),
+        "{status} {said}"
+    );
     is_on_all(&cluster).await;
     assert_eq!(mode(&rules(&cluster, 3).await, "ticket"), "enforce");
 
@@ -112,7 +117,7 @@ async fn stats_have_masked_examples_of_all_nodes() {
     assert!(stats["examples"][0]["key"].is_string(), "{stats}");
 }
 
-/// The log of the ledger and those of the nodes have none of a rule's words.
+/// Asserts that neither the ledger's log nor the nodes' logs contain the terms that a rule matches.
 async fn nobody_tells_what_rules_look_for(cluster: &Cluster) {
     let mut told: Vec<String> = cluster.nodes.iter().map(GatewayProcess::log).collect();
     let root = cluster.clients[0].with_key(cluster.clients[0].admin_key());
@@ -126,7 +131,7 @@ async fn nobody_tells_what_rules_look_for(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn of_two_changes_at_once_neither_is_lost() {
+async fn neither_of_two_concurrent_changes_is_lost() {
     let cluster = three().await;
     for round in 0..5 {
         let names = [format!("one_{round}"), format!("two_{round}"), format!("three_{round}")];
@@ -145,7 +150,7 @@ async fn of_two_changes_at_once_neither_is_lost() {
     let own = after["rules"].as_array().unwrap().iter().filter(|rule| rule["kind"] == "pattern");
     assert_eq!(own.count(), 15);
 
-    // Whoever names the version that they have read is told of the other one.
+    // A client that specifies the version that it read is notified of the conflicting change.
     let put = |node: usize, name: &str| {
         let path = format!("/firewall/rules/{name}");
         let body = json!({ "mode": "disabled", "version": 15 });
@@ -158,9 +163,9 @@ async fn of_two_changes_at_once_neither_is_lost() {
     assert_eq!(statuses, [200, 412], "{} {}", one.1, other.1);
 }
 
-/// As after a restore, whose backup has none of the rules.
+/// Simulates the state after a restore, because a backup contains none of the rules.
 #[tokio::test]
-async fn rules_that_no_node_has_any_more_are_put_back_or_begun_anew() {
+async fn rules_lost_on_all_nodes_can_be_restored_or_reset() {
     let mut cluster = three().await;
     done(&cluster.nodes[0], &["firewall", "set", "email", "redact"]).await;
     let kept = std::fs::read(cluster.nodes[0].data_dir().join(FILE)).unwrap();
@@ -177,19 +182,19 @@ async fn rules_that_no_node_has_any_more_are_put_back_or_begun_anew() {
         status == 200 && rules["behind"] == json!([1, 2, 3])
     })
     .await;
-    // All of them know that there are rules, and none which.
+    // Every node knows that rules exist, but no node has their content.
     for node in 1..=3 {
         let (status, said) = says(&cluster, node, "hello").await;
-        assert!(status == 503 && said.contains("the firewall cannot check this"), "{status} {said}");
+        assert!(status == 503 && said.contains("Guardrails are temporarily unavailable"), "{status} {said}");
     }
     let refused = gateway(&cluster.nodes[0], &["firewall", "set", "email", "monitor"]).await;
     assert!(
-        refused.status.code() == Some(6) && said(&refused).contains("gateway firewall remove all"),
+        refused.status.code() == Some(6) && said(&refused).contains("gateway guardrail delete all"),
         "{}",
         said(&refused)
     );
 
-    // One has it again, and so have all.
+    // Once one node has the rules again, all nodes receive them.
     cluster.nodes[1].kill9().await.unwrap();
     std::fs::write(cluster.nodes[1].data_dir().join(FILE), &kept).unwrap();
     cluster.restart(2).await.unwrap();
@@ -211,9 +216,9 @@ async fn rules_that_no_node_has_any_more_are_put_back_or_begun_anew() {
     assert_eq!(mode(&rules(&cluster, 1).await, "email"), "disabled");
 }
 
-/// What earlier builds stored is of a lower level: a node that goes back to such a build must not find rules.
+/// Data stored by earlier builds has a lower level. A node that is rolled back to such a build must not find any rules.
 #[tokio::test]
-async fn a_group_has_rules_once_it_was_raised_to_their_level() {
+async fn a_cluster_has_rules_once_it_is_raised_to_their_feature_level() {
     let stored = Stored::all().unwrap().remove(0);
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
@@ -223,10 +228,7 @@ async fn a_group_has_rules_once_it_was_raised_to_their_level() {
     let node = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
     let refused = gateway(&node, &["firewall", "set", "email", "monitor"]).await;
     let text = said(&refused);
-    assert!(
-        refused.status.code() == Some(6) && text.contains("`gateway cluster upgrade finalize` raises it"),
-        "{text}"
-    );
+    assert!(refused.status.code() == Some(6) && text.contains("then run `gateway cluster upgrade finalize`"), "{text}");
     assert!(!data.join(FILE).exists());
     done(&node, &["cluster", "upgrade", "finalize", "--yes"]).await;
     let set = done(&node, &["firewall", "set", "email", "monitor"]).await;

@@ -41,7 +41,8 @@ async fn oversized_first_requests_are_rejected_and_small_ones_are_admitted() {
         ("input_tpm", uncapped("m", &long), "100 input tokens"),
         ("output_tpm", chat_body("m", "hi", 101), "100 output tokens"),
     ] {
-        for (scope, owner) in [("key", "this API key"), ("user", "your user"), ("team", "your team")] {
+        let key = format!("API key \"key-{field}\"");
+        for (scope, owner) in [("key", key.as_str()), ("user", "your user account"), ("team", "your team")] {
             let name = format!("{scope}-{field}");
             let limited = json!({ "name": name, field: 100 });
             let client = if scope == "key" {
@@ -59,7 +60,7 @@ async fn oversized_first_requests_are_rejected_and_small_ones_are_admitted() {
         }
     }
     for model in ["total", "output"] {
-        assert_too_large(&app.client.chat(&chat_body(model, "hi", 101)).await.unwrap(), "this model");
+        assert_too_large(&app.client.chat(&chat_body(model, "hi", 101)).await.unwrap(), &format!("model \"{model}\""));
         assert_eq!(app.client.chat(&uncapped(model, "hi")).await.unwrap().status, 200, "{model}");
     }
     assert_eq!(served(&app.upstream), ["hi"; 20]);
@@ -84,7 +85,7 @@ async fn oversized_first_requests_are_rejected_and_small_ones_are_admitted() {
         ("/v1/responses", json!({ "model": "m", "input": long })),
         ("/v1/completions", json!({ "model": "m", "prompt": long })),
     ] {
-        assert_too_large(&post(&client, path, &body).await, "this API key");
+        assert_too_large(&post(&client, path, &body).await, "API key \"others\"");
     }
     let line = |id, text| json!({ "custom_id": id, "method": "POST", "url": "/v1/chat/completions", "body": uncapped("m", text) });
     let batch = create(&client, &format!("{}\n{}\n", line("long", &long), line("short", "hi"))).await;
@@ -101,12 +102,12 @@ async fn a_lowered_limit_applies_to_the_next_request_and_to_queued_ones() {
     let running = begin(&client, sized("m", "running", 500), &[]);
     app.upstream.in_flight(1).await;
     done(&app.gateway, &["key", "update", "lowered", "--tpm", "100"]).await;
-    assert_too_large(&client.chat(&sized("m", "next", 500)).await.unwrap(), "this API key");
+    assert_too_large(&client.chat(&sized("m", "next", 500)).await.unwrap(), "API key \"lowered\"");
 
     let queued = begin(&app.client, sized("m", "queued", 500), &[]);
     waiting(&app.client, 1).await;
     app.client.set_pool("m", &json!({ "tokens_per_min": 100 })).await.unwrap();
-    assert_too_large(&queued.await.unwrap(), "this model");
+    assert_too_large(&queued.await.unwrap(), "model \"m\"");
     app.upstream.open();
     assert_eq!(running.await.unwrap().status, 200);
     assert_eq!(app.client.chat(&sized("m", "fits", 100)).await.unwrap().status, 200);

@@ -1,4 +1,5 @@
-//! A provider's 403: the client's own business, until several clients get it and nobody is served.
+//! Tests that a provider's 403 is treated as specific to the client, until several clients receive it and no request
+//! succeeds.
 
 use crate::rig::{app, client_with};
 use serde_json::json;
@@ -6,7 +7,7 @@ use support::client::chat_body;
 use support::{Act, Reply};
 
 #[tokio::test]
-async fn a_403_passes_to_its_client_until_three_callers_have_it_and_nobody_is_served() {
+async fn a_403_is_passed_through_until_three_callers_get_it_and_no_request_succeeds() {
     let said = r#"{"error":{"message":"upstream-key may not use this model","type":"x","code":"not_yours"}}"#;
     let refusal = Reply { act: Act::Status { status: 403, body: Some(said.into()) }, ..Reply::default() };
     let app = app().pool("m", |pool| pool).set("circuit.failures", 1).start().await.unwrap();
@@ -20,7 +21,7 @@ async fn a_403_passes_to_its_client_until_three_callers_have_it_and_nobody_is_se
     for (step, (caller, expected)) in [
         (0, own),
         (1, own),
-        // Whoever is served shows that the key is good.
+        // A successful request shows that the provider API key is valid.
         (1, served),
         (2, own),
         (0, own),
@@ -41,12 +42,12 @@ async fn a_403_passes_to_its_client_until_three_callers_have_it_and_nobody_is_se
             assert!(body.contains("*** may not use this model"), "{body}");
         }
         if expected == refused {
-            // The ledger hears of it in a moment.
+            // The ledger records the failure after a short delay.
             crate::rig::until(async || {
                 app.client.admin(reqwest::Method::GET, "/circuits/m", None).await.unwrap().1["state"] == "open"
             })
             .await;
         }
     }
-    assert!(app.gateway.log().contains("the provider refuses the key of this target"), "{}", app.gateway.log());
+    assert!(app.gateway.log().contains("the provider rejected this target's API key"), "{}", app.gateway.log());
 }

@@ -1,4 +1,5 @@
-//! What the document that the project came from promises by name: its configuration file, its targets of `make`.
+//! Tests the items that the project's founding document explicitly promises: its configuration file and its `make`
+//! targets.
 
 use crate::rig::{GATEWAYD, PATIENCE};
 use serde_json::Value;
@@ -15,7 +16,7 @@ fn said(ran: &Output) -> String {
 }
 
 #[tokio::test]
-async fn a_node_starts_with_the_first_configuration_file_as_it_stands() {
+async fn a_node_starts_with_the_original_configuration_file_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("dev")).unwrap();
     std::fs::copy(root().join("tests/it/input/first_gateway.ini"), dir.path().join("dev/gateway.ini")).unwrap();
@@ -29,7 +30,7 @@ async fn a_node_starts_with_the_first_configuration_file_as_it_stands() {
 }
 
 #[test]
-fn make_has_and_lists_every_target_of_the_document() {
+fn make_defines_and_lists_every_documented_target() {
     let make = |args: &[&str]| Command::new("make").args(args).current_dir(root()).output().unwrap();
     let listed = said(&make(&[]));
     for target in ["start", "d-start", "check", "gfr", "bt", "db-migrate", "test"] {
@@ -39,27 +40,28 @@ fn make_has_and_lists_every_target_of_the_document() {
     }
 }
 
-/// What `make gfr` runs once everything is built.
+/// Tests the script that `make gfr` runs after the build.
 #[tokio::test]
-async fn a_forced_restart_ends_the_gateway_of_before_and_starts_another() {
+async fn a_forced_restart_stops_the_previous_gateway_and_starts_a_new_one() {
     let dir = tempfile::tempdir().unwrap();
     let restart = async || {
         let mut script = tokio::process::Command::new("sh");
         script.arg(root().join("config/dev/restart.sh")).env("BIN", Path::new(GATEWAYD).parent().unwrap());
         script.env("DATA", dir.path()).env("LISTEN", "127.0.0.1:0");
-        // What goes on behind the shell holds its output open.
+        // The background process keeps the shell's output open.
         let status = tokio::time::timeout(PATIENCE, script.stdout(std::process::Stdio::null()).status()).await;
         assert!(status.unwrap().unwrap().success());
         let ready: Value = serde_json::from_slice(&std::fs::read(dir.path().join("ready.json")).unwrap()).unwrap();
         ready["pid"].as_u64().unwrap()
     };
-    let (first, second) = (restart().await, restart().await);
+    let first = restart().await;
+    let second = restart().await;
     assert!(first != second && !is_running(first) && is_running(second), "{first} {second}");
     assert!(Command::new("kill").args(["-9", &second.to_string()]).status().unwrap().success());
 }
 
 fn is_running(pid: u64) -> bool {
-    // One that has ended and that nobody has waited for is there, too.
+    // A process that has exited but has not been reaped is also listed in `/proc`.
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     status.contains("State:") && !status.contains("State:\tZ")
 }
@@ -67,7 +69,8 @@ fn is_running(pid: u64) -> bool {
 #[tokio::test]
 async fn a_database_is_migrated_before_the_first_node_starts() {
     let server = PostgresServer::start().unwrap();
-    let (url, dir) = (server.create("early").unwrap(), tempfile::tempdir().unwrap());
+    let url = server.create("early").unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let migrate = |url: &str| {
         let mut command = Command::new(GATEWAYD);
         command.args(["migrate", "--env", "dev"]).current_dir(root()).env("TOKLIGENCE_NODE__DATA_DIR", dir.path());

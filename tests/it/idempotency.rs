@@ -1,5 +1,6 @@
-//! Idempotency keys over three nodes: one request answers under each, whichever node its retries reach, and is paid for once.
-//! The upstream counts.
+//! Tests idempotency keys across three nodes, using the upstream's request count.
+//!
+//! Only one request is executed and charged per idempotency key, whichever node its retries reach.
 
 use crate::rig::{GATEWAYD, PATIENCE, begin, until, usage_rows};
 use reqwest::Method;
@@ -36,7 +37,7 @@ fn conflict() -> (u16, String) {
 }
 
 #[tokio::test]
-async fn a_retry_on_any_node_has_the_first_answer_and_is_charged_once() {
+async fn a_retry_on_any_node_gets_the_first_response_and_is_charged_once() {
     let cluster = three().await;
     let first = ask(&cluster.clients[0], "a", &hello()).await;
     assert_eq!((first.status, first.header("x-tokligence-replay-of")), (200, ""));
@@ -48,7 +49,7 @@ async fn a_retry_on_any_node_has_the_first_answer_and_is_charged_once() {
         assert_eq!(again.header("content-type"), first.header("content-type"));
     }
     assert_eq!(cluster.upstream.stats().requests, 1);
-    // A stream comes again as it came, event by event.
+    // A stream is replayed exactly, event by event.
     let streams =
         async |client: &GatewayClient| client.open_stream(&hello(), &[(KEY, "b")]).await.unwrap().finish().await;
     let first = streams(&cluster.clients[1]).await;
@@ -59,14 +60,14 @@ async fn a_retry_on_any_node_has_the_first_answer_and_is_charged_once() {
         assert_eq!(again.header("content-type"), first.header("content-type"));
     }
     assert_eq!(cluster.upstream.stats().requests, 2);
-    // Another caller's key of the same name is another key.
+    // Idempotency keys are scoped to the caller, so the same value from another caller is a different key.
     let other = cluster.clients[2].create_key(&json!({"name": "other"})).await.unwrap();
     assert_eq!(ask(&cluster.clients[2].with_key(&other), "a", &hello()).await.header("x-tokligence-replay-of"), "");
     assert_eq!(usage_rows(&cluster.clients[0], 3).await.len(), 3);
 }
 
 #[tokio::test]
-async fn another_request_under_the_same_key_is_refused_in_the_callers_dialect() {
+async fn a_different_request_with_the_same_key_is_rejected_in_the_client_dialect() {
     let cluster = three().await;
     assert_eq!(ask(&cluster.clients[0], "a", &hello()).await.status, 200);
     let other = ask(&cluster.clients[1], "a", &chat_body("m", "something else", 50)).await;
@@ -81,7 +82,7 @@ async fn another_request_under_the_same_key_is_refused_in_the_callers_dialect() 
 }
 
 #[tokio::test]
-async fn retries_wait_for_the_request_that_runs_even_when_its_client_has_left() {
+async fn retries_wait_for_the_running_request_even_after_its_client_disconnects() {
     let cluster = three().await;
     cluster.upstream.set(Reply::tokens(5).held());
     let headers = [(KEY, "a".to_owned())];
@@ -89,7 +90,7 @@ async fn retries_wait_for_the_request_that_runs_even_when_its_client_has_left() 
     cluster.upstream.arrived(1).await;
     first.abort();
     let retries: Vec<_> = cluster.clients.iter().map(|client| begin(client, hello(), &headers)).collect();
-    // None of them is answered, or goes to the upstream, while the first runs.
+    // No retry gets a response or reaches the upstream while the first request is running.
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(retries.iter().all(|retry| !retry.is_finished()));
     cluster.upstream.open();
@@ -102,7 +103,7 @@ async fn retries_wait_for_the_request_that_runs_even_when_its_client_has_left() 
     assert!(bodies.iter().all(|body| *body == bodies[0]));
     assert_eq!(cluster.upstream.stats().requests, 1);
 
-    // A stream whose client leaves in the middle is read to its end.
+    // A stream is read to its end even if its client disconnects partway through.
     cluster.upstream.set(Reply::tokens(10).chunk_delay(Duration::from_millis(50)));
     let mut left = cluster.clients[1].open_stream(&hello(), &[(KEY, "b")]).await.unwrap();
     assert!(left.next().await.unwrap().is_some());
@@ -115,7 +116,7 @@ async fn retries_wait_for_the_request_that_runs_even_when_its_client_has_left() 
 }
 
 #[tokio::test]
-async fn a_failure_that_cost_nothing_frees_the_key_and_one_that_did_is_the_answer() {
+async fn a_free_failure_releases_the_key_and_a_charged_failure_is_replayed() {
     let cluster = three().await;
     for failure in [Reply::status(500), Reply::too_many(1), Reply::status(400)] {
         let status = cluster.upstream.stats().requests;
@@ -126,7 +127,7 @@ async fn a_failure_that_cost_nothing_frees_the_key_and_one_that_did_is_the_answe
         until(async || ask(&cluster.clients[1], &key, &hello()).await.status == 200).await;
     }
     let before = cluster.upstream.stats().requests;
-    // What the upstream made of it is unknown, and charged in full.
+    // The outcome at the upstream is unknown, so the request is charged in full.
     cluster.upstream.set(Reply::hang());
     let late = ask(&cluster.clients[0], "late", &hello()).await;
     assert_eq!(told(&late), (504, "upstream_timeout".to_owned()));
@@ -138,7 +139,7 @@ async fn a_failure_that_cost_nothing_frees_the_key_and_one_that_did_is_the_answe
 }
 
 #[tokio::test]
-async fn an_answer_outlives_its_node_and_is_unknown_while_that_is_gone() {
+async fn a_response_survives_a_node_restart_and_is_unknown_while_the_node_is_down() {
     let mut cluster = three().await;
     let whole = ask(&cluster.clients[0], "whole", &hello()).await;
     assert_eq!(whole.status, 200);
@@ -151,7 +152,7 @@ async fn an_answer_outlives_its_node_and_is_unknown_while_that_is_gone() {
     assert!(cut.await.is_err(), "its client saw the connection break");
     assert_eq!(told(&waits.await.unwrap()), conflict());
     cluster.upstream.set(Reply::tokens(5));
-    // The others elect, if they have to.
+    // Wait for the remaining nodes to elect a leader, if necessary.
     until(async || ask(&cluster.clients[1], "new", &hello()).await.status == 200).await;
     for key in ["whole", "cut"] {
         assert_eq!(told(&ask(&cluster.clients[2], key, &hello()).await), conflict());

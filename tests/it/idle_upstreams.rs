@@ -1,4 +1,4 @@
-//! Providers close connections that were idle. A request that crosses such a close has reached nobody.
+//! Tests providers that close idle connections. A request that races with such a close has not reached the provider.
 
 use crate::rig::{app, idle, usage_rows};
 use reqwest::Method;
@@ -9,9 +9,10 @@ use tokio::net::{TcpListener, TcpStream};
 
 const ANSWER: &str = r#"{"id":"c","object":"chat.completion","created":1,"model":"m","choices":[{"index":0,"message":{"role":"assistant","content":"fine"},"finish_reason":"stop"}],"usage":{"prompt_tokens":10,"completion_tokens":5,"total_tokens":15}}"#;
 
-/// Reads one request; nothing when the connection ends before it.
+/// Reads one request. Returns `None` if the connection closes first.
 async fn request(stream: &mut TcpStream) -> Option<()> {
-    let (mut all, mut piece) = (Vec::new(), [0; 4_096]);
+    let mut all = Vec::new();
+    let mut piece = [0; 4_096];
     while !all.ends_with(b"}") {
         match stream.read(&mut piece).await {
             Ok(read @ 1..) => all.extend_from_slice(&piece[..read]),
@@ -21,7 +22,8 @@ async fn request(stream: &mut TcpStream) -> Option<()> {
     Some(())
 }
 
-/// Answers one request on each connection, and closes it when the next one has come.
+/// Starts a provider that responds to one request per connection, and closes the connection when the next request
+/// arrives.
 async fn provider() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/v1", listener.local_addr().unwrap());
@@ -42,7 +44,7 @@ async fn provider() -> String {
 }
 
 #[tokio::test]
-async fn a_request_that_crosses_the_close_of_an_idle_connection_is_sent_again_and_charged_once() {
+async fn a_request_that_races_an_idle_connection_close_is_retried_and_charged_once() {
     let url = provider().await;
     let app = app().pool("m", move |pool| pool.set("base_url", url.as_str())).script(Reply::status(500));
     let app = app.start().await.unwrap();
@@ -51,7 +53,8 @@ async fn a_request_that_crosses_the_close_of_an_idle_connection_is_sent_again_an
         assert_eq!(reply.status, 200, "{}", reply.text());
     }
     idle(&app.client).await;
-    // The first finds none idle; each later one meets a close, which costs nothing, and goes over a new connection.
+    // The first request finds no idle connection. Each later request hits a closed connection, which costs nothing, and
+    // is retried on a new connection.
     let rows = usage_rows(&app.client, 15).await;
     let ended = |status: &str| {
         let rows = rows.iter().filter(|row| row["status"] == status);

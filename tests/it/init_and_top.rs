@@ -1,4 +1,4 @@
-//! `gateway init` and `gateway top` against real nodes.
+//! Tests `gateway init` and `gateway top` against real nodes.
 
 use crate::command::{run as gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, begin, sized, waiting};
@@ -6,11 +6,12 @@ use serde_json::Value;
 use support::Reply;
 
 #[tokio::test]
-async fn top_shows_leader_use_and_who_waits() {
+async fn top_shows_the_leader_usage_and_queued_callers() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let held: Vec<_> = (0..3).map(|_| begin(&app.client, sized("m", "x", 50), &[])).collect();
     waiting(&app.client, 2).await;
-    let (endpoint, key) = (app.gateway.base_url(), app.gateway.admin_key().unwrap());
+    let endpoint = app.gateway.base_url();
+    let key = app.gateway.admin_key().unwrap();
     // One endpoint that is down does not hide the others.
     let endpoints = format!("{endpoint},http://127.0.0.1:1");
     let args = ["top", "--once", "--endpoint", &endpoints, "--admin-key", &key];
@@ -30,9 +31,10 @@ async fn top_shows_leader_use_and_who_waits() {
 }
 
 #[tokio::test]
-async fn the_version_gate_is_shown_and_opens_only_to_what_every_build_knows() {
+async fn the_version_gate_is_shown_and_rises_only_to_a_level_all_builds_support() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    let (endpoint, key) = (app.gateway.base_url(), app.gateway.admin_key().unwrap());
+    let endpoint = app.gateway.base_url();
+    let key = app.gateway.admin_key().unwrap();
     let upgrade = |what: &'static str| {
         let args =
             [vec!["cluster", "upgrade", what, "--output", "json"], vec!["--endpoint", &endpoint, "--admin-key", &key]]
@@ -45,14 +47,16 @@ async fn the_version_gate_is_shown_and_opens_only_to_what_every_build_knows() {
     assert_eq!(status["level"], status["nodes"][0]["level"]);
     let refused = upgrade("finalize").await;
     assert_eq!(refused.status.code(), Some(6), "{}", said(&refused));
-    assert!(said(&refused).contains("node 1 has a build of no higher one"), "{}", said(&refused));
+    assert!(said(&refused).contains("the highest level that node 1 supports"), "{}", said(&refused));
 }
 
 #[tokio::test]
-async fn init_writes_a_file_that_a_node_starts_with_and_no_second_one() {
+async fn init_writes_a_working_configuration_file_only_once() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, data) = (dir.path().join("conf/gateway.toml"), dir.path().join("data"));
-    let (file, data_dir) = (file.to_str().unwrap(), data.to_str().unwrap());
+    let file = dir.path().join("conf/gateway.toml");
+    let data = dir.path().join("data");
+    let file = file.to_str().unwrap();
+    let data_dir = data.to_str().unwrap();
     let init = ["init", "--file", file, "--data-dir", data_dir, "--listen", "127.0.0.1:0"];
     let ran = gateway(&init).await;
     assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
@@ -60,7 +64,7 @@ async fn init_writes_a_file_that_a_node_starts_with_and_no_second_one() {
     assert_eq!(gateway(&init).await.status.code(), Some(6));
 
     let mut node = tokio::process::Command::new(GATEWAYD);
-    // As systemd starts it.
+    // Start the node as systemd does.
     let told = dir.path().join("told");
     let socket = std::os::unix::net::UnixDatagram::bind(&told).unwrap();
     let node = node.env("NOTIFY_SOCKET", &told);
@@ -85,7 +89,7 @@ async fn init_writes_a_file_that_a_node_starts_with_and_no_second_one() {
     let status = gateway(&[&["cluster", "status"], &of_node[..]].concat()).await;
     assert_eq!(status.status.code(), Some(0), "{}", said(&status));
 
-    // A node that joins gets an id that was never used, and the same admin key.
+    // A joining node gets an unused ID and the same admin key.
     let second = dir.path().join("second/gateway.toml");
     let join =
         ["init", "--join", "--file", second.to_str().unwrap(), "--peer-listen", "127.0.0.1:7999", "--output", "json"];
@@ -94,7 +98,7 @@ async fn init_writes_a_file_that_a_node_starts_with_and_no_second_one() {
     let joins: Value = serde_json::from_slice(&joins.stdout).unwrap();
     assert!(joins["node_id"].as_u64().unwrap() > 1);
     assert_eq!(std::fs::read_to_string(dir.path().join("second/admin-key")).unwrap().trim(), key.trim());
-    // A certificate says for which node it is.
+    // A certificate identifies the node that it was issued for.
     let files = support::CertificateFiles::within(dir.path());
     support::Authority::new().unwrap().write(dir.path(), 4).unwrap();
     let [cert, tls_key, ca] = [&files.cert, &files.key, &files.ca].map(|file| file.to_str().unwrap());
@@ -105,7 +109,7 @@ async fn init_writes_a_file_that_a_node_starts_with_and_no_second_one() {
     assert_eq!(joins["node_id"], 4);
     node.kill().await.unwrap();
 
-    // What the node would refuse is not written.
+    // A configuration that the node would reject is not written.
     let wrong = dir.path().join("wrong/gateway.toml");
     let ran = gateway(&["init", "--file", wrong.to_str().unwrap(), "--listen", "nowhere"]).await;
     assert_eq!(ran.status.code(), Some(2), "{}", said(&ran));
@@ -114,9 +118,13 @@ async fn init_writes_a_file_that_a_node_starts_with_and_no_second_one() {
         ["init", "--file", wrong.to_str().unwrap(), "--id", "5", "--join", "--key", tls_key, "--ca", ca, "--cert"];
     let ran = gateway(&[&init[..], &[cert]].concat()).await;
     assert_eq!(ran.status.code(), Some(2), "{}", said(&ran));
-    assert!(said(&ran).contains("does not name node-5") && !wrong.exists(), "{}", said(&ran));
+    assert!(said(&ran).contains("was not issued for node-5") && !wrong.exists(), "{}", said(&ran));
     // The file may be meant for another machine.
     let ran = gateway(&[&init[..], &["elsewhere.pem"]].concat()).await;
     assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
-    assert!(said(&ran).contains("warning: ") && said(&ran).contains("elsewhere.pem is not here"), "{}", said(&ran));
+    assert!(
+        said(&ran).contains("Warning: ") && said(&ran).contains("elsewhere.pem does not exist on this machine"),
+        "{}",
+        said(&ran)
+    );
 }

@@ -1,5 +1,7 @@
-//! What must not hurt: requests that are broken, too large, too slow or not HTTP at all, and upstreams that hang, lie or
-//! send garbage. Each gets a proper refusal or a closed connection, and when all are through nothing is left of them.
+//! Tests resilience to requests that are malformed, too large, too slow or not HTTP, and to upstreams that hang, report
+//! false data or send garbage.
+//!
+//! Each case ends in a proper rejection or a closed connection, and no resources are leaked once all cases have run.
 
 mod cases;
 mod upstreams;
@@ -10,44 +12,46 @@ use serde_json::Value;
 use std::time::Duration;
 use support::{RawConn, RawReply, TestApp};
 
-/// How one case is sent.
+/// The way in which a test case is sent.
 pub(crate) enum Send {
-    /// At once.
+    /// Sends all bytes at once.
     Bytes(Vec<u8>),
-    /// At once, then the sending side is closed.
+    /// Sends all bytes at once, and then closes the write side of the connection.
     Closed(Vec<u8>),
-    /// The head, then this piece so many times, until the gateway answers.
+    /// Sends the head, and then repeats the chunk up to the given number of times, until the gateway responds.
     Pour(Vec<u8>, Vec<u8>, usize),
-    /// The head, then one byte after the other with pauses between them, until the gateway answers.
+    /// Sends the head, and then single bytes with pauses between them, until the gateway responds.
     Drip(Vec<u8>),
 }
 
-/// What must come back.
+/// The expected outcome of a test case.
 #[derive(Clone, Debug)]
 pub(crate) enum Expect {
-    /// An answer.
+    /// A successful response.
     Served,
-    /// OpenAI's envelope: status, `code`, `param`; empty is null.
+    /// An OpenAI error with the given status, `code` and `param`. An empty string means null.
     Openai(u16, &'static str, &'static str),
-    /// Anthropic's envelope: status and `type`.
+    /// An Anthropic error with the given status and `type`.
     Anthropic(u16, &'static str),
-    /// Gemini's envelope: status and `status`.
+    /// A Gemini error with the given HTTP status and `status` field.
     Gemini(u16, &'static str),
-    /// The admin routes' envelope: status and `code`.
+    /// An admin API error with the given status and `code`.
     Admin(u16, &'static str),
-    /// What is no HTTP the gateway can read: this status without a body, then a closed connection.
+    /// The given status without a body, followed by a closed connection. Applies to input that the gateway cannot parse
+    /// as HTTP.
     Bare(u16),
-    /// A closed connection, and nothing else.
+    /// A closed connection without a response.
     Closed,
-    /// Either of both: who half closes may be taken for gone, unless the answer was faster.
+    /// Either a successful response or a closed connection. A client that half-closes may be treated as disconnected,
+    /// unless the response is sent first.
     ServedOrClosed,
-    /// A stream that breaks off with an error event of this code.
+    /// A stream that is interrupted by an error event with the given code.
     BrokenStream(&'static str),
-    /// What the upstream said, with its status and headers.
+    /// The upstream's own response, with the given status and headers.
     Passed(u16, &'static [(&'static str, &'static str)]),
 }
 
-/// One line of the table.
+/// One entry in the table of test cases.
 pub(crate) struct Case {
     pub(crate) name: &'static str,
     pub(crate) send: Send,
@@ -58,10 +62,11 @@ pub(crate) fn case(name: &'static str, bytes: Vec<u8>, expect: Expect) -> Case {
     Case { name, send: Send::Bytes(bytes), expect }
 }
 
-/// Sends a case and gives what came back, and whether the connection was closed behind it.
+/// Sends a test case. Returns the response, if any, and the connection, so that the caller can check whether it was
+/// closed.
 async fn exchange(address: &str, send: &Send) -> (Option<RawReply>, RawConn) {
     let mut conn = RawConn::open(address).await.unwrap();
-    // A gateway that has answered already may close while the rest is still being sent.
+    // Ignore write errors. A gateway that has already responded may close the connection while the rest is being sent.
     match send {
         Send::Bytes(bytes) => {
             let _ = conn.send(bytes).await;
@@ -101,7 +106,8 @@ async fn check(address: &str, case: &Case) -> Result<(), String> {
 }
 
 fn judge(expect: &Expect, reply: &RawReply) -> Result<(), String> {
-    let (body, status) = (reply.json(), reply.status);
+    let body = reply.json();
+    let status = reply.status;
     let error = &body["error"];
     let (seen, wanted) = match *expect {
         Expect::Served | Expect::ServedOrClosed => {
@@ -149,7 +155,7 @@ fn same<T: PartialEq + std::fmt::Debug>(seen: T, wanted: T) -> Result<(), String
     if seen == wanted { Ok(()) } else { Err(format!("{seen:?}, not {wanted:?}")) }
 }
 
-/// A gateway with little patience, small bounds, and four permits.
+/// Starts a gateway with short timeouts, small size limits and four concurrency permits.
 async fn impatient() -> TestApp {
     let pool = |pool: support::Pool| pool.concurrent(4).tokens_per_sec(10_000_000).burst_tokens(10_000_000);
     let app = app().pool("m", pool).pool("wild-*", |pool| pool).script(upstreams::script());
@@ -167,7 +173,7 @@ async fn impatient() -> TestApp {
 }
 
 #[tokio::test]
-async fn bad_input_is_refused_properly_and_leaves_nothing_behind() {
+async fn bad_input_is_rejected_properly_and_leaks_nothing() {
     let app = impatient().await;
     let wire = Wire { key: app.client.key().to_owned() };
     let table: Vec<Case> = [
@@ -181,7 +187,8 @@ async fn bad_input_is_refused_properly_and_leaves_nothing_behind() {
     .flatten()
     .collect();
     assert!(table.len() >= 100, "{}", table.len());
-    // Twice, so that what grows with each bad request shows; the first time is for buffers that stay.
+    // Run the table twice to detect memory that grows with each bad request. The first pass allocates the long-lived
+    // buffers.
     let mut problems = Vec::new();
     let mut resident = Vec::new();
     for _ in 0..2 {
@@ -197,7 +204,7 @@ async fn bad_input_is_refused_properly_and_leaves_nothing_behind() {
     report(&format!("{} cases of bad input, twice; resident {} MB, then {} MB", table.len(), resident[0], resident[1]));
     assert!(resident[1] < resident[0] + 32 && resident[1] < 300, "{resident:?} MB");
 
-    // Every permit is there: four run at once, the fifth would wait.
+    // No permit has leaked: four requests run concurrently, and a fifth would wait.
     app.upstream.set(support::Reply::tokens(1).held_at("after"));
     let four: Vec<_> = (0..4).map(|i| begin(&app.client, sized("m", &format!("after {i}"), 100), &[])).collect();
     app.upstream.in_flight(4).await;
@@ -207,7 +214,7 @@ async fn bad_input_is_refused_properly_and_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn garbage_behind_a_request_does_not_hurt_its_answer() {
+async fn garbage_after_a_request_does_not_affect_its_response() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(support::Reply::tokens(2)).start().await.unwrap();
     let wire = Wire { key: app.client.key().to_owned() };
     for garbage in ["\0\0\0\r\n\r\n", "POST /v1/chat/completions HTTP/1.1\r\nContent-Length: x\r\n\r\n"] {
@@ -222,7 +229,7 @@ async fn garbage_behind_a_request_does_not_hurt_its_answer() {
         };
         tokio::time::timeout(PATIENCE, answered).await.unwrap();
     }
-    // Two proper requests in one go are two answers, in order.
+    // Two valid pipelined requests get two responses, in order.
     let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
     conn.send(&wire.chat("").repeat(2)).await.unwrap();
     for _ in 0..2 {
@@ -235,7 +242,7 @@ async fn garbage_behind_a_request_does_not_hurt_its_answer() {
 #[tokio::test]
 async fn a_client_that_does_not_read_loses_its_permit_to_the_next() {
     let app = app().pool("m", |pool| pool.concurrent(1)).set("http.write_timeout_ms", 500);
-    // Far more than sockets hold.
+    // The response is far larger than the socket buffers.
     let flood = support::Reply { tokens_per_chunk: 10_000, ..support::Reply::tokens(10_000_000) };
     let app = app.script(flood).start().await.unwrap();
     let wire = Wire { key: app.client.key().to_owned() };
@@ -249,7 +256,7 @@ async fn a_client_that_does_not_read_loses_its_permit_to_the_next() {
 }
 
 #[tokio::test]
-async fn clients_that_vanish_at_any_point_leave_nothing_behind() {
+async fn clients_that_disconnect_at_any_point_leak_nothing() {
     let app = app().pool("m", |pool| pool.concurrent(4)).set("upstream.cancel_grace_ms", 50);
     let slow = support::Reply { chunk_delay_ms: 2, ..support::Reply::tokens(10) };
     let app = app.script(slow).start().await.unwrap();
@@ -257,7 +264,7 @@ async fn clients_that_vanish_at_any_point_leave_nothing_behind() {
     let request = wire.chat(r#","stream":true"#);
     for i in 0..120_usize {
         let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
-        // The first half go within their request, the others within the answer.
+        // The first half of the clients disconnect during the request, and the rest during the response.
         let sent = if i < 60 { request.len() * i / 60 } else { request.len() };
         conn.send(&request[..sent]).await.unwrap();
         if i >= 60 {

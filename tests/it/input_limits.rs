@@ -1,8 +1,8 @@
 //! One request has a bounded cost: structure over a limit is rejected before it is parsed, and large real requests are still served.
 
 use crate::batches;
-use crate::people::done;
 use crate::rig::{app, client_with, idle};
+use crate::user_management::done;
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{ChatReply, GatewayClient};
@@ -24,7 +24,7 @@ fn assert_rejected(reply: &ChatReply, status: u16, message: &str) {
 #[tokio::test]
 async fn requests_over_a_limit_are_rejected_and_large_real_requests_are_served() {
     let app = app().pool("m", |pool| pool).pool("claude", |pool| pool.set("dialect", "anthropic"));
-    let embeddings = crate::kinds::provider::Provider::start().await.url;
+    let embeddings = crate::endpoint_types::provider::Provider::start().await.url;
     let app = app.pool("tokens", move |pool| pool.set("base_url", embeddings));
     let app = app.set("http.max_bodies_mb", 128).start().await.unwrap();
     let client = &app.client;

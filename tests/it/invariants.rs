@@ -1,10 +1,10 @@
-//! Invariants that docs/architecture.md names, with the exceptions that it names.
+//! Checks the invariants listed in `docs/architecture.md`, allowing for the exceptions documented there.
 
-use crate::circles::uses_of;
+use crate::module_cycles::uses_of;
 use crate::tidy::{files, is_test};
 use std::collections::BTreeSet;
 
-/// The files below these folders whose own code, tests and comments aside, has such a line.
+/// Returns the files under `folders` that have a line matching `is_such`, ignoring tests and comments.
 fn files_with(folders: &[&str], is_such: fn(&str) -> bool) -> BTreeSet<String> {
     let own = files(&[".rs"]).into_iter().filter(|(path, _)| !is_test(path));
     let own = own.filter(|(path, _)| folders.iter().any(|folder| path.starts_with(folder)));
@@ -20,14 +20,25 @@ fn named(names: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_environment_is_read_where_that_is_said() {
-    let readers =
-        files_with(&["api/", "dialects/", "engine/", "ledger/", "node/", "operator/", "proto/", "store/"], |line| {
-            line.contains("env::var")
-        });
+fn the_environment_is_read_only_where_documented() {
+    let readers = files_with(
+        &[
+            "api/",
+            "crates/core/dialects/",
+            "crates/serving/engine/",
+            "crates/core/ledger/",
+            "node/",
+            "crates/admin/admin/",
+            "proto/",
+            "crates/platform/store/",
+        ],
+        |line| line.contains("env::var"),
+    );
     let known = [
-        "store/src/config/secret.rs",
-        "engine/src/upstream/proxy.rs",
+        "crates/platform/store/src/config/secret.rs",
+        "crates/serving/engine/src/upstream/proxy.rs",
+        // Compiled only in tests.
+        "node/src/bin/gateway/docs.rs",
         "node/src/bin/gateway/import/source.rs",
         "node/src/daemon.rs",
         "node/src/daemon/dev.rs",
@@ -38,13 +49,13 @@ fn the_environment_is_read_where_that_is_said() {
 }
 
 #[test]
-fn a_dialect_knows_no_other_vendors() {
-    let uses = uses_of("dialects/src/");
+fn a_dialect_does_not_depend_on_other_vendors() {
+    let uses = uses_of("crates/core/dialects/src/");
     for (dialect, others) in [
         ("openai", ["anthropic", "gemini", "responses"]),
         ("anthropic", ["openai", "gemini", "responses"]),
         ("gemini", ["openai", "anthropic", "responses"]),
-        // OpenAI's second one shares readers and writers with its first.
+        // OpenAI's Responses format shares readers and writers with its Chat Completions format.
         ("responses", ["anthropic", "gemini", "embed"]),
     ] {
         let known: Vec<_> = others.into_iter().filter(|&other| uses[dialect].contains(other)).collect();
@@ -55,7 +66,7 @@ fn a_dialect_knows_no_other_vendors() {
 #[test]
 fn an_error_becomes_http_in_one_place() {
     let is_own = |line: &str| line.contains("status_mut() = StatusCode::") && !line.contains("from_u16");
-    let writers = files_with(&["api/src/", "engine/src/"], is_own);
-    // A node that ends before it has an answer says so by a status alone.
+    let writers = files_with(&["api/src/", "crates/serving/engine/src/"], is_own);
+    // A node that shuts down before it has a response returns only a status code.
     assert_eq!(writers, named(&["api/src/server.rs"]));
 }

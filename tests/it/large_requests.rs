@@ -1,5 +1,5 @@
-//! Requests as large as people send them: they reach models of every dialect, wait within a bound of memory, may take their time,
-//! and who is refused hears why.
+//! Tests large real-world requests. They reach models in every API format, queue within a memory limit, and may upload
+//! slowly. A rejected client receives the reason.
 
 use crate::rig::{PATIENCE, app, begin, client_with, idle, replies, until, waiting};
 use serde_json::{Value as Json, json};
@@ -17,7 +17,7 @@ fn with_picture(model: &str, bytes: usize) -> Json {
 }
 
 #[tokio::test]
-async fn a_picture_of_20_mb_goes_to_a_model_of_another_dialect() {
+async fn a_20_mb_image_reaches_a_model_of_another_dialect() {
     let app = app().pool("claude", |pool| pool.set("dialect", "anthropic")).start().await.unwrap();
     let body = with_picture("claude", 20 * MB);
     for _ in 0..2 {
@@ -35,24 +35,24 @@ async fn bounded() -> TestApp {
     app.script(Reply::tokens(1).held()).start().await.unwrap()
 }
 
-/// The status of a refusal, and when it says to come again.
+/// Sends a request that must be rejected, and returns the status and the `Retry-After` value.
 async fn refused(client: &GatewayClient, body: &Json) -> (u16, u64) {
     let reply = client.chat(body).await.unwrap();
     (reply.status, reply.header("retry-after").parse().unwrap())
 }
 
 #[tokio::test]
-async fn bodies_that_wait_have_a_bound_and_small_requests_go_on() {
+async fn queued_bodies_are_bounded_and_small_requests_proceed() {
     let app = bounded().await;
     let large = with_picture("m", MB);
-    // One runs, and others wait, until the key has half.
+    // One request runs and the others queue, until the key uses half of the memory limit.
     let mut sent: Vec<_> = (0..7).map(|_| begin(&app.client, large.clone(), &[])).collect();
     waiting(&app.client, 6).await;
     let (status, after) = refused(&app.client, &with_picture("m", 2 * MB)).await;
     assert_eq!((status, (1..=30).contains(&after)), (429, true), "{after}");
     sent.push(begin(&app.client, chat_body("m", "hello", 5), &[]));
     waiting(&app.client, 7).await;
-    // Another key has room, up to the bound of all.
+    // Another key can still queue requests, up to the overall limit.
     let other = client_with(&app, json!({"name": "other"})).await;
     sent.extend((0..4).map(|_| begin(&other, large.clone(), &[])));
     waiting(&app.client, 11).await;
@@ -68,7 +68,7 @@ fn head(path: &str, key: &str, length: usize) -> Vec<u8> {
     format!("POST {path} HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {key}\r\nContent-Length: {length}\r\n\r\n").into()
 }
 
-/// Writes all of a request before it reads anything.
+/// Writes the whole request before reading any of the response.
 async fn write_first(app: &TestApp, path: &str, key: &str, length: usize) -> RawReply {
     let exchange = async {
         let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
@@ -82,7 +82,7 @@ async fn write_first(app: &TestApp, path: &str, key: &str, length: usize) -> Raw
 }
 
 #[tokio::test]
-async fn who_writes_before_reading_hears_why_it_is_refused() {
+async fn a_client_that_writes_before_reading_receives_the_rejection_reason() {
     let app = app().pool("m", |pool| pool).set("http.max_body_bytes", 4 * MB as i64).start().await.unwrap();
     let key = app.client.key().to_owned();
     for (path, key, status) in [
@@ -98,10 +98,10 @@ async fn who_writes_before_reading_hears_why_it_is_refused() {
 }
 
 #[tokio::test]
-async fn an_upload_may_take_its_time_as_long_as_it_goes_on() {
+async fn a_slow_upload_is_allowed_while_it_makes_progress() {
     let app = app().pool("m", |pool| pool).set("http.body_read_timeout_ms", 500).start().await.unwrap();
     let body = chat_body("m", &"a".repeat(60_000), 5).to_string();
-    // 30 KB a second, and 3 KB.
+    // Upload at 30 KB per second, and then at 3 KB per second.
     for (piece, status) in [(3_000, 200), (300, 408)] {
         let mut conn = RawConn::open(app.gateway.address()).await.unwrap();
         conn.send(&head("/v1/chat/completions", app.client.key(), body.len())).await.unwrap();
@@ -122,7 +122,7 @@ async fn an_upload_may_take_its_time_as_long_as_it_goes_on() {
 }
 
 #[tokio::test]
-async fn a_stream_that_probes_closes_the_circuit_with_its_first_event() {
+async fn a_probe_stream_closes_the_circuit_with_its_first_event() {
     let app = app().pool("m", |pool| pool).set("circuit.failures", 1).set("circuit.open_ms", 200);
     let app = app.script(Reply::status(500)).start().await.unwrap();
     assert_eq!(app.client.chat(&chat_body("m", "hello", 5)).await.unwrap().status, 500);

@@ -1,4 +1,5 @@
-//! Every limit on every scope: a key's, a user's and a team's bind alike and together, and windows begin anew.
+//! Tests every limit on every scope. Key, user and team limits apply in the same way and in combination, and their
+//! windows reset.
 
 use crate::rig::{app, idle, prompt_tokens, sized, until};
 use reqwest::Method;
@@ -8,7 +9,8 @@ use support::{ChatReply, GatewayClient, Reply, TestApp, Usage, WallClock};
 
 const SCOPES: [&str; 3] = ["key", "user", "team"];
 
-/// A key of a user of a team of its own, of whom one has the limits; and another key of the same user.
+/// Creates a team with one user and two keys, and returns a client for each key. `of` selects whether `limits` applies
+/// to the first key, the user or the team.
 async fn two_keys(app: &TestApp, name: &str, of: &str, limits: &Value) -> [GatewayClient; 2] {
     let with = |mut fields: Value, scope: &str| {
         if scope == of {
@@ -32,11 +34,11 @@ async fn ask(client: &GatewayClient) -> ChatReply {
 }
 
 #[tokio::test]
-async fn each_limit_binds_on_key_user_and_team() {
+async fn each_limit_applies_to_keys_users_and_teams() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app = app.set("prices.m.input_nano_usd_per_1k", 1_000_000).set("prices.m.output_nano_usd_per_1k", 1_000_000);
     let app = app.start().await.unwrap();
-    // A hundred tokens cost 100 000 nano-USD: each of these lets one request through.
+    // 100 tokens cost 100,000 nano-USD, so each of these limits admits exactly one request.
     for (name, limits, code) in [
         ("rpm", json!({ "rpm": 1 }), "rate_limit_exceeded"),
         ("tpm", json!({ "tpm": 120 }), "rate_limit_exceeded"),
@@ -51,11 +53,11 @@ async fn each_limit_binds_on_key_user_and_team() {
             assert_eq!(ask(&one).await.status, 200, "{what}");
             let refused = ask(&one).await;
             assert_eq!((refused.status, refused.error_code().as_str()), (429, code), "{what}: {}", refused.json());
-            // What binds the user or the team binds its other key.
+            // A user or team limit also applies to the other key.
             assert_eq!(ask(&other).await.status, if scope == "key" { 200 } else { 429 }, "{what}");
         }
     }
-    // Beyond a soft quota requests pass.
+    // Requests that exceed a soft quota are still served.
     let soft = json!({ "tokens_per_day": 150, "soft_quotas": ["tokens_per_day"] });
     for scope in SCOPES {
         let [one, _] = two_keys(&app, &format!("soft of a {scope}"), scope, &soft).await;
@@ -67,11 +69,11 @@ async fn each_limit_binds_on_key_user_and_team() {
 }
 
 #[tokio::test]
-async fn rates_by_the_second_and_permits_bind_on_key_user_and_team() {
+async fn per_second_rates_and_permits_apply_to_keys_users_and_teams() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for scope in SCOPES {
         let [one, _] = two_keys(&app, &format!("rps of a {scope}"), scope, &json!({ "rps": 1 })).await;
-        // Twenty at once within less than twenty seconds: some are refused.
+        // Of twenty concurrent requests that may wait less than twenty seconds, some are rejected.
         let twenty = (0..20).map(|_| crate::rig::begin(&one, sized("m", "x", 100), &[])).collect();
         let replies = crate::rig::replies(twenty).await;
         let passed = replies.iter().filter(|reply| reply.status == 200).count();
@@ -93,7 +95,8 @@ async fn rates_by_the_second_and_permits_bind_on_key_user_and_team() {
     }
 }
 
-/// Two hundred calls of two cents each at once: how many pass, and how many are refused since the money is spent.
+/// Sends 200 concurrent requests that cost two cents each. Returns the number served and the number rejected because
+/// the budget is exhausted.
 async fn two_hundred(client: &GatewayClient) -> (usize, usize) {
     let calls = (0..200).map(|_| crate::rig::begin(client, sized("m", "x", 100), &[])).collect();
     let replies = crate::rig::replies(calls).await;
@@ -101,15 +104,15 @@ async fn two_hundred(client: &GatewayClient) -> (usize, usize) {
     (passed, replies.iter().filter(|reply| reply.error_code() == "insufficient_quota").count())
 }
 
-/// The only quota of the key "limited".
+/// Returns the only quota of the key `limited`.
 async fn used(app: &TestApp) -> Value {
     app.client.admin(Method::GET, "/quotas/key:limited", None).await.unwrap().1["quotas"][0].take()
 }
 
 #[tokio::test]
-async fn a_days_budget_of_a_dollar_pays_for_50_calls_and_for_50_more_when_the_day_is_over() {
+async fn a_one_dollar_daily_budget_pays_for_50_calls_and_50_more_the_next_day() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
-    // A hundred tokens are two cents. It is a later day in Kiritimati than in Pago Pago, whatever the hour.
+    // 100 tokens cost two cents. At any hour, the date in Kiritimati is later than the date in Pago Pago.
     let app =
         app.set("prices.m.input_nano_usd_per_1k", 200_000_000).set("prices.m.output_nano_usd_per_1k", 200_000_000);
     let mut app = app.set("quotas.time_zone", "Pacific/Pago_Pago").start().await.unwrap();
@@ -134,7 +137,7 @@ async fn a_days_budget_of_a_dollar_pays_for_50_calls_and_for_50_more_when_the_da
 }
 
 #[tokio::test]
-async fn a_months_budget_of_a_dollar_is_there_again_as_soon_as_the_wall_clock_shows_the_next_month() {
+async fn a_monthly_budget_resets_as_soon_as_the_wall_clock_reaches_the_next_month() {
     let wall = WallClock::new().unwrap();
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app =
@@ -146,7 +149,7 @@ async fn a_months_budget_of_a_dollar_is_there_again_as_soon_as_the_wall_clock_sh
         assert_eq!(two_hundred(&client).await, (50, 150), "month {months}");
         until(async || used(&app).await["pending"] == 0).await;
         assert_eq!(used(&app).await["used"], 1_000_000_000, "a dollar, never $1.02");
-        // The node runs on; from any day 32 days lead into a later month.
+        // The node keeps running. Adding 32 days to any date reaches a later month.
         wall.set_ahead(Duration::from_secs(months * 32 * 86_400)).unwrap();
         until(async || used(&app).await["used"] == 0).await;
     }
@@ -154,22 +157,23 @@ async fn a_months_budget_of_a_dollar_is_there_again_as_soon_as_the_wall_clock_sh
 }
 
 #[tokio::test]
-async fn a_budget_cuts_no_answer_until_it_is_nearly_used_up() {
-    // A tenth of a dollar pays for 100,000 tokens written.
+async fn a_budget_truncates_no_response_until_it_is_nearly_exhausted() {
+    // $0.10 pays for 100,000 output tokens.
     let left = [70_000_000, 40_000_000, 10_000_000, 2_224_000, 382_000];
     let key = json!({"name": "limited", "budget_day_nano_usd": 100_000_000});
     is_cut_only_near_the_end(&key, left, [10_000, 2_224]).await;
 }
 
 #[tokio::test]
-async fn a_quota_of_tokens_cuts_no_answer_until_it_is_nearly_used_up() {
-    // Each call has a token of prompt, too.
+async fn a_token_quota_truncates_no_response_until_it_is_nearly_exhausted() {
+    // Each request also uses one input token.
     let left = [69_999, 39_998, 9_997, 2_220, 377];
     let key = json!({"name": "limited", "tokens_per_day": 100_000});
     is_cut_only_near_the_end(&key, left, [9_997, 2_220].map(|left| left - prompt_tokens("x"))).await;
 }
 
-/// Has a key ask without a cap until it is refused; `left` is what it has after each answer, and `cut` what the last two may write.
+/// Sends requests without an output cap until the key is rejected. `left` is the expected remaining quota after each
+/// response, and `cut` is the expected output cap of the last two requests.
 async fn is_cut_only_near_the_end(key: &Value, left: [u64; 5], cut: [u64; 2]) {
     let writes = |tokens: u64| {
         let usage = json!({"prompt_tokens": 1, "completion_tokens": tokens, "total_tokens": tokens + 1});

@@ -1,4 +1,4 @@
-//! Limits of pools as admin registers over three nodes: what a read shows and what changes at the same time leave.
+//! Tests pool limits as admin registers across three nodes: what a read returns, and the result of concurrent changes.
 
 use crate::rig::{GATEWAYD, PATIENCE};
 use reqwest::Method;
@@ -9,7 +9,8 @@ async fn three() -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(1)).start().await.unwrap()
 }
 
-/// The limit of concurrent requests, as a node's reply shows it; none when it says that it cannot know.
+/// Returns the concurrency limit that a node reports, or `None` if the node responds that it cannot determine the
+/// limit.
 async fn read(cluster: &Cluster, node: usize, query: &str) -> Option<u64> {
     let path = format!("/pools/m{query}");
     let (status, pool) = cluster.clients[node - 1].admin(Method::GET, &path, None).await.unwrap();
@@ -17,9 +18,9 @@ async fn read(cluster: &Cluster, node: usize, query: &str) -> Option<u64> {
     (status == 200).then(|| pool["limits"]["concurrent"].as_u64().unwrap())
 }
 
-/// A read asks a majority first: a leader that is cut off does not know that it leads no more.
+/// A read must consult a majority first, because a partitioned leader does not know that it has been replaced.
 #[tokio::test]
-async fn a_leader_that_is_cut_off_shows_no_limit_that_was_replaced() {
+async fn a_partitioned_leader_never_returns_a_stale_limit() {
     let cluster = three().await;
     let old = cluster.leader().await.unwrap();
     let next = old % 3 + 1;
@@ -45,7 +46,7 @@ async fn a_leader_that_is_cut_off_shows_no_limit_that_was_replaced() {
     assert_eq!(tokio::time::timeout(PATIENCE, seen).await.expect("it hears of the new leader"), 2);
 }
 
-/// It would serve until the group hears of it.
+/// If the node started, it would serve requests until the cluster detected it.
 #[tokio::test]
 async fn a_member_with_an_empty_disk_does_not_start() {
     let mut cluster = three().await;
@@ -55,13 +56,19 @@ async fn a_member_with_an_empty_disk_does_not_start() {
     std::fs::remove_dir_all(node.data_dir()).unwrap();
     let refused = node.restart().await.unwrap_err().to_string();
     assert!(refused.contains("exit status: 2"), "{refused}");
-    assert!(node.log().contains("lost its data: remove it, add a new id"), "{}", node.log());
+    assert!(
+        node.log().contains("lost its data; remove it from the cluster and add it again with a new ID"),
+        "{}",
+        node.log()
+    );
 }
 
-/// Found with `replace` before `lost-disk`: the first of the first members asked the others in order, waited for one that was
-/// gone for good, and served without a group meanwhile.
+/// A node that lost its data must learn this from any reachable member.
+///
+/// Otherwise the first initial member would query the others in order, wait for a node that is permanently gone, and
+/// serve without a cluster in the meantime. Running `replace` before `lost-disk` produces this case.
 #[tokio::test]
-async fn who_lost_its_data_hears_so_from_whoever_is_there() {
+async fn a_node_that_lost_its_data_learns_it_from_any_reachable_member() {
     let mut cluster = three().await;
     cluster.nodes[1].kill9().await.unwrap();
     let node = &mut cluster.nodes[0];
@@ -72,7 +79,7 @@ async fn who_lost_its_data_hears_so_from_whoever_is_there() {
 }
 
 #[tokio::test]
-async fn what_was_set_at_one_node_is_read_at_once_at_every_other() {
+async fn a_write_on_one_node_is_immediately_visible_on_all_others() {
     let cluster = three().await;
     for value in 2..20 {
         let writer = value as usize % 3;
@@ -84,10 +91,11 @@ async fn what_was_set_at_one_node_is_read_at_once_at_every_other() {
 }
 
 #[tokio::test]
-async fn two_nodes_that_change_different_limits_of_a_pool_at_once_lose_neither() {
+async fn concurrent_changes_to_different_pool_limits_are_both_kept() {
     let cluster = three().await;
     for value in 1..=10_u64 {
-        let (one, other) = (json!({"concurrent": value}), json!({"rps": 100 + value}));
+        let one = json!({"concurrent": value});
+        let other = json!({"rps": 100 + value});
         let (one, other) =
             tokio::join!(cluster.clients[0].set_pool("m", &one), cluster.clients[1].set_pool("m", &other));
         one.unwrap();
@@ -98,14 +106,16 @@ async fn two_nodes_that_change_different_limits_of_a_pool_at_once_lose_neither()
 }
 
 #[tokio::test]
-async fn of_two_changes_for_the_same_version_one_is_refused() {
+async fn one_of_two_changes_to_the_same_version_is_rejected() {
     let cluster = three().await;
     let (_, pool) = cluster.clients[0].admin(Method::GET, "/pools/m", None).await.unwrap();
     let change = |value: u64| json!({"concurrent": value, "version": pool["version"]});
-    let (one, other) = (change(7), change(8));
+    let one = change(7);
+    let other = change(8);
     let put = |node: usize, body| cluster.clients[node].admin(Method::PUT, "/pools/m", Some(body));
     let (one, other) = tokio::join!(put(0, &one), put(1, &other));
-    let (one, other) = (one.unwrap(), other.unwrap());
+    let one = one.unwrap();
+    let other = other.unwrap();
     let mut statuses = [one.0, other.0];
     statuses.sort_unstable();
     assert_eq!(statuses, [200, 412]);

@@ -1,5 +1,7 @@
-//! Garbage from either side, through the real gateway: it ends in an error of the client's dialect or passes as it is, soon, with
-//! one usage row for each call, and without a trace of panic.
+//! Tests malformed data from clients and upstreams through the real gateway.
+//!
+//! The data promptly causes an error in the client's API format, or is passed through unchanged. Each attempt has one
+//! usage record, and nothing panics.
 
 use crate::rig::{app, idle, usage_rows};
 use reqwest::Method;
@@ -46,7 +48,7 @@ async fn send(app: &TestApp, path: &str, body: Vec<u8>) -> ChatReply {
     tokio::time::timeout(SOON, app.client.send(request)).await.expect("an end comes soon").unwrap()
 }
 
-/// Whether an error stands in a reply, in the words of a dialect.
+/// Returns whether `reply` contains an error in the API format `client`.
 fn is_error(client: &str, reply: &ChatReply) -> bool {
     let text = String::from_utf8_lossy(&reply.body).into_owned();
     let mut values: Vec<Value> =
@@ -67,7 +69,7 @@ fn parsed(text: &str) -> Option<Value> {
     serde_json::from_str(text).ok()
 }
 
-/// What an upstream may say instead of an answer: as a stream, and in one piece.
+/// Returns malformed bodies that an upstream might send instead of a response, both streaming and non-streaming.
 fn nonsense() -> Vec<(&'static str, Vec<u8>)> {
     let deep =
         |open: &str, close: &str| format!("data: {}{}\n\n", open.repeat(20_000), close.repeat(20_000)).into_bytes();
@@ -107,7 +109,7 @@ fn raw(content_type: &str, body: &[u8]) -> Reply {
 }
 
 #[tokio::test]
-async fn nonsense_of_an_upstream_ends_in_an_error_and_is_charged_once() {
+async fn malformed_upstream_data_causes_an_error_and_is_charged_once() {
     let app = start().await;
     let mut ids = BTreeSet::new();
     for (what, bytes) in nonsense() {
@@ -135,7 +137,7 @@ async fn nonsense_of_an_upstream_ends_in_an_error_and_is_charged_once() {
 }
 
 #[tokio::test]
-async fn nonsense_of_a_client_is_refused_in_its_words_and_goes_nowhere() {
+async fn malformed_client_data_is_rejected_in_the_client_format_and_not_forwarded() {
     let app = start().await;
     let deep = |open: &str, close: &str| format!("{}{}", open.repeat(30_000), close.repeat(30_000)).into_bytes();
     let bodies: Vec<Vec<u8>> = vec![

@@ -1,4 +1,5 @@
-//! Stores as managed services are: a Redis behind TLS, and a database of several servers of which another takes over.
+//! Tests key stores that are set up like managed services: Redis behind TLS, and a multi-server database that fails
+//! over.
 
 use crate::rig::{PATIENCE, until};
 use crate::stores::{Stores, ask, new_key};
@@ -6,8 +7,9 @@ use std::time::Duration;
 use support::{Authority, PostgresServer, RedisServer, clock};
 
 #[tokio::test]
-async fn keys_are_found_in_a_redis_behind_tls_that_asks_for_a_certificate() {
-    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new().unwrap());
+async fn keys_are_found_in_a_redis_that_requires_a_tls_client_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new().unwrap();
     let files = authority.write_for(dir.path(), "localhost").unwrap();
     let redis = RedisServer::start_with(Some(files)).unwrap();
     let mut stores = Stores::start();
@@ -15,7 +17,7 @@ async fn keys_are_found_in_a_redis_behind_tls_that_asks_for_a_certificate() {
     let mut app = stores.app().start().await.unwrap();
     let client = new_key(&app, "app").await;
     assert_eq!(ask(&client).await.status, 200);
-    // It is written behind the answer's back.
+    // The key is written to Redis asynchronously, without delaying the response.
     until(async || stores.redis.keys().unwrap() == 1).await;
     app.restart().await.unwrap();
     assert_eq!(ask(&app.client.with_key(client.key())).await.status, 200);
@@ -24,11 +26,11 @@ async fn keys_are_found_in_a_redis_behind_tls_that_asks_for_a_certificate() {
 }
 
 #[tokio::test]
-async fn the_standby_that_takes_over_is_found_without_a_restart() {
+async fn a_promoted_standby_is_found_without_a_restart() {
     let mut stores = Stores::start();
     let standby: PostgresServer = stores.postgres.standby().unwrap();
     let url = stores.postgres.url("gateway");
-    // The one that takes no changes stands first: the address of before need not change when they have swapped.
+    // The read-only standby is listed first, to show that the URL need not change after the servers swap roles.
     let url = url.replace(&stores.postgres.host(), &format!("{},{}", standby.host(), stores.postgres.host()));
     let url = format!("{url}?target_session_attrs=read-write");
     let app = stores.app().set("identity.database_url", url).start().await.unwrap();

@@ -1,7 +1,8 @@
-//! The marketplace, a selling gateway and a buying cluster of three, each a process of its own.
+//! Tests the marketplace, a selling gateway and a buying cluster of three nodes, each in a separate process.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, report, until};
+use market_protocol::SigningKey;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
@@ -13,11 +14,10 @@ use support::{
     ChatReply, Cluster, ClusterBuilder, Config, GatewayBuilder, GatewayClient, GatewayProcess, MarketplaceProcess,
     Pool, Recorder, Reply, Script, Upstream,
 };
-use trade::SigningKey;
 
 const ADMIN_KEY: &str = "the-admin-key-of-the-seller";
 
-/// Built with everything else by `cargo test --workspace`.
+/// Returns the path of the marketplace binary, which `cargo test --workspace` builds along with everything else.
 pub(crate) fn program() -> PathBuf {
     Path::new(GATEWAYD).with_file_name("tokligence-marketplace")
 }
@@ -35,7 +35,7 @@ impl Seller {
         Self::beside(market, name, usd_per_million, permits, "").await
     }
 
-    /// One that names the endpoint of another as its reference.
+    /// Starts a seller whose offer specifies another seller's endpoint as its reference.
     pub(crate) async fn beside(
         market: &MarketplaceProcess,
         name: &str,
@@ -85,7 +85,7 @@ impl Seller {
     }
 }
 
-/// Three nodes whose model `llama` is only to be had on the marketplace.
+/// Starts three nodes whose model `llama` is available only from the marketplace.
 pub(crate) async fn buyers(recorder: &Recorder, key: &str, free_tier: i64) -> Cluster {
     let cluster = ClusterBuilder::new(GATEWAYD, 3)
         .pool("llama", |pool| pool.set("dialect", "marketplace"))
@@ -115,7 +115,7 @@ pub(crate) fn asks(text: &str) -> Value {
     chat_body("llama", text, 600)
 }
 
-/// Asks until it is served: the nodes hear of the marketplace, and of who may buy, within seconds.
+/// Retries a request until it is served. The nodes learn about the marketplace, and which keys may buy, within seconds.
 pub(crate) async fn served(client: &GatewayClient, text: &str) -> ChatReply {
     let mut last = client.chat(&asks(text)).await.unwrap();
     let asking = async {
@@ -129,16 +129,16 @@ pub(crate) async fn served(client: &GatewayClient, text: &str) -> ChatReply {
     last
 }
 
-/// The marketplace's books, once so many answers are settled.
+/// Waits until at least `answers` responses are settled, and returns the marketplace's usage records.
 pub(crate) async fn settled(market: &MarketplaceProcess, key: &str, answers: usize) -> Vec<Value> {
     let rows = async || market.ask("GET", "/usage", Some(key), Value::Null).await.unwrap()["usage"].clone();
     until(async || rows().await.as_array().unwrap().len() >= answers).await;
     rows().await.as_array().unwrap().clone()
 }
 
-/// P3-BILL-001, P3-BILL-002, P3-PRIV-003, P3-ROUT-001, P3-RATE-001.
+/// Covers P3-BILL-001, P3-BILL-002, P3-PRIV-003, P3-ROUT-001 and P3-RATE-001.
 #[tokio::test]
-async fn an_answer_is_bought_of_the_cheapest_paid_by_the_rules_and_the_marketplace_sees_nothing_of_it() {
+async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept_private() {
     let market = market().await;
     let (dear, cheap) = tokio::join!(Seller::start(&market, "dear", 12.0, 8), Seller::start(&market, "cheap", 8.0, 8));
     let exact = Reply::tokens(500).prompt_tokens(1_000);
@@ -147,7 +147,7 @@ async fn an_answer_is_bought_of_the_cheapest_paid_by_the_rules_and_the_marketpla
     let recorder = Recorder::to(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 3).await;
 
-    // Nobody was allowed yet, and no call was made.
+    // No key is allowed to buy yet, so no request is sent.
     let refused = cluster.clients[0].chat(&asks("no")).await.unwrap();
     assert_eq!((refused.status, refused.error_code()), (503, "no_supplier".to_owned()));
     done(&cluster.nodes[0], &["marketplace", "allow", "key:test"]).await;
@@ -166,7 +166,7 @@ async fn an_answer_is_bought_of_the_cheapest_paid_by_the_rules_and_the_marketpla
         (Some("paid"), 12_000_000, 600_000)
     );
 
-    // Over all nodes three requests a day, and the fourth is refused here.
+    // The limit is three requests per day across all nodes. The buying gateway rejects the fourth.
     for client in &cluster.clients[1..] {
         served(client, &text).await;
     }
@@ -195,8 +195,8 @@ async fn an_answer_is_bought_of_the_cheapest_paid_by_the_rules_and_the_marketpla
     let books = market.ask("GET", "/admin/books", None, Value::Null).await.unwrap();
     assert_eq!((&books["sum_nano_usd"], &books["wrong_accounts"]), (&json!(0), &json!([])), "{books}");
     let spent = gateway(&cluster.nodes[1], &["marketplace", "spend"]).await;
-    assert!(said(&spent).contains("Balance 999.96"), "{}", said(&spent));
-    // Buyers are in the ledger, and nobody misses them in the database.
+    assert!(said(&spent).contains("Balance: $999.96"), "{}", said(&spent));
+    // Buyers exist only in the ledger, and must not be reported as missing from the database.
     let wrong = gateway(&cheap.gateway, &["doctor", "--output", "json"]).await;
     assert!(
         !said(&wrong).contains("people_missing") && !cheap.gateway.log().contains("people_missing"),
@@ -205,9 +205,9 @@ async fn an_answer_is_bought_of_the_cheapest_paid_by_the_rules_and_the_marketpla
     );
 }
 
-/// P3-PRIV-001 and P3-PRIV-002.
+/// Covers P3-PRIV-001 and P3-PRIV-002.
 #[tokio::test]
-async fn nothing_leaves_until_somebody_agrees_and_a_no_ends_it() {
+async fn nothing_is_sent_without_consent_and_withdrawing_consent_stops_it() {
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::start(&market, "seller", 8.0, 8).await;
@@ -241,7 +241,7 @@ async fn nothing_leaves_until_somebody_agrees_and_a_no_ends_it() {
 }
 
 #[tokio::test]
-async fn a_seller_who_comes_later_is_found_within_seconds() {
+async fn a_seller_that_joins_later_is_discovered_within_seconds() {
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let recorder = Recorder::to(market.address()).await.unwrap();
@@ -254,7 +254,7 @@ async fn a_seller_who_comes_later_is_found_within_seconds() {
 }
 
 #[tokio::test]
-async fn a_sellers_own_users_get_the_place_of_the_youngest_buyer() {
+async fn a_sellers_own_users_preempt_the_most_recent_buyer() {
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::start(&market, "seller", 8.0, 4).await;
@@ -265,11 +265,11 @@ async fn a_sellers_own_users_get_the_place_of_the_youngest_buyer() {
     seller.upstream.set(Reply::tokens(5).held());
     let before = seller.upstream.stats().requests;
 
-    // Half of the four places are sold, and no more.
+    // At most half of the four slots are sold.
     let bought: Vec<_> = (0..3).map(|_| crate::rig::begin(&cluster.clients[0], asks("bought"), &[])).collect();
     seller.upstream.arrived(before + 2).await;
     let own: Vec<_> = (0..3).map(|_| crate::rig::begin(&seller.client, asks("own"), &[])).collect();
-    // The third of our own takes the place of a buyer.
+    // The seller's third request preempts a buyer's request.
     seller.upstream.arrived(before + 5).await;
     seller.upstream.open();
     for reply in crate::rig::replies(own).await {
@@ -283,7 +283,7 @@ async fn a_sellers_own_users_get_the_place_of_the_youngest_buyer() {
     assert!(seller.upstream.stats().peak_in_flight <= 5, "a broken call may take a moment to end");
 }
 
-/// Each way to come with a pass that is none of one's own, or twice.
+/// Tries each way of presenting a pass that does not belong to the caller, or of replaying a request.
 #[tokio::test]
 async fn a_pass_serves_its_buyer_once_for_each_request_that_it_signed() {
     let market = market().await;
@@ -304,11 +304,11 @@ async fn a_pass_serves_its_buyer_once_for_each_request_that_it_signed() {
     assert_eq!(send(call(&thief, "b", &body)).await, bad);
     let old = buyer.sign(&pass, "b", &body, now_s() - 120);
     assert_eq!(send(called(&seller.client, &pass, "b", &old, &body)).await, bad, "an old signature");
-    let forged = trade::pass::Pass {
+    let forged = market_protocol::pass::Pass {
         id: "p".into(),
         endpoint: seller.gateway.base_url(),
         model: "llama".into(),
-        price: trade::money::Price::default(),
+        price: market_protocol::money::Price::default(),
         max_nano_usd: u64::MAX >> 1,
         buyer: buyer.signs.public(),
         until_s: now_s() + 600,
@@ -318,19 +318,19 @@ async fn a_pass_serves_its_buyer_once_for_each_request_that_it_signed() {
     let with_key = call(&buyer, "b", &body).header("idempotency-key", "of the buyer's client");
     assert_eq!(send(with_key).await.0, 200);
     assert_eq!(seller.upstream.stats().requests, 2);
-    // What stands behind the pool serves the seller's own users, and nobody else.
+    // The pool's fallback serves only the seller's own users.
     seller.upstream.set(Script::default().on_model("llama", Reply::status(500)));
     assert_eq!(seller.client.chat(&asks("own")).await.unwrap().status, 200);
     assert_eq!(send(call(&buyer, "c", &body)).await.0, 500);
 }
 
-/// Answers of the ordinary run; `make market` says how many there are to be.
+/// The number of responses in a normal test run. `make market` overrides it.
 const ANSWERS: usize = 300;
 
-/// Every process is killed in turn while answers are bought. What clients got is in the marketplace's books, with the same tokens, or has a
-/// mark there.
+/// Kills every process in turn while responses are bought. Each response that a client received must be in the
+/// marketplace's records with the same token counts, or be flagged there.
 #[tokio::test]
-async fn the_books_have_every_answer_though_each_process_is_killed() {
+async fn every_response_is_recorded_even_when_each_process_is_killed() {
     let all = std::env::var("MARKET_ANSWERS").map_or(ANSWERS, |count| count.parse().unwrap());
     let mut market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
@@ -342,10 +342,13 @@ async fn the_books_have_every_answer_though_each_process_is_killed() {
         served(client, "first").await;
     }
     let clients = Arc::new(RwLock::new(cluster.clients.clone()));
-    let (got, sent) = (Arc::new(Mutex::new(Vec::<String>::new())), Arc::new(AtomicUsize::new(0)));
+    let got = Arc::new(Mutex::new(Vec::<String>::new()));
+    let sent = Arc::new(AtomicUsize::new(0));
     let senders: Vec<_> = (0..6)
         .map(|sender| {
-            let (clients, got, sent) = (clients.clone(), got.clone(), sent.clone());
+            let clients = clients.clone();
+            let got = got.clone();
+            let sent = sent.clone();
             tokio::spawn(async move {
                 while got.lock().unwrap().len() < all {
                     let turn = sent.fetch_add(1, Ordering::Relaxed) + sender;
@@ -388,9 +391,11 @@ async fn the_books_have_every_answer_though_each_process_is_killed() {
     }
     let got = got.lock().unwrap().clone();
 
-    // A row is in the books, or waits for the word of the other side.
+    // A usage record is either settled or waiting for the other party's report.
     let known = async || {
-        let (mut trades, mut waiting, mut next) = (Vec::new(), None, String::new());
+        let mut trades = Vec::new();
+        let mut waiting = None;
+        let mut next = String::new();
         loop {
             let page = market.ask("GET", &format!("/usage{next}"), Some(&key), Value::Null).await.unwrap();
             trades.extend(page["usage"].as_array().unwrap().iter().cloned());
@@ -409,7 +414,7 @@ async fn the_books_have_every_answer_though_each_process_is_killed() {
         got.iter().filter(|id| !is_known(&trades, id) && !is_known(&waiting, id)).count()
     };
     until_long(async || missing().await == 0).await;
-    // Only what ran while its process was killed can lack the other side's word for long.
+    // Only requests that were in flight when a process was killed can lack the other party's report for long.
     let lost_max = 5 * 6;
     until_long(async || known().await.1.len() <= lost_max).await;
     let (trades, waiting) = known().await;
@@ -451,19 +456,19 @@ async fn until_long(is_so: impl AsyncFn() -> bool) {
     tokio::time::timeout(Duration::from_secs(600), wait).await.expect("it comes to be so");
 }
 
-/// P3-BILL-002: of an answer that costs 100 dollars the buyer pays 105, and three entries sum to zero.
+/// Covers P3-BILL-002: for a response that costs $100 the buyer pays $105, and the three entries sum to zero.
 #[tokio::test]
-async fn of_a_hundred_dollars_the_marketplace_gets_five_on_top() {
+async fn the_marketplace_adds_a_five_dollar_fee_to_a_hundred_dollars() {
     let market = market().await;
     let [seller, seller_key] = market.account("seller", 0.0).await.unwrap();
     let buyer = Buyer::new(&market, &[7; 32]).await;
     offer(&market, &seller_key, "http://10.0.0.1", 8.0, "eu", 0).await;
     let pass = buyer.discover(&market).await["providers"][0]["pass"].as_str().unwrap().to_owned();
-    let (id, _) = trade::pass::content(&pass).unwrap();
-    let tokens = trade::money::Tokens { prompt: 12_500_000, completion: 0 };
+    let (id, _) = market_protocol::pass::content(&pass).unwrap();
+    let tokens = market_protocol::money::Tokens { prompt: 12_500_000, completion: 0 };
     let row = json!({ "request_id": "r", "pass_id": id, "prompt_tokens": tokens.prompt, "completion_tokens": 0 });
     let mut of_buyer = row.clone();
-    of_buyer["receipt"] = trade::settlement::sign_receipt(&buyer.signs, "r", &id, tokens).into();
+    of_buyer["receipt"] = market_protocol::settlement::sign_receipt(&buyer.signs, "r", &id, tokens).into();
     let mut of_seller = row;
     let asked = buyer.sign(&pass, "r", "x", 5);
     let signature = asked.split_once('.').unwrap().1;
@@ -482,9 +487,9 @@ async fn of_a_hundred_dollars_the_marketplace_gets_five_on_top() {
     assert_eq!((&books["commission_nano_usd"], &books["sum_nano_usd"]), (&json!(5_000_000_000_u64), &json!(0)));
 }
 
-/// P3-BILL-003: a node whose configuration enables the marketplace without a key says so, and does not start.
+/// Covers P3-BILL-003: a node that enables the marketplace without a key reports the error and does not start.
 #[tokio::test]
-async fn without_a_key_the_marketplace_is_an_error_of_the_configuration() {
+async fn enabling_the_marketplace_without_a_key_is_a_configuration_error() {
     let dir = tempfile::tempdir().unwrap();
     let recorder = Recorder::to(market().await.address()).await.unwrap();
     let config = Config::one_node(dir.path(), ADMIN_KEY).pool(Pool::new("llama", "http://127.0.0.1:1/v1"));
@@ -493,13 +498,13 @@ async fn without_a_key_the_marketplace_is_an_error_of_the_configuration() {
     std::fs::write(&file, config.to_toml()).unwrap();
     let ran = tokio::process::Command::new(GATEWAYD).args(["serve", "--config"]).arg(&file).output().await.unwrap();
     assert_eq!(ran.status.code(), Some(2));
-    assert!(said(&ran).contains("provider.marketplace.api_key: must be set"), "{}", said(&ran));
+    assert!(said(&ran).contains("provider.marketplace.api_key: is required"), "{}", said(&ran));
     assert_eq!(recorder.sent(), "");
 }
 
-/// P3-ROUT-001 to P3-ROUT-004, by a marketplace that runs.
+/// Covers P3-ROUT-001 to P3-ROUT-004 against a running marketplace.
 #[tokio::test]
-async fn offers_come_in_the_order_of_price_region_and_throughput() {
+async fn offers_are_ordered_by_price_region_and_throughput() {
     let market = market().await;
     let buyer = Buyer::new(&market, &[7; 32]).await;
     let suppliers = [
@@ -517,7 +522,7 @@ async fn offers_come_in_the_order_of_price_region_and_throughput() {
     let found = market.ask("POST", "/v1/marketplace/discover", Some(&buyer.key), wanted).await.unwrap();
     let found = found["providers"].as_array().unwrap();
     let order: Vec<&str> = found.iter().map(|offer| &offer["endpoint"].as_str().unwrap()[7..]).collect();
-    // Two dollars less weigh 0.027, nearness 0.025, ten thousand tokens a second 0.02.
+    // A price that is $2 lower adds 0.027 to the score, proximity adds 0.025, and 10,000 tokens per second add 0.02.
     assert_eq!(order, ["cheap", "near", "fast", "far", "dear"]);
     let score = |at: usize| found[at]["score"].as_f64().unwrap();
     let near = 0.40 * (1.0 - 5.0 / 30.0) + 0.30 * 0.5 + 0.15 * 0.5 + 0.05;
@@ -533,9 +538,9 @@ async fn offer(market: &MarketplaceProcess, key: &str, endpoint: &str, usd: f64,
     market.ask("POST", "/services", Some(key), service).await.unwrap();
 }
 
-/// A cluster sells: a place that a buyer holds at one node is free for an own request at another.
+/// In a selling cluster, a slot that a buyer occupies on one node is available to the seller's request on another node.
 #[tokio::test]
-async fn a_place_comes_back_from_whichever_node_a_buyer_holds_it_at() {
+async fn a_slot_is_reclaimed_from_a_buyer_on_any_node() {
     let market = market().await;
     let [_, key] = market.account("seller", 0.0).await.unwrap();
     let mut sold = toml::Table::new();
@@ -556,7 +561,8 @@ async fn a_place_comes_back_from_whichever_node_a_buyer_holds_it_at() {
     }
     let pass = buyer.discover(&market).await["providers"][0]["pass"].as_str().unwrap().to_owned();
     let body = asks("bought").to_string();
-    let (first, second) = (cluster.clients[0].clone(), cluster.clients[1].clone());
+    let first = cluster.clients[0].clone();
+    let second = cluster.clients[1].clone();
     let bought = {
         let call = buyer.call(&first, &pass, "a", &body, &body);
         tokio::spawn(async move { first.send(call).await.unwrap() })
@@ -570,7 +576,7 @@ async fn a_place_comes_back_from_whichever_node_a_buyer_holds_it_at() {
     assert!(crate::rig::replies(own).await.iter().all(|reply| reply.status == 200));
 }
 
-/// A program that buys by itself.
+/// A client that buys from the marketplace directly, without a gateway.
 struct Buyer {
     key: String,
     signs: SigningKey,
@@ -590,15 +596,18 @@ impl Buyer {
         market.ask("POST", "/v1/marketplace/discover", Some(&self.key), wanted).await.unwrap()
     }
 
-    /// A request with a pass, signed for one body and sent with another.
+    /// Builds a request with a pass. The signature covers `signed`, while `body` is what is sent.
     fn call(&self, at: &GatewayClient, pass: &str, request: &str, signed: &str, body: &str) -> reqwest::RequestBuilder {
         called(at, pass, request, &self.sign(pass, request, signed, now_s()), body)
     }
 
     fn sign(&self, pass: &str, request: &str, body: &str, at_s: u64) -> String {
-        let (id, _) = trade::pass::content(pass).unwrap();
+        let (id, _) = market_protocol::pass::content(pass).unwrap();
         let body = hex::encode(Sha256::digest(body));
-        format!("{at_s}.{}", trade::pass::Request { pass: &id, id: request, body: &body, at_s }.sign(&self.signs))
+        format!(
+            "{at_s}.{}",
+            market_protocol::pass::Request { pass: &id, id: request, body: &body, at_s }.sign(&self.signs)
+        )
     }
 }
 

@@ -1,4 +1,5 @@
-//! What an operator may type on an ordinary day: no order of commands costs the majority, and no group is there twice.
+//! Tests routine membership operations: no sequence of commands loses the majority or leaves two copies of a cluster
+//! running.
 
 use crate::command::{GATEWAY, done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, sized, until};
@@ -23,15 +24,17 @@ async fn serves(client: &GatewayClient) -> bool {
 async fn the_wrong_node_is_not_removed_while_another_one_is_dead() {
     let mut cluster = three().await;
     let leader = cluster.leader().await.unwrap();
-    let (dead, alive) = (leader % 3, (leader + 1) % 3);
+    let dead = leader % 3;
+    let alive = (leader + 1) % 3;
     cluster.nodes[dead].kill9().await.unwrap();
     let at = &cluster.nodes[leader - 1];
     let remove = async |node: usize| gateway(at, &["cluster", "remove", &(node + 1).to_string(), "--yes"]).await;
     let refused = remove(alive).await;
     assert_eq!(refused.status.code(), Some(6), "{}", said(&refused));
-    assert!(said(&refused).contains(&format!("node {} does not answer", dead + 1)), "{}", said(&refused));
+    assert!(said(&refused).contains(&format!("unresponsive (node {})", dead + 1)), "{}", said(&refused));
     assert!(serves(&cluster.clients[leader - 1]).await);
-    let (dead_id, other) = ((dead + 1).to_string(), (alive + 1).to_string());
+    let dead_id = (dead + 1).to_string();
+    let other = (alive + 1).to_string();
     let slip = gateway(at, &["cluster", "remove", &dead_id, "--confirm", &other]).await;
     assert_eq!(slip.status.code(), Some(1), "{}", said(&slip));
     let removed = gateway(at, &["cluster", "remove", &dead_id, "--confirm", &dead_id]).await;
@@ -39,7 +42,7 @@ async fn the_wrong_node_is_not_removed_while_another_one_is_dead() {
     assert!(serves(&cluster.clients[alive]).await);
 }
 
-/// Waits until the ledger's log stands still: nobody holds a lease any more.
+/// Waits until the ledger's log stops growing, which means that no leases remain.
 async fn until_idle(client: &GatewayClient) {
     let last = Cell::new((0, clock::boot_us()));
     let is_still = async || {
@@ -54,29 +57,31 @@ async fn until_idle(client: &GatewayClient) {
 }
 
 #[tokio::test]
-async fn a_change_of_voters_names_the_node_that_died_under_it() {
+async fn a_voter_change_reports_the_node_that_died_during_it() {
     let mut cluster = three().await;
     let leader = cluster.leader().await.unwrap();
-    let (dies, leaves) = (leader % 3, (leader + 1) % 3);
-    let (at, leaves) = (leader - 1, (leaves + 1).to_string());
+    let dies = leader % 3;
+    let leaves = (leader + 1) % 3;
+    let at = leader - 1;
+    let leaves = (leaves + 1).to_string();
     for _ in 0..5 {
         until_idle(&cluster.clients[at]).await;
-        // It answers when it is asked whether it is there, and dies of the next thing that it writes: the change.
+        // The node passes the liveness check and then crashes on its next write, which is the membership change.
         let pid = Pid::from_raw(cluster.nodes[dies].pid().unwrap().cast_signed());
         prlimit(pid, Resource::Fsize, Rlimit { current: Some(0), maximum: None }).unwrap();
         let removed = gateway(&cluster.nodes[at], &["cluster", "remove", &leaves, "--yes", "--timeout", "2s"]).await;
-        // Refused: it had something else to write before.
+        // Exit code 6 means that the change was rejected because the node crashed on an earlier write, so retry.
         if removed.status.code() != Some(6) {
             break;
         }
         cluster.restart(dies + 1).await.unwrap();
     }
-    let waits = format!("A change of members has begun and waits for node {}: start it", dies + 1);
+    let waits = format!("A membership change is in progress. Start node {} to complete it", dies + 1);
     until(async || said(&gateway(&cluster.nodes[at], &["cluster", "status"]).await).contains(&waits)).await;
     let found = said(&gateway(&cluster.nodes[at], &["doctor"]).await);
-    assert!(found.contains(&format!("a change of voters waits for node {}", dies + 1)), "{found}");
+    assert!(found.contains(&format!("A cluster membership change is waiting for node {}", dies + 1)), "{found}");
     cluster.restart(dies + 1).await.unwrap();
-    // Who asked for the change has given up; it is ended all the same.
+    // The change completes even though the client that requested it has given up.
     let is_out = async || {
         let (_, status) = cluster.clients[at].admin(reqwest::Method::GET, "/cluster", None).await.unwrap();
         status["change_waits_for"].is_null() && status["nodes"].as_array().unwrap().len() == 2
@@ -89,27 +94,29 @@ async fn a_change_of_voters_names_the_node_that_died_under_it() {
 async fn a_drained_leader_asks_one_successor_at_a_time() {
     let cluster = three().await;
     let leader = cluster.leader().await.unwrap();
-    // The others answer, and can ask nobody for a vote.
+    // The other nodes still respond, but cannot request votes.
     for node in (1..=3).filter(|&node| node != leader) {
         cluster.mute(node, true);
     }
     let at = &cluster.nodes[leader - 1];
-    let failed = || at.log().matches("this node is drained, and the other one does not lead yet").count();
+    let failed =
+        || at.log().matches("this node is draining, but the leadership transfer has not completed yet").count();
     let has_tried = async || {
         gateway(at, &["cluster", "drain", &leader.to_string(), "--wait", "0s"]).await;
         failed() > 0
     };
     until(has_tried).await;
-    // An attempt takes five seconds.
+    // A transfer attempt takes five seconds.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(failed(), 1, "{}", at.log());
 }
 
 #[tokio::test]
-async fn a_node_that_nobody_counts_in_is_not_ready_before_a_client_finds_out() {
+async fn a_node_excluded_from_the_cluster_is_not_ready_before_a_client_notices() {
     let mut cluster = three().await;
     let leader = cluster.leader().await.unwrap();
-    let (removed, other) = (leader % 3, (leader + 1) % 3);
+    let removed = leader % 3;
+    let other = (leader + 1) % 3;
     done(&cluster.nodes[leader - 1], &["cluster", "remove", &(removed + 1).to_string(), "--yes"]).await;
     let began_us = clock::boot_us();
     until(async || !is_ready(&cluster.clients[removed]).await).await;
@@ -124,7 +131,7 @@ async fn a_node_that_nobody_counts_in_is_not_ready_before_a_client_finds_out() {
 }
 
 #[tokio::test]
-async fn a_node_that_moved_is_heard_again_once_its_new_address_is_told() {
+async fn a_moved_node_is_reachable_again_once_its_new_address_is_set() {
     let builder = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000));
     let mut cluster = builder.set("peer.via", toml::Value::Array(Vec::new())).start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
@@ -135,13 +142,13 @@ async fn a_node_that_moved_is_heard_again_once_its_new_address_is_told() {
     let status = done(&cluster.nodes[leader - 1], &["cluster", "add", &(moved + 1).to_string(), &place]).await;
     assert_eq!(status["nodes"][moved]["addr"], place.as_str(), "{status}");
     assert_eq!(status["nodes"][moved]["role"], "voter", "{status}");
-    // It hears the leader: the other one may go.
+    // The moved node is in contact with the leader, so the cluster survives losing the third node.
     cluster.nodes[(leader + 1) % 3].kill9().await.unwrap();
     until(async || serves(&cluster.clients[moved]).await).await;
 }
 
 #[tokio::test]
-async fn nodes_of_a_group_that_was_recovered_elsewhere_end_when_they_come_back() {
+async fn nodes_of_a_cluster_that_was_recovered_elsewhere_exit_when_they_return() {
     let mut cluster = three().await;
     for node in &mut cluster.nodes {
         node.kill9().await.unwrap();
@@ -152,32 +159,35 @@ async fn nodes_of_a_group_that_was_recovered_elsewhere_end_when_they_come_back()
     done(&cluster.nodes[2], &recover).await;
     cluster.restart(3).await.unwrap();
     until(async || serves(&cluster.clients[2]).await).await;
-    // They reach the database, and not the node that went on.
+    // The old nodes can reach the database, but not the recovered node.
     cluster.isolate(3, true);
     for node in [0, 1] {
         let _ = cluster.nodes[node].restart().await;
     }
     for node in [0, 1] {
         let _ = cluster.nodes[node].wait_exit(PATIENCE).await;
-        assert!(cluster.nodes[node].log().contains("is over: it went on as cluster"), "{}", cluster.nodes[node].log());
+        assert!(cluster.nodes[node].log().contains("was replaced by cluster"), "{}", cluster.nodes[node].log());
     }
-    // And the other way round: no database, and the node that went on.
+    // In the reverse case, an old node has no database but can reach the recovered node.
     cluster.isolate(3, false);
     cluster.nodes[0].set_env("TOKLIGENCE_IDENTITY__DATABASE_URL", "");
     let _ = cluster.nodes[0].restart().await;
     let _ = cluster.nodes[0].wait_exit(PATIENCE).await;
-    let ends = cluster.nodes[0].log().matches("is over: it went on as cluster").count();
+    let ends = cluster.nodes[0].log().matches("was replaced by cluster").count();
     assert!(ends >= 2, "{}", cluster.nodes[0].log());
     assert!(serves(&cluster.clients[2]).await);
 }
 
 #[tokio::test]
-async fn a_drill_that_finds_production_in_its_database_ends_and_harms_nothing() {
-    let (server, dir) = (PostgresServer::start().unwrap(), tempfile::tempdir().unwrap());
+async fn a_recovery_drill_on_the_production_database_exits_without_harm() {
+    let server = PostgresServer::start().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let app = crate::rig::app().pool("m", |pool| pool).set("identity.database_url", server.create("gateway").unwrap());
     let app = app.start().await.unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (backup, file, data) = (path("ledger.backup"), path("drill.toml"), path("drill"));
+    let backup = path("ledger.backup");
+    let file = path("drill.toml");
+    let data = path("drill");
     done(&app.gateway, &["cluster", "backup", &backup]).await;
     let config = app.gateway.config().unwrap().clone().set("node.data_dir", data.as_str());
     std::fs::write(&file, config.to_toml()).unwrap();
@@ -186,20 +196,21 @@ async fn a_drill_that_finds_production_in_its_database_ends_and_harms_nothing() 
     assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
     let mut drill = GatewayBuilder::serve(GATEWAYD, &data, config).start().await.unwrap();
     drill.wait_exit(PATIENCE).await.unwrap();
-    assert!(drill.log().contains("lives and uses the same database"), "{}", drill.log());
+    assert!(drill.log().contains("is running and uses the same database"), "{}", drill.log());
     assert!(serves(&app.client).await, "{}", app.gateway.log());
 }
 
 #[tokio::test]
 async fn a_copy_of_a_nodes_data_does_not_start_while_that_node_runs() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
-    let (node, copy) = (&cluster.nodes[2], cluster.dir().join("copy"));
+    let node = &cluster.nodes[2];
+    let copy = cluster.dir().join("copy");
     let copied = std::process::Command::new("cp").arg("-r").arg(node.data_dir()).arg(&copy).status().unwrap();
     assert!(copied.success());
     let config = node.config().unwrap().clone().set("node.data_dir", copy.to_str().unwrap());
     let config = config.set("peer.listen", support::free_addresses(1).unwrap()[0].to_string());
     let refused = GatewayBuilder::serve(GATEWAYD, &copy, config).start().await.err();
     let refused = refused.map(|error| format!("{error:?}")).unwrap_or_default();
-    assert!(refused.contains("node 3 runs already, at 127.0.0.1:"), "{refused}");
+    assert!(refused.contains("node 3 is already running at 127.0.0.1:"), "{refused}");
     assert!(serves(&cluster.clients[2]).await);
 }

@@ -1,10 +1,11 @@
-//! The names on `/metrics` are a contract: dashboards break when one goes.
+//! Checks the metric names on `/metrics`. They are a contract, because removing a name breaks dashboards.
 
 use crate::rig::{app, idle, sized};
 use support::Reply;
 
-/// Every name of interfaces.md that one node has, with the labels that it must carry. Circuits, the firewall and
-/// the `gen_ai_*` names come with what they measure.
+/// Every metric name in interfaces.md that a single node exposes, with its required labels.
+///
+/// The circuit breaker, firewall and `gen_ai_*` metrics appear together with what they measure.
 const NAMES: [(&str, &[(&str, &str)]); 34] = [
     ("tokligence_scheduling_queue_depth", &[("priority", "0")]),
     ("tokligence_scheduling_queue_depth", &[("priority", "9")]),
@@ -43,7 +44,7 @@ const NAMES: [(&str, &[(&str, &str)]); 34] = [
 ];
 
 #[tokio::test]
-async fn every_promised_metric_is_there_and_what_happened_is_counted() {
+async fn every_promised_metric_exists_and_events_are_counted() {
     let app = app().pool("m", |pool| pool.concurrent(2).tokens_per_sec(10_000));
     let usage = support::Usage::Off(40);
     let app = app.script(Reply::tokens(10).prompt_tokens(17).usage(usage)).start().await.unwrap();

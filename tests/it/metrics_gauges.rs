@@ -1,4 +1,4 @@
-//! Scenarios of what an operator sees: queue depths and the use of limits, from `/metrics`.
+//! Tests what an operator sees on `/metrics`: queue depths and the utilization of limits.
 
 use crate::rig::{GATEWAYD, app, begin, begin_at, idle, replies, sized, usage, waiting};
 use std::time::Duration;
@@ -44,7 +44,7 @@ async fn p1_obs_002_the_benchmark_reads_percentiles_out_of_the_nodes_histogram()
     let ran = std::process::Command::new("awk").arg("-f").arg(script).args(files).output().unwrap();
     let said = String::from_utf8(ran.stdout).unwrap();
     assert!(ran.status.success() && said.contains("having capacity, 5 requests"), "{said}");
-    // How fast the machine is, is not judged here.
+    // This test does not judge the speed of the machine.
     let figures: Vec<f64> = said.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse().ok()).collect();
     assert!(figures.len() == 3 && figures.is_sorted() && figures[0] > 0.0, "{said}");
 }
@@ -53,7 +53,8 @@ async fn p1_obs_002_the_benchmark_reads_percentiles_out_of_the_nodes_histogram()
 async fn p1_obs_003_650_of_1000_in_use_read_as_650_and_0_65() {
     let app = app().pool("m", |pool| pool.concurrent(1_000)).script(Reply::tokens(1).held()).start().await.unwrap();
     let mut pending = Vec::new();
-    // Not all at once: on a busy machine they would open connections for longer than an admission holds.
+    // Send in batches. On a busy machine, opening all connections at once would take longer than an admission stays
+    // valid.
     for so_far in (50..=650).step_by(50) {
         pending.extend((0..50).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])));
         app.upstream.in_flight(so_far).await;
@@ -68,7 +69,7 @@ async fn p1_obs_003_650_of_1000_in_use_read_as_650_and_0_65() {
 }
 
 #[tokio::test]
-async fn every_reply_names_its_request_its_node_and_the_rates_that_bind() {
+async fn every_response_reports_its_request_id_node_and_binding_rate_limits() {
     let app = app().pool("m", |pool| pool.rps(50).burst_requests(40).tokens_per_sec(1_000).burst_tokens(3_000));
     let app = app.script(Reply::default()).start().await.unwrap();
     let refused = app.client.chat(&sized("m", &"x".repeat(60_000), 60_100)).await.unwrap();
@@ -90,8 +91,9 @@ async fn every_reply_names_its_request_its_node_and_the_rates_that_bind() {
         let reset = reply.header("x-ratelimit-reset-tokens");
         assert!(reset.ends_with('s') && reset.starts_with(|c: char| c.is_ascii_digit()), "{reset}");
     }
-    // What the first reserved is taken when its reply tells; of 1000 each second, some may have come back. A slice on its
-    // way to the node, of half of what is left at the most, shows nowhere for that moment.
+    // The first request's reservation is already deducted in its response headers, although some of it may have been
+    // refilled at 1,000 tokens per second. A slice in transit to the node, at most half of the remainder, is briefly
+    // not counted anywhere.
     assert!((1_000..2_500).contains(&rate(&served, "remaining", "tokens")), "{:?}", served.headers);
     assert_eq!(served.header("x-tokligence-provider"), "m");
     assert!(!served.header("x-tokligence-scheduled-timestamp").is_empty());
@@ -102,7 +104,7 @@ fn rate(reply: &ChatReply, what: &str, unit: &str) -> u64 {
     reply.header(&format!("x-ratelimit-{what}-{unit}")).parse().unwrap()
 }
 
-/// What a node has leased and not spent is free, whichever node is asked.
+/// Capacity that a node has leased but not spent counts as free, whichever node is queried.
 #[tokio::test]
 async fn every_node_shows_what_the_whole_cluster_uses() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| {
@@ -116,7 +118,7 @@ async fn every_node_shows_what_the_whole_cluster_uses() {
             .extend((0..requests).map(|i| begin(&cluster.clients[node], sized("m", &format!("{node} {i}"), 100), &[])));
     }
     cluster.upstream.in_flight(8).await;
-    // That rate has all back within four seconds.
+    // The output token limit refills completely within four seconds, so record whether it was ever in use.
     let has_output = std::cell::Cell::new(false);
     let shown = async || {
         let mut all = Vec::new();
@@ -127,7 +129,7 @@ async fn every_node_shows_what_the_whole_cluster_uses() {
         }
         all
     };
-    // Within 5 % of 800 tokens, 8 requests and 8 in flight; a token a second comes back.
+    // Expect 800 tokens (within 5%), 8 requests and 8 in flight. The bucket refills at one token per second.
     let is_true = |[tokens, requests, concurrent]: &[f64; 3]| {
         (760.0..=801.0).contains(tokens) && *requests == 8.0 && *concurrent == 8.0
     };

@@ -1,4 +1,5 @@
-//! Moving in: from LiteLLM, from one database to another while people work, and from a sheet, month after month.
+//! Tests migrations: from LiteLLM, from one database to another under traffic, and from a spreadsheet month after
+//! month.
 
 use crate::command::{command, done, gateway, run, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, sized, until, usage_rows};
@@ -27,10 +28,10 @@ router_settings:
 general_settings: { master_key: sk-the-master, database_url: os.environ/NOT_HERE }
 "#;
 
-/// The proxy's database; each key in it stands for its hash.
+/// Creates the LiteLLM proxy's database and returns its URL. Each key in the SQL fixture is replaced with its hash.
 fn proxy_database(server: &PostgresServer) -> String {
     let url = server.create("litellm").unwrap();
-    let mut sql = include_str!("moving_in/litellm.sql").to_owned();
+    let mut sql = include_str!("migrations/litellm.sql").to_owned();
     while let Some(at) = sql.rfind("{HASH:sk-") {
         let end = at + sql[at..].find('}').unwrap();
         let hash = hex::encode(Sha256::digest(&sql[at + 6..end]));
@@ -40,11 +41,12 @@ fn proxy_database(server: &PostgresServer) -> String {
     url
 }
 
-/// `gateway import litellm` at a node.
+/// Runs `gateway import litellm` against a node.
 async fn import(cluster: &Cluster, database: &str, more: &[&str]) -> Output {
     let file = cluster.dir().join("config.yaml");
     std::fs::write(&file, PROXY).unwrap();
-    let (node, upstream) = (&cluster.nodes[1], cluster.upstream.base_url());
+    let node = &cluster.nodes[1];
+    let upstream = cluster.upstream.base_url();
     let words = ["import", "litellm", file.to_str().unwrap(), "--database", database, "--output", "json"];
     let mut command = command(&[&words, more].concat());
     command.env("TOKLIGENCE_ENDPOINT", node.base_url()).env("TOKLIGENCE_ADMIN_KEY", node.admin_key().unwrap());
@@ -53,7 +55,7 @@ async fn import(cluster: &Cluster, database: &str, more: &[&str]) -> Output {
 }
 
 #[tokio::test]
-async fn keys_of_litellm_work_at_every_node_as_they_did_there() {
+async fn imported_litellm_keys_work_unchanged_on_every_node() {
     let server = PostgresServer::start().unwrap();
     let database = proxy_database(&server);
     let cluster = ClusterBuilder::new(GATEWAYD, 3).start().await.unwrap();
@@ -70,7 +72,7 @@ async fn keys_of_litellm_work_at_every_node_as_they_did_there() {
     assert_eq!((&taken["people"]["made"], &taken["spent"]["counted"]), (&json!(11), &json!(4)), "{taken}");
     let text = taken.to_string();
     assert!(!text.contains("sk-up") && !text.contains("sk-of-the-provider"), "secrets are shown nowhere: {text}");
-    // All nodes have heard of the models, and of the budgets that are spent.
+    // Wait until every node has the imported models and the exhausted budgets.
     for client in &cluster.clients {
         until(async || client.chat(&sized("made-in-pages", "x", 60)).await.unwrap().status == 200).await;
         let spent = client.with_key("sk-spent-000000000003");
@@ -106,7 +108,7 @@ async fn keys_of_litellm_work_at_every_node_as_they_did_there() {
     let ida = report["sums"].as_array().unwrap().iter().find(|row| row["name"] == "ida").unwrap().clone();
     assert_eq!((&ida["calls"], &ida["cost_nano_usd"]), (&json!(7), &json!(4_000_000_000_u64)), "{report}");
 
-    // Again: what changed there since, and nothing that was changed here.
+    // A second import applies what has changed in LiteLLM since, and keeps the changes made in the gateway.
     done(&cluster.nodes[0], &["key", "update", "ida", "--rpm", "77"]).await;
     let hash = |key: &str| hex::encode(Sha256::digest(key));
     let changes = format!(
@@ -125,7 +127,7 @@ async fn keys_of_litellm_work_at_every_node_as_they_did_there() {
         let gone = client.with_key("sk-1234");
         until(async || gone.chat(&sized("chat", "x", 60)).await.unwrap().status == 401).await;
     }
-    // The old keys have a last day.
+    // The imported keys get an expiration date.
     let listed = said(&gateway(&cluster.nodes[0], &["key", "list", "--taken-over"]).await);
     assert!(listed.contains("maps-backend") && !listed.contains("test"), "{listed}");
     done(&cluster.nodes[0], &["key", "end-taken-over", "--on", "2036-01-31"]).await;
@@ -133,7 +135,7 @@ async fn keys_of_litellm_work_at_every_node_as_they_did_there() {
     assert!(ends.contains("2036-02-01T00:00:00"), "{ends}");
 }
 
-/// Asks one node after another, as a balancer does, until one takes the connection.
+/// Tries one node after another, like a load balancer, until a node accepts the connection.
 async fn ask_any(clients: &[GatewayClient]) -> u16 {
     for _ in 0..200 {
         for client in clients {
@@ -146,7 +148,7 @@ async fn ask_any(clients: &[GatewayClient]) -> u16 {
     0
 }
 
-/// Fills a database that has one person with one key and one usage row with many of each.
+/// Fills a database that has one user, one key and one usage record with many copies of each.
 fn fill(server: &PostgresServer, people: u64, rows: u64) {
     let copies = |table: &str, own: &str, count: u64| {
         format!(
@@ -167,10 +169,12 @@ fn fill(server: &PostgresServer, people: u64, rows: u64) {
     server.sql("old", &statements.concat()).unwrap();
 }
 
-/// Changes the database of three nodes under traffic: an embedded one with a few rows, or with `MOVE_ROWS` and `MOVE_PEOPLE` a PostgreSQL server's with
-/// so many (`make move`).
+/// Switches three nodes to another database under traffic.
+///
+/// By default, the source is an embedded database with a few rows. With `MOVE_ROWS` and `MOVE_PEOPLE` (`make move`), it
+/// is a PostgreSQL database with that many rows and users.
 #[tokio::test]
-async fn three_nodes_change_their_database_and_refuse_nobody() {
+async fn three_nodes_switch_databases_without_rejecting_requests() {
     let size = |name: &str| std::env::var(name).ok().map(|size| size.parse::<u64>().unwrap());
     let many = size("MOVE_ROWS").map(|rows| (size("MOVE_PEOPLE").unwrap_or(10), rows));
     let server = PostgresServer::start().unwrap();
@@ -193,11 +197,15 @@ async fn three_nodes_change_their_database_and_refuse_nobody() {
         done(&cluster.nodes[0], &["user", "create", "--name", "ann", "--email", "ann@example.com"]).await;
         fill(&server, people, rows);
     }
-    let (stop, asked, longest) =
-        (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let asked = Arc::new(AtomicU64::new(0));
+    let longest = Arc::new(AtomicU64::new(0));
     let clients = Arc::new(std::sync::Mutex::new(cluster.clients.clone()));
     let traffic = tokio::spawn({
-        let (stop, asked, longest, clients) = (stop.clone(), asked.clone(), longest.clone(), clients.clone());
+        let stop = stop.clone();
+        let asked = asked.clone();
+        let longest = longest.clone();
+        let clients = clients.clone();
         async move {
             while !stop.load(Ordering::Relaxed) {
                 let now = clients.lock().unwrap().clone();
@@ -209,7 +217,8 @@ async fn three_nodes_change_their_database_and_refuse_nobody() {
         }
     });
     let endpoints: Vec<String> = cluster.nodes.iter().map(support::GatewayProcess::base_url).collect();
-    let (endpoints, key) = (endpoints.join(","), cluster.nodes[0].admin_key().unwrap());
+    let endpoints = endpoints.join(",");
+    let key = cluster.nodes[0].admin_key().unwrap();
     let words = ["database", "move", "--from", &old, "--to", &url, "--endpoint", &endpoints, "--admin-key", &key];
     let began = support::clock::boot_us();
     let mut moving =
@@ -217,9 +226,9 @@ async fn three_nodes_change_their_database_and_refuse_nobody() {
     let mut output = tokio::io::BufReader::new(moving.stdout.take().unwrap()).lines();
     let wait = PATIENCE * if many.is_some() { 60 } else { 1 };
     let first = tokio::time::timeout(wait, output.next_line()).await.unwrap().unwrap();
-    assert!(first.as_ref().is_some_and(|line| line.contains("All rows are in")), "{first:?}");
+    assert!(first.as_ref().is_some_and(|line| line.contains("Copied all data to")), "{first:?}");
     let copied = support::clock::since(began);
-    // Somebody joins while the nodes change over.
+    // A key is created while the nodes switch over.
     let late = cluster.clients[0].create_key(&json!({ "name": "late" })).await.unwrap();
     for node in 1..=3 {
         let config = cluster.nodes[node - 1].config().unwrap().clone().set("identity.database_url", url.as_str());
@@ -240,7 +249,7 @@ async fn three_nodes_change_their_database_and_refuse_nobody() {
     for client in &cluster.clients {
         assert_eq!(client.with_key(&late).chat(&sized("m", "x", 60)).await.unwrap().status, 200);
     }
-    // Each call has its row, also those that went to the old database.
+    // Every request has a usage record, including the requests that were recorded in the old database.
     let all = asked + 3 + 3 + many.map_or(0, |(_, rows)| rows);
     let count = "SELECT count(*) FROM usage_entries";
     until(async || server.sql("next", count).is_ok_and(|count| count.trim() == all.to_string())).await;
@@ -248,7 +257,8 @@ async fn three_nodes_change_their_database_and_refuse_nobody() {
     let names: Vec<&str> = used["nodes"].as_array().unwrap().iter().filter_map(|node| node["name"].as_str()).collect();
     assert!(names.len() == 3 && names.iter().all(|name| name.ends_with("/next")), "{used}");
     if let Some((people, rows)) = many {
-        let (copied, longest) = (copied.as_secs_f64(), longest.load(Ordering::Relaxed));
+        let copied = copied.as_secs_f64();
+        let longest = longest.load(Ordering::Relaxed);
         let _ = writeln!(
             std::io::stderr(),
             "{people} people, {rows} usage rows: there after {copied:.0} s; {asked} requests meanwhile, none refused, the longest {longest} ms"
@@ -257,10 +267,11 @@ async fn three_nodes_change_their_database_and_refuse_nobody() {
 }
 
 #[tokio::test]
-async fn a_sheet_is_the_truth_month_after_month() {
+async fn a_spreadsheet_stays_the_source_of_truth_across_monthly_imports() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     done(&app.gateway, &["team", "create", "--name", "Süd"]).await;
-    let (file, keys) = (app.gateway.data_dir().with_extension("csv"), app.gateway.data_dir().with_extension("keys"));
+    let file = app.gateway.data_dir().with_extension("csv");
+    let keys = app.gateway.data_dir().with_extension("keys");
     let sync = async |text: &str, more: &[&str]| {
         std::fs::write(&file, text).unwrap();
         let words = ["user", "sync", file.to_str().unwrap()];
@@ -268,12 +279,12 @@ async fn a_sheet_is_the_truth_month_after_month() {
     };
     let first = "Name;E-Mail;Team;Budget USD\nAnn Lee;ann@example.com;Süd;75,50\nTom Weiß;tom@example.com;Süd;1.000\n";
     let planned = said(&sync(first, &["--dry-run"]).await);
-    assert!(planned.contains("Tom Weiß") && planned.contains("$1000"), "{planned}");
+    assert!(planned.contains("Tom Weiß") && planned.contains("$1,000.00"), "{planned}");
     assert!(said(&sync(first, &[]).await).contains("not confirmed"), "nobody is changed without a word");
     let made = sync(first, &["--yes", "--keys", keys.to_str().unwrap()]).await;
-    assert!(said(&made).contains("2 made") && made.status.success(), "{}", said(&made));
-    let (mode, text) =
-        (std::fs::metadata(&keys).unwrap().permissions().mode(), std::fs::read_to_string(&keys).unwrap());
+    assert!(said(&made).contains("2 created") && made.status.success(), "{}", said(&made));
+    let mode = std::fs::metadata(&keys).unwrap().permissions().mode();
+    let text = std::fs::read_to_string(&keys).unwrap();
     assert_eq!(mode & 0o777, 0o600);
     let key = text.lines().find(|line| line.starts_with("Tom")).unwrap().rsplit(',').next().unwrap().to_owned();
     let toms = app.client.with_key(&key);
@@ -281,20 +292,20 @@ async fn a_sheet_is_the_truth_month_after_month() {
 
     let next = "Name;E-Mail;Team;Budget USD\nAnn Lee;ann@example.com;Süd;80\nKim;kim@example.com;;\n";
     let changed = said(&sync(next, &["--yes", "--suspend-missing"]).await);
-    assert!(changed.contains("1 made, 1 changed, 1 suspended"), "{changed}");
+    assert!(changed.contains("1 created, 1 updated, 1 suspended"), "{changed}");
     until(async || toms.chat(&sized("m", "x", 60)).await.unwrap().status == 401).await;
     done(&app.gateway, &["user", "resume", "Tom Weiß"]).await;
     until(async || toms.chat(&sized("m", "x", 60)).await.unwrap().status == 200).await;
     let again = said(&sync(next, &["--yes"]).await);
-    assert!(again.contains("2 stay as they are"), "{again}");
+    assert!(again.contains("2 users unchanged"), "{again}");
     let wrong = sync("Name;Budget USD\nAnn Lee;0\nSumme;80\n", &["--yes"]).await;
     let wrong_said = said(&wrong);
-    assert!(wrong_said.contains("0 is no limit") && wrong_said.contains("a line of sums"), "{wrong_said}");
+    assert!(wrong_said.contains("0 is not a valid limit") && wrong_said.contains("a totals row"), "{wrong_said}");
     assert!(!wrong.status.success());
 }
 
 #[tokio::test]
-async fn what_clients_say_to_litellm_is_understood_or_named_and_never_passed_on() {
+async fn litellm_request_fields_are_handled_or_reported_and_never_forwarded() {
     let app = app().pool("m", |pool| pool).set("prices.m.input_nano_usd_per_1k", 1_000_000).start().await.unwrap();
     let mut body = sized("m", "x", 60);
     body["metadata"] = json!({ "tags": ["search"], "run": "7" });
@@ -311,7 +322,7 @@ async fn what_clients_say_to_litellm_is_understood_or_named_and_never_passed_on(
     let tags: Vec<&str> = rows.iter().filter_map(|row| row["tag"].as_str()).collect();
     assert!(tags.contains(&"search") && tags.contains(&"eu"), "{rows:?}");
 
-    // A key sees itself as scripts ask for it, and nobody else.
+    // A key can read its own details the way scripts request them, but cannot read those of other keys.
     let key =
         app.client.create_key(&json!({ "name": "asks", "budget_nano_usd": 2_000_000_000, "rpm": 60 })).await.unwrap();
     let ask = async |client: &GatewayClient, path: &str| {
@@ -329,13 +340,13 @@ async fn what_clients_say_to_litellm_is_understood_or_named_and_never_passed_on(
     let admin = app.client.with_key(app.client.admin_key());
     let (status, other) = ask(&admin, &format!("/key/info?key={key}")).await;
     assert!(status == 200 && !other.to_string().contains(&key), "{other}");
-    let today: String = store::written::moment(base::clock::wall_us()).chars().take(10).collect();
+    let today: String = store::format::moment(base::clock::wall_us()).chars().take(10).collect();
     let (status, spent) = ask(&admin, &format!("/spend/logs?start_date={today}&end_date={today}")).await;
     assert!(status == 200 && spent[0]["spend"].as_f64() > Some(0.0) && spent[0]["startTime"] == *today, "{spent}");
 }
 
 #[tokio::test]
-async fn a_profile_and_a_suspension_hold_at_all_nodes_within_a_second() {
+async fn a_profile_and_a_suspension_apply_on_all_nodes_within_a_second() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     done(&cluster.nodes[0], &["profile", "set", "basic", "--requests-per-day", "100"]).await;
     let key = cluster.clients[0].create_key(&json!({ "name": "app", "profile": "basic" })).await.unwrap();
@@ -359,5 +370,5 @@ async fn a_profile_and_a_suspension_hold_at_all_nodes_within_a_second() {
         assert!(took < Duration::from_secs(2), "{args:?} took {took:?}");
     }
     let refused = run(&["key", "create", "--name", "x", "--expires", "tomorrow"]).await;
-    assert!(said(&refused).contains("a day like 2027-01-31"));
+    assert!(said(&refused).contains("a date such as 2027-01-31"));
 }

@@ -89,7 +89,7 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
     std::fs::write(&file, export).unwrap();
     let diff = format!("config diff {}", file.display());
     let apply = format!("config apply {}", file.display());
-    assert_eq!(printed(node, &diff).await.trim(), "nothing differs");
+    assert_eq!(printed(node, &diff).await.trim(), "No changes.");
     for _ in 0..2 {
         run(node, "pool set m --rpm 7").await;
         assert!(printed(node, &diff).await.contains("- max_rpm = 7"));

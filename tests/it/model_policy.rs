@@ -1,8 +1,8 @@
 //! Policy applies to the model that receives a request, and is checked again when a queued request starts. Stored responses belong
 //! to their end user.
 
-use crate::people::done;
 use crate::rig::{app, begin, client_with, idle, sized, until, usage_rows, waiting};
+use crate::user_management::done;
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::client::chat_body;

@@ -1,4 +1,4 @@
-//! Budgets for one model, or a group of them, within a key, a user or a team.
+//! Tests budgets for one model, or a group of models, within a key, a user or a team.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{prompt_tokens, sized, until};
@@ -6,11 +6,11 @@ use futures_util::future::join_all;
 use support::{ClusterBuilder, Reply};
 
 #[tokio::test]
-async fn a_budget_for_some_models_holds_over_all_nodes_and_leaves_the_others_alone() {
+async fn a_per_model_budget_holds_across_nodes_and_does_not_affect_other_models() {
     let cluster = ClusterBuilder::new(env!("CARGO_BIN_EXE_gatewayd"), 3).set("aliases.best", "dear-1");
     let mut cluster = cluster.script(Reply::tokens(100 - prompt_tokens("x")).prompt_tokens(prompt_tokens("x")));
     for model in ["dear-1", "dear-2", "cheap"] {
-        // A cent a token: a dollar a call.
+        // A token costs one cent, so a request costs one dollar.
         cluster =
             cluster.pool(model, |pool| pool).set(&format!("prices.{model}.input_nano_usd_per_1k"), 10_000_000_000_i64);
         cluster = cluster.set(&format!("prices.{model}.output_nano_usd_per_1k"), 10_000_000_000_i64);
@@ -28,22 +28,19 @@ async fn a_budget_for_some_models_holds_over_all_nodes_and_leaves_the_others_alo
     let all = join_all((0..18).map(|turn| ask(turn, ["dear-1", "dear-2", "best"][turn / 6]))).await;
     assert_eq!(all.iter().filter(|reply| reply.status == 200).count(), 5);
     let refused = ask(1, "best").await;
-    assert!(
-        String::from_utf8_lossy(&refused.body)
-            .contains("quota of $5 per month: it is that of your team for this model"),
-        "{refused:?}"
-    );
+    let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
+    assert!(message.contains("Your team (on model \"best\") has exhausted its monthly budget of $5.00"), "{refused:?}");
     assert_eq!(ask(2, "cheap").await.status, 200);
     assert_eq!(done(node, &["usage", "verify"]).await["agree"], true);
     for args in [&["quota", "show", "team:core"][..], &["quota", "show"], &["me", "--api-key", key]] {
         let shown = said(&gateway(node, args).await);
         assert!(
-            shown.lines().any(|line| line.contains("core") && line.contains("budget_usd for dear-*  $5")),
+            shown.lines().any(|line| line.contains("core") && line.contains("budget_usd for dear-*  $5.00")),
             "{shown}"
         );
     }
 
-    // A higher one goes on from what was used, and without one nothing binds.
+    // A raised budget keeps the existing spend. Once the budget is removed, no limit applies.
     done(node, &["quota", "set", "team:core", "--models", "dear-*", "--budget-usd", "6"]).await;
     until(async || ask(2, "dear-2").await.status == 200).await;
     assert_eq!(ask(1, "dear-1").await.status, 429);

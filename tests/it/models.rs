@@ -1,4 +1,4 @@
-//! Models that are added, changed, tried and removed while the nodes serve.
+//! Tests adding, changing, testing and removing models while the nodes serve traffic.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, sized, until};
@@ -13,7 +13,7 @@ use support::client::chat_body;
 use support::{ClusterBuilder, GatewayClient, Reply, Script, clock};
 use tokio::task::JoinSet;
 
-/// A node may go by the models of before for so long after a change.
+/// The maximum time for which a node may still use the previous models after a change.
 const IN_FORCE_WITHIN_US: u64 = 1_000_000;
 
 async fn status(client: &GatewayClient, model: &str) -> u16 {
@@ -21,32 +21,32 @@ async fn status(client: &GatewayClient, model: &str) -> u16 {
 }
 
 #[tokio::test]
-async fn a_model_goes_from_nothing_to_its_first_answer_by_one_command() {
+async fn one_command_adds_a_model_that_serves_its_first_response() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     assert_eq!(status(&app.client, "new").await, 404);
     let url = app.upstream.base_url();
     let add = ["model", "add", "new", "--url", &url, "--upstream-model", "behind", "--fallback", "m"];
     let added = said(&gateway(&app.gateway, &add).await);
-    assert!(added.contains("plain") && added.contains("works"), "{added}");
+    assert!(added.contains("plain") && added.contains("passed"), "{added}");
     let before = app.upstream.calls().len();
     assert_eq!(status(&app.client, "new").await, 200);
     assert_eq!(app.upstream.calls()[before].json()["model"], "behind");
 
-    // What is wrong is said before anybody is sent there.
+    // Mistakes are reported before any request is routed to the model.
     let refused = async |args: &[&str]| {
         let ran = gateway(&app.gateway, args).await;
         assert_ne!(ran.status.code(), Some(0), "{args:?}: {}", said(&ran));
         said(&ran)
     };
-    assert!(refused(&add).await.contains("there already"));
-    assert!(refused(&["model", "add", "m", "--url", &url]).await.contains("in the nodes' files"));
+    assert!(refused(&add).await.contains("already exists"));
+    assert!(refused(&["model", "add", "m", "--url", &url]).await.contains("is defined in a configuration file"));
     let nobody = refused(&["model", "add", "other", "--url", "http://127.0.0.1:9/v1"]).await;
-    assert!(nobody.contains("the provider cannot be reached"), "{nobody}");
+    assert!(nobody.contains("cannot connect to the provider"), "{nobody}");
     let slip = refused(&["model", "set", "new", "--set", "max_rsp=5"]).await;
-    assert!(slip.contains("the nearest known one is `max_rps`"), "{slip}");
-    assert!(refused(&["model", "set", "nwe", "--rpm", "5"]).await.contains("the nearest is `new`"));
+    assert!(slip.contains("did you mean `max_rps`?"), "{slip}");
+    assert!(refused(&["model", "set", "nwe", "--rpm", "5"]).await.contains("Did you mean \"new\"?"));
 
-    // Its limit is the ledger's, and its target one of several.
+    // The model's limit is stored in the ledger, and more targets can be added.
     done(&app.gateway, &["model", "set", "new", "--set", "max_rps=1", "--set", "burst_requests=1"]).await;
     let pools = done(&app.gateway, &["pool", "list"]).await;
     let pool = pools["pools"].as_array().unwrap().iter().find(|pool| pool["model"] == "new").unwrap().clone();
@@ -56,9 +56,10 @@ async fn a_model_goes_from_nothing_to_its_first_answer_by_one_command() {
     let names: Vec<_> = shown["targets"].as_array().unwrap().iter().map(|target| target["name"].clone()).collect();
     assert_eq!(names, ["new", "east"], "{shown}");
 
-    // A name that others stand on stays, and one that nobody needs goes.
+    // A model cannot be removed while an alias refers to it, but an unreferenced model can.
     done(&app.gateway, &["alias", "set", "best", "new"]).await;
-    assert!(refused(&["model", "remove", "new", "--yes"]).await.contains("no pool serves `new`"));
+    let message = refused(&["model", "remove", "new", "--yes"]).await;
+    assert!(message.contains("Cannot delete model \"new\", because alias \"best\" refers to it."), "{message}");
     done(&app.gateway, &["alias", "remove", "best"]).await;
     done(&app.gateway, &["model", "remove", "new", "--yes"]).await;
     assert_eq!(status(&app.client, "new").await, 404);
@@ -67,7 +68,7 @@ async fn a_model_goes_from_nothing_to_its_first_answer_by_one_command() {
 }
 
 #[tokio::test]
-async fn the_key_of_a_provider_reaches_it_and_nobody_else() {
+async fn a_provider_api_key_is_sent_only_to_that_provider() {
     let app = app().pool("m", |pool| pool).set("secrets.shared", "sk-of-the-file").start().await.unwrap();
     let url = app.upstream.base_url();
     let key = app.gateway.data_dir().with_extension("sk");
@@ -90,11 +91,11 @@ async fn the_key_of_a_provider_reaches_it_and_nobody_else() {
         !all.contains("hunter2") && !all.contains("sk-of-the-file") && !app.gateway.log().contains("hunter2"),
         "{all}"
     );
-    // What an export leaves out is no change.
+    // Values that an export omits do not count as changes.
     let file = app.gateway.data_dir().with_extension("export");
     std::fs::write(&file, said(&gateway(&app.gateway, &["config", "export"]).await)).unwrap();
     let same = gateway(&app.gateway, &["config", "diff", file.to_str().unwrap()]).await;
-    assert_eq!((same.status.code(), said(&same).trim()), (Some(0), "nothing differs"));
+    assert_eq!((same.status.code(), said(&same).trim()), (Some(0), "No changes."));
     let (refused, said) = app
         .client
         .admin(Method::PUT, "/models/own", Some(&json!({ "set": { "api_key": "file:/etc/hostname" } })))
@@ -104,7 +105,7 @@ async fn the_key_of_a_provider_reaches_it_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn what_was_changed_is_undone_in_one_step_and_a_file_is_put_in_force_whole_or_not() {
+async fn a_change_is_undone_in_one_step_and_a_file_is_applied_atomically() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for model in ["a", "b"] {
         done(&app.gateway, &["model", "add", model, "--dialect", "loopback"]).await;
@@ -118,22 +119,28 @@ async fn what_was_changed_is_undone_in_one_step_and_a_file_is_put_in_force_whole
     let path = file.to_str().unwrap();
     let text =
         "[provider.local.b]\ndialect = \"loopback\"\nmax_rps = 7\n\n[provider.local.c]\ndialect = \"loopback\"\n";
-    std::fs::write(&file, text).unwrap();
+    // PowerShell saves redirected output as UTF-16.
+    let utf16 = "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes);
+    std::fs::write(&file, utf16.collect::<Vec<u8>>()).unwrap();
     let differ = gateway(&app.gateway, &["config", "diff", path]).await;
     assert_eq!(differ.status.code(), Some(3), "{}", said(&differ));
-    for line in ["a removed", "b changed", "  + max_rps = 7", "c added", "nothing was changed yet"] {
+    for line in ["a removed", "b changed", "  + max_rps = 7", "c added", "Nothing was changed. This is a preview."] {
         assert!(said(&differ).contains(line), "{line}: {}", said(&differ));
     }
     done(&app.gateway, &["config", "apply", path]).await;
     assert_eq!([status(&app.client, "a").await, status(&app.client, "c").await], [404, 200]);
     std::fs::write(&file, format!("{text}fallback = [\"nobody\"]\n")).unwrap();
     let refused = gateway(&app.gateway, &["config", "apply", path]).await;
-    assert!(said(&refused).contains("`nobody` is not a model"), "{}", said(&refused));
+    assert!(
+        said(&refused).contains("model \"c\" invalid, so it was not saved. `fallback` refers to model \"nobody\""),
+        "{}",
+        said(&refused)
+    );
     assert_eq!(status(&app.client, "c").await, 200);
 }
 
 #[tokio::test]
-async fn one_file_has_all_that_admins_set_and_is_put_in_force_whole_or_not() {
+async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for args in [
         &["profile", "set", "small", "--tokens-per-day", "1000"][..],
@@ -186,7 +193,7 @@ async fn one_file_has_all_that_admins_set_and_is_put_in_force_whole_or_not() {
     assert!(said(&applied).contains("price m changed"), "{}", said(&applied));
     let same = gateway(&app.gateway, &["config", "diff", file]).await;
     assert_eq!(same.status.code(), Some(0), "{}", said(&same));
-    // Who gives a profile up for a limit of their own has that one alone.
+    // A user who replaces a profile with an individual limit has only that limit.
     let other = changed.replace("[users.ann]\nprofile = \"small\"", "[users.ann]\ntokens_per_day = 7");
     let start = other.find("[profiles.small]").unwrap();
     let end = start + other[start..].find("\n\n").unwrap();
@@ -199,7 +206,7 @@ async fn one_file_has_all_that_admins_set_and_is_put_in_force_whole_or_not() {
     assert!(applied.status.success(), "{}", said(&applied));
     assert_eq!(done(&app.gateway, &["user", "show", "ann"]).await["tokens_per_day"], 2000);
 
-    // The last part is refused: the first ones are as they were.
+    // The last section is rejected, so the earlier sections are not applied either.
     let broken = changed.replace("rps = 9\n", "rps = 11\n").replace("\"monitor\"", "\"sometimes\"");
     std::fs::write(&path, format!("{broken}\n[provider.local.more]\ndialect = \"loopback\"\n")).unwrap();
     let refused = gateway(&app.gateway, &["config", "apply", file]).await;
@@ -209,7 +216,7 @@ async fn one_file_has_all_that_admins_set_and_is_put_in_force_whole_or_not() {
 }
 
 #[tokio::test]
-async fn a_slip_in_one_nodes_file_is_named_and_taken_up_when_it_is_mended() {
+async fn an_error_in_one_nodes_file_is_reported_and_the_file_is_loaded_once_fixed() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let file = cluster.nodes[1].data_dir().with_extension("toml");
     let text = std::fs::read_to_string(&file).unwrap();
@@ -218,7 +225,7 @@ async fn a_slip_in_one_nodes_file_is_named_and_taken_up_when_it_is_mended() {
     until(async || status(&cluster.clients[1], "late").await == 200).await;
     until(async || {
         let doctor = said(&gateway(&cluster.nodes[0], &["doctor"]).await);
-        doctor.contains("models_differ") && doctor.contains("has no `late`")
+        doctor.contains("models_differ") && doctor.contains("is missing \"late\"")
     })
     .await;
     for node in [0, 2] {
@@ -231,7 +238,9 @@ async fn a_slip_in_one_nodes_file_is_named_and_taken_up_when_it_is_mended() {
     cluster.nodes[0].kill9().await.unwrap();
 }
 
-/// What a model is, from the moment a change begins until the next one was made: 0 is none, else the number that its answers bear.
+/// The state of a model from the start of one change until the next change has completed.
+///
+/// A value of 0 in `is` means that the model does not exist. Any other value is the number that its responses contain.
 #[derive(Clone, Copy, Debug)]
 struct State {
     from_us: u64,
@@ -239,14 +248,14 @@ struct State {
     is: u64,
 }
 
-/// What models were; until it is known otherwise, each is none.
+/// The state history of each model. A model does not exist until a state is recorded for it.
 type States = BTreeMap<usize, Vec<State>>;
 
-/// A hundred models come, change and go while one node after the other is killed.
+/// Adds, changes and removes 100 models while the nodes are killed one after another.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_is_right_for_some_moment_within_a_second_of_the_change() {
+async fn every_response_matches_a_state_within_a_second_of_the_change() {
     const MODELS: usize = 100;
-    /// Admins who change models at the same time.
+    /// The number of administrators who change models concurrently.
     const AT_ONCE: usize = 4;
     let says = |text: &str| Reply::default().text(text);
     let script = Script::default().on_model("v1", says("v1")).on_model("v2", says("v2"));
@@ -255,11 +264,14 @@ async fn every_answer_is_right_for_some_moment_within_a_second_of_the_change() {
     let url = cluster.upstream.base_url();
     let none = State { from_us: 0, until_us: u64::MAX, is: 0 };
     let states: Arc<Mutex<States>> = Arc::new(Mutex::new((0..MODELS).map(|model| (model, vec![none])).collect()));
-    let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let served = Arc::new(AtomicU64::new(0));
     let mut callers = JoinSet::new();
     for caller in 0..6_usize {
-        let (clients, states) = (cluster.clients.clone(), states.clone());
-        let (stop, served) = (stop.clone(), served.clone());
+        let clients = cluster.clients.clone();
+        let states = states.clone();
+        let stop = stop.clone();
+        let served = served.clone();
         callers.spawn(async move {
             for turn in caller.. {
                 if stop.load(Ordering::Relaxed) {
@@ -268,7 +280,7 @@ async fn every_answer_is_right_for_some_moment_within_a_second_of_the_change() {
                 let model = turn * 7 % MODELS;
                 let began = clock::boot_us();
                 let body = sized(&format!("added-{model}"), "x", 40);
-                // A client goes to another node where one does not answer.
+                // A client tries another node if one does not respond.
                 let mut answer = None;
                 for attempt in 0..3 {
                     let asked = clients[(turn + attempt) % 3].chat(&body).await;
@@ -303,10 +315,10 @@ async fn every_answer_is_right_for_some_moment_within_a_second_of_the_change() {
                 let node = alive[(model + attempt) % alive.len()];
                 match cluster.clients[node].admin(method.clone(), &path, body).await {
                     Ok((200..=299, _)) => return,
-                    // The change before this attempt was made, though nobody said so.
+                    // The previous attempt succeeded, although it was not acknowledged.
                     Ok((409, _)) if state == 1 && attempt > 0 => return,
                     Ok((404, _)) if state == 0 && attempt > 0 => return,
-                    // Others change models at the same time.
+                    // Other administrators are changing models concurrently.
                     Ok((412, _)) => {}
                     Ok((400..=499, said)) => panic!("added-{model} to {state}: {said}"),
                     _ => tokio::time::sleep(Duration::from_millis(100)).await,
@@ -347,7 +359,7 @@ async fn every_answer_is_right_for_some_moment_within_a_second_of_the_change() {
 }
 
 #[tokio::test]
-async fn dev_mode_serves_what_the_environment_has_keys_for_and_shows_none() {
+async fn dev_mode_serves_providers_with_keys_in_the_environment_and_shows_no_key() {
     let node = support::GatewayBuilder::dev(GATEWAYD).env("ANTHROPIC_API_KEY", "sk-hunter2").start().await.unwrap();
     let listed = said(&gateway(&node, &["model", "list"]).await);
     assert!(listed.contains("claude-*") && listed.contains("https://api.anthropic.com/v1"), "{listed}");
@@ -356,17 +368,17 @@ async fn dev_mode_serves_what_the_environment_has_keys_for_and_shows_none() {
 }
 
 #[tokio::test]
-async fn where_models_are_of_files_no_command_changes_them() {
+async fn commands_cannot_change_file_managed_models() {
     let app = app().pool("m", |pool| pool).set("node.models", "file").start().await.unwrap();
     let add = ["model", "add", "new", "--url", &app.upstream.base_url()];
     let refused = gateway(&app.gateway, &add).await;
     assert_ne!(refused.status.code(), Some(0));
-    assert!(said(&refused).contains("models are changed in the nodes' files alone"), "{}", said(&refused));
+    assert!(said(&refused).contains("Models can only be changed in the configuration files"), "{}", said(&refused));
     assert_eq!((status(&app.client, "new").await, status(&app.client, "m").await), (404, 200));
 }
 
 #[tokio::test]
-async fn a_command_of_the_nodes_file_gives_a_key_and_no_request_has_one_run() {
+async fn a_key_command_runs_from_the_node_config_but_never_from_a_request() {
     let app = app().pool("m", |pool| pool).set("secrets.vault", "command:echo sk-of-vault").start().await.unwrap();
     let url = app.upstream.base_url();
     done(&app.gateway, &["model", "add", "new", "--url", &url, "--secret", "vault"]).await;

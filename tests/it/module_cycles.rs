@@ -1,4 +1,5 @@
-//! No circle among the modules of a crate: each stands above what it uses, so that it can be read, and changed, without the others.
+//! Checks that the modules of a crate have no dependency cycles. Each module is layered above the modules that it uses,
+//! so that it can be read and changed independently.
 
 use crate::tidy::{files, is_test};
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,24 +7,24 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) type Uses = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
-fn no_circle_among_the_modules_of_a_crate() {
+fn the_modules_of_a_crate_have_no_dependency_cycles() {
     for (folder, module, used) in [
-        ("engine/src/", "app", "admission"),
+        ("crates/serving/engine/src/", "app", "admission"),
         ("api/src/", "pipeline", "settlement"),
-        ("store/src/", "identity", "db"),
-        ("operator/src/", "admin", "capacity"),
-        ("console/src/", "call", "question"),
-        ("batches/src/", "worker", "line"),
+        ("crates/platform/store/src/", "identity", "db"),
+        ("crates/admin/admin/src/", "routes", "limits"),
+        ("crates/admin/console/src/", "form_submit", "confirmation"),
+        ("crates/serving/batches/src/", "worker", "line"),
     ] {
         let uses = uses_of(folder);
-        assert!(uses[module].contains(used), "what modules use was not read");
+        assert!(uses[module].contains(used), "the module dependencies were not read");
         let found = circle(&uses);
-        assert!(found.is_none(), "these use each other in a circle: {}", found.unwrap_or_default().join(" -> "));
+        assert!(found.is_none(), "these modules form a cycle: {}", found.unwrap_or_default().join(" -> "));
     }
 }
 
 #[test]
-fn a_circle_is_found() {
+fn a_dependency_cycle_is_detected() {
     let uses = |pairs: &[(&str, &str)]| -> Uses {
         let mut uses = Uses::new();
         for (one, other) in pairs {
@@ -37,7 +38,7 @@ fn a_circle_is_found() {
 }
 
 #[test]
-fn names_are_read_from_paths_and_lists() {
+fn module_names_are_parsed_from_paths_and_lists() {
     let text = "use crate::{one, two::{Three, four}};\nuse super::five::Six;\n// crate::seven\nlet it = crate::eight::nine();\n";
     let names: Vec<_> = names(text, 1).into_iter().collect();
     assert_eq!(names, ["eight", "five", "one", "two"]);
@@ -48,7 +49,7 @@ fn names_of(text: &str, depth: usize) -> Vec<String> {
     names(text, depth).into_iter().collect()
 }
 
-/// Which top modules of a crate each of them uses, tests aside.
+/// Returns the top-level modules that each top-level module of a crate uses, excluding tests.
 pub(crate) fn uses_of(folder: &str) -> Uses {
     let files = files(&[".rs"]);
     let own: Vec<_> = files.iter().filter(|(path, _)| path.starts_with(folder) && !is_test(path)).collect();
@@ -56,7 +57,7 @@ pub(crate) fn uses_of(folder: &str) -> Uses {
     let modules: BTreeSet<&str> =
         lib.lines().filter_map(|line| line.split("mod ").nth(1)?.strip_suffix(';')).map(str::trim).collect();
     assert!(modules.len() > 10, "the modules were not found");
-    // What the crate shows under its own name stands in one of them.
+    // Attribute each name that the crate root re-exports to the module that defines it.
     let mut shown = BTreeMap::new();
     for line in lib.lines().filter_map(|line| line.strip_prefix("pub use ")?.strip_suffix(';')) {
         let (module, names) = line.split_once("::").expect("a module is named");
@@ -74,7 +75,7 @@ pub(crate) fn uses_of(folder: &str) -> Uses {
     uses
 }
 
-/// The names that a file takes from the root of its crate, which is `depth` levels up.
+/// Returns the names that a file uses from its crate root, which is `depth` levels up.
 fn names(text: &str, depth: usize) -> BTreeSet<String> {
     let own = text.split("\n#[cfg(test)]\nmod ").next().unwrap_or_default();
     let code: String = own.lines().map(|line| line.split("//").next().unwrap_or_default().to_owned() + "\n").collect();
@@ -93,12 +94,13 @@ fn names(text: &str, depth: usize) -> BTreeSet<String> {
     names
 }
 
-/// The first name of a path, or of each path of a list.
+/// Returns the first segment of a path, or of each path in a braced list.
 fn first_names(rest: &str) -> Vec<String> {
     let name =
         |text: &str| text.trim_start().chars().take_while(|&c| c.is_alphanumeric() || c == '_').collect::<String>();
     let Some(list) = rest.strip_prefix('{') else { return vec![name(rest)] };
-    let (mut names, mut depth) = (vec![name(list)], 1);
+    let mut names = vec![name(list)];
+    let mut depth = 1;
     for (at, c) in list.char_indices() {
         match c {
             '{' => depth += 1,
@@ -114,7 +116,7 @@ fn first_names(rest: &str) -> Vec<String> {
     names
 }
 
-/// A way from a module back to itself, if there is one.
+/// Returns a dependency path from a module back to itself, if there is such a path.
 fn circle(uses: &Uses) -> Option<Vec<String>> {
     fn walk<'a>(uses: &'a Uses, from: &'a str, way: &mut Vec<&'a str>, done: &mut BTreeSet<&'a str>) -> bool {
         if let Some(at) = way.iter().position(|&name| name == from) {
@@ -132,7 +134,8 @@ fn circle(uses: &Uses) -> Option<Vec<String>> {
         }
         found
     }
-    let (mut way, mut done) = (Vec::new(), BTreeSet::new());
+    let mut way = Vec::new();
+    let mut done = BTreeSet::new();
     let found = uses.keys().any(|name| walk(uses, name, &mut way, &mut done));
     found.then(|| way.into_iter().map(str::to_owned).collect())
 }

@@ -189,7 +189,7 @@ async fn check_own_views(app: &TestApp, client: &GatewayClient, expected: Number
     let mut command = crate::command::command(&["me"]);
     command.env("TOKLIGENCE_ENDPOINT", app.gateway.base_url()).env("TOKLIGENCE_API_KEY", client.key());
     let shown = said(&command.output().await.unwrap());
-    assert!(shown.contains("PROVIDER ERRORS") && shown.contains("forbidden"), "{shown}");
+    assert!(shown.contains("UPSTREAM ERRORS") && shown.contains("forbidden"), "{shown}");
 
     let info = get(client, "/key/info").await;
     assert_eq!(nano(info["info"]["spend"].as_f64().unwrap()), expected[2], "{info}");

@@ -72,7 +72,10 @@ async fn a_flood_is_shed_for_free_while_other_keys_and_the_control_plane_are_ser
     assert_eq!(peer.send(peer.request(Method::GET, "/health/ready")).await.unwrap().status, 200);
     let (_, doctor) = app.client.admin(Method::GET, "/doctor", None).await.unwrap();
     let finding = doctor["findings"].as_array().unwrap().iter().find(|finding| finding["kind"] == "overloaded");
-    assert!(finding.is_some_and(|finding| finding["hits"].as_str().unwrap().ends_with("from key flood")), "{doctor}");
+    assert!(
+        finding.is_some_and(|finding| finding["hits"].as_str().unwrap().contains("Key \"flood\" sent ")),
+        "{doctor}"
+    );
     counts.is_over.store(true, Ordering::Relaxed);
     connections.join_all().await;
 

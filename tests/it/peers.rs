@@ -1,4 +1,5 @@
-//! The port for other nodes: certificates of a group's own authority, and what happens to everybody else.
+//! Tests the peer port: certificates from the cluster's own certificate authority, and the rejection of all other
+//! callers.
 
 use crate::rig::{GATEWAYD, PATIENCE, app, sized, until};
 use std::time::Duration;
@@ -17,11 +18,11 @@ async fn serves(client: &GatewayClient) {
     tokio::time::timeout(PATIENCE, served).await.expect("the node serves");
 }
 
-/// Waits until a node has logged that it refused a caller for this reason, and says how often it did.
+/// Waits until a node has logged rejecting a caller for `reason`, and returns the number of such log lines.
 async fn refusals(cluster: &Cluster, node: usize, reason: &str) -> usize {
     let lines = || {
         let log = cluster.nodes[node - 1].log();
-        log.lines().filter(|line| line.contains("a call of a peer was refused") && line.contains(reason)).count()
+        log.lines().filter(|line| line.contains("rejected a request from a peer") && line.contains(reason)).count()
     };
     let there = async {
         while lines() == 0 {
@@ -34,23 +35,23 @@ async fn refusals(cluster: &Cluster, node: usize, reason: &str) -> usize {
 }
 
 #[tokio::test]
-async fn three_nodes_serve_with_certificates_and_one_with_another_nodes_is_refused() {
+async fn nodes_serve_with_certificates_and_one_using_another_nodes_is_rejected() {
     let mut cluster = three_with_certificates().start().await.unwrap();
     for client in &cluster.clients {
         serves(client).await;
     }
     for node in &cluster.nodes {
-        assert!(!node.log().contains("a call of a peer was refused"), "{}", node.log());
+        assert!(!node.log().contains("rejected a request from a peer"), "{}", node.log());
     }
-    // Node 3 comes back with the certificate of node 2, then with one of another authority.
+    // Node 3 restarts with node 2's certificate, and then with a certificate from another CA.
     let own = cluster.nodes[2].config().unwrap().clone();
     let other = Authority::new().unwrap().write(&cluster.dir().join("other"), 3).unwrap();
     let of_2 = cluster.authority().unwrap().write(&cluster.dir().join("of-2"), 2).unwrap();
-    for (files, reason) in [(of_2, "the certificate is not that of node-3"), (other, "fatal alert")] {
+    for (files, reason) in [(of_2, "the certificate was not issued for node-3"), (other, "fatal alert")] {
         cluster.nodes[2].kill9().await.unwrap();
         cluster.nodes[2].set_config(own.clone().certificates(&files));
         cluster.restart(3).await.unwrap();
-        // Whom it calls depends on whom it takes for the leader; it seeks votes from both.
+        // Which node it calls depends on which node it believes is the leader, but it requests votes from both.
         for node in [1, 2] {
             assert_eq!(refusals(&cluster, node, reason).await, 1, "{}", cluster.nodes[node - 1].log());
             serves(&cluster.clients[node - 1]).await;
@@ -63,7 +64,7 @@ async fn three_nodes_serve_with_certificates_and_one_with_another_nodes_is_refus
     serves(&cluster.clients[2]).await;
 }
 
-/// A caller that trusts the group, and shows what it has.
+/// Builds a client that trusts the cluster's CA and presents the given certificate and key, if any.
 fn caller(cluster: &Cluster, shows: Option<(String, String)>) -> reqwest::Client {
     let trusted = reqwest::Certificate::from_pem(cluster.authority().unwrap().pem().as_bytes()).unwrap();
     let client = reqwest::Client::builder().no_proxy().http2_prior_knowledge().tls_certs_only([trusted]);
@@ -76,7 +77,7 @@ fn caller(cluster: &Cluster, shows: Option<(String, String)>) -> reqwest::Client
 }
 
 #[tokio::test]
-async fn whoever_shows_no_certificate_of_the_authority_is_refused_and_logged_once() {
+async fn a_peer_without_a_certificate_from_the_ca_is_rejected_and_logged_once() {
     let cluster = three_with_certificates().start().await.unwrap();
     let url = format!("https://node-1:{}/tokligence.peer.v1.Members/Status", cluster.peer(1).port());
     for _ in 0..3 {
@@ -86,13 +87,14 @@ async fn whoever_shows_no_certificate_of_the_authority_is_refused_and_logged_onc
         caller(&cluster, None).post(&url).send().await.unwrap_err();
         let foreign = Authority::new().unwrap().of_node(2).unwrap();
         caller(&cluster, Some(foreign)).post(&url).send().await.unwrap_err();
-        // A certificate of the group, and a call that no node makes.
+        // The certificate is valid for the cluster, but no node would send this request.
         let own = cluster.authority().unwrap().of_node(2).unwrap();
         let call = caller(&cluster, Some(own)).post(&url).header("content-type", "application/grpc").body(&[0; 5][..]);
         let answer = call.send().await;
         assert_ne!(answer.unwrap().headers().get("grpc-status").unwrap(), "0");
     }
-    for reason in ["corrupt message", "no certificates", "invalid peer certificate", "does not show tokligence-version"]
+    for reason in
+        ["corrupt message", "no certificates", "invalid peer certificate", "is missing the tokligence-version header"]
     {
         assert_eq!(refusals(&cluster, 1, reason).await, 1, "{}", cluster.nodes[0].log());
     }
@@ -102,39 +104,40 @@ async fn whoever_shows_no_certificate_of_the_authority_is_refused_and_logged_onc
 }
 
 #[tokio::test]
-async fn frames_that_no_client_sends_are_logged_once_at_the_port_of_clients() {
+async fn invalid_frames_on_the_client_port_are_logged_once() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     for _ in 0..3 {
         let mut raw = RawConn::open(app.gateway.address()).await.unwrap();
-        // HTTP/2, with the head of a frame of 16 MiB.
+        // Send the HTTP/2 preface, followed by the header of a 16 MiB frame.
         raw.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\xff\xff\xff\0\0\0\0\0\x01").await.unwrap();
         raw.closed().await;
     }
-    let lines = || app.gateway.log().matches("a client spoke no HTTP").count();
+    let lines = || app.gateway.log().matches("a client sent invalid HTTP").count();
     until(async || lines() > 0).await;
     assert_eq!(lines(), 1, "{}", app.gateway.log());
     serves(&app.client).await;
 }
 
 #[tokio::test]
-async fn noise_at_the_ports_of_a_node_changes_nothing() {
+async fn garbage_sent_to_a_nodes_ports_changes_nothing() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(1_000)).start().await.unwrap();
     let leader = cluster.leader().await.unwrap();
     let before = cluster.clients[0].admin(reqwest::Method::GET, "/pools/m", None).await.unwrap().1["limits"].clone();
-    let (peer, http) = (cluster.peer(leader).to_string(), cluster.nodes[leader - 1].address().to_owned());
+    let peer = cluster.peer(leader).to_string();
+    let http = cluster.nodes[leader - 1].address().to_owned();
     for _ in 0..3 {
         for noise in [&[0xff; 100_000][..], b"PUT /api/v1/admin/pools/m HTTP/1.1\r\nhost: node\r\n\r\n{\"rps\": 1}"] {
             for port in [&peer, &http] {
                 let mut raw = RawConn::open(port).await.unwrap();
                 raw.pour(noise, 1).await;
-                // The peer may close before it has read all of it.
+                // The peer may close the connection before it has read everything.
                 let _ = raw.finish().await;
                 raw.closed().await;
             }
         }
     }
     assert_eq!(refusals(&cluster, leader, "127.0.0.1").await, 1);
-    for line in ["a client spoke no HTTP", "an admin request was refused"] {
+    for line in ["a client sent invalid HTTP", "rejected an admin request"] {
         let lines = || cluster.nodes[leader - 1].log().matches(line).count();
         until(async || lines() > 0).await;
         assert_eq!(lines(), 1, "{line}: {}", cluster.nodes[leader - 1].log());

@@ -1,4 +1,5 @@
-//! What finance does: holds a bill against the books, corrects a price from a past day, closes a month, and gets its report.
+//! Tests finance workflows: reconciling an invoice with recorded usage, correcting a price retroactively, closing a
+//! month, and getting the monthly report.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{app, client_with, prompt_tokens, sized, until, usage_rows};
@@ -9,7 +10,7 @@ use store::usage::Month;
 use support::{Hook, Reply};
 
 #[tokio::test]
-async fn a_bill_shows_a_wrong_price_and_its_correction_reaches_reports_and_budgets() {
+async fn an_invoice_reveals_a_wrong_price_and_the_correction_updates_reports_and_budgets() {
     let app =
         app().pool("m", |pool| pool).script(Reply::tokens(100 - prompt_tokens("x")).prompt_tokens(prompt_tokens("x")));
     let app = app.start().await.unwrap();
@@ -36,7 +37,8 @@ async fn a_bill_shows_a_wrong_price_and_its_correction_reaches_reports_and_budge
         assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
     }
     let at = usage_rows(&app.client, 4).await[0]["started_at"].as_u64().unwrap();
-    let (bill, day) = (tempfile::NamedTempFile::new().unwrap(), store::written::moment(at)[..10].to_owned());
+    let bill = tempfile::NamedTempFile::new().unwrap();
+    let day = store::format::moment(at)[..10].to_owned();
     std::fs::write(
         &bill,
         format!("start_time,amount_value,quantity,line_item\n{},4.0,400.0,\"m-2026-01-01, input\"\n", at / 1_000_000),
@@ -44,7 +46,11 @@ async fn a_bill_shows_a_wrong_price_and_its_correction_reaches_reports_and_budge
     .unwrap();
     let reconcile = async || gateway(node, &["usage", "reconcile", "openai", bill.path().to_str().unwrap()]).await;
     let differs = reconcile().await;
-    assert!(differs.status.code() == Some(3) && said(&differs).contains("4 calls lack a price"), "{}", said(&differs));
+    assert!(
+        differs.status.code() == Some(3) && said(&differs).contains("4 requests had no price"),
+        "{}",
+        said(&differs)
+    );
 
     let set = |usd: &'static str| {
         vec!["price", "set", "m", "--input-usd-per-million", usd, "--output-usd-per-million", usd, "--from", &day]
@@ -65,7 +71,9 @@ async fn a_bill_shows_a_wrong_price_and_its_correction_reaches_reports_and_budge
         assert_eq!([&team["quotas"][0]["used"], &team["model_quotas"][0]["used"]], [expected; 2], "{team}");
         if usd == "20000" {
             assert!(
-                said(&reconcile().await).contains("the same tokens cost $10000.00 a million there, and $20000.00 here")
+                said(&reconcile().await).contains(
+                    "the same tokens cost $10,000.00 per million on the invoice, but $20,000.00 in the gateway"
+                )
             );
             assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 429);
         }
@@ -73,13 +81,14 @@ async fn a_bill_shows_a_wrong_price_and_its_correction_reaches_reports_and_budge
     assert_eq!(reconcile().await.status.code(), Some(0));
     until(async || client.chat(&sized("m", "x", 100)).await.unwrap().status == 200).await;
     assert!(said(&gateway(node, &["usage", "corrections"]).await).contains("-$4.00"));
-    assert!(said(&gateway(node, &["usage", "close", &day[..7], "--yes"]).await).contains("an hour after its end"));
+    assert!(said(&gateway(node, &["usage", "close", &day[..7], "--yes"]).await).contains("one hour after it ends"));
 }
 
 #[tokio::test]
-async fn the_report_of_a_month_comes_by_itself_and_closes_it() {
-    let (stores, hook, folder) =
-        (Stores::start(), Hook::start(&[500, 200]).await.unwrap(), tempfile::tempdir().unwrap());
+async fn the_monthly_report_is_sent_automatically_and_closes_the_month() {
+    let stores = Stores::start();
+    let hook = Hook::start(&[500, 200]).await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let month = Month::at(base::clock::wall_us() - store::usage::CLOSED_AFTER_US, &Calendar::utc()).unwrap();
     let month = month.plus(-1, &Calendar::utc()).unwrap();
     let database = store::db::Database::open(&stores.postgres.url("gateway")).await.unwrap();
@@ -97,7 +106,7 @@ async fn the_report_of_a_month_comes_by_itself_and_closes_it() {
     let sent: Value = serde_json::from_slice(&hook.called(2).await[1].body).unwrap();
     assert_eq!(
         (&sent["what"], &sent["sums"][0]["tag"]),
-        (&json!(format!("{month} cost $12.50 for 1 calls")), &json!("=4711"))
+        (&json!(format!("Spend for {month}: $12.50 across 1 request.")), &json!("=4711"))
     );
     assert_eq!(
         ["ok", "provider_errors", "interrupted", "rejected"].map(|name| sent[name].as_u64()),
@@ -106,7 +115,8 @@ async fn the_report_of_a_month_comes_by_itself_and_closes_it() {
     let file = |end: &str| std::fs::read(folder.path().join(format!("usage-{month}{end}"))).unwrap();
     assert!(file(".xlsx").starts_with(b"PK") && String::from_utf8(file(".csv")).unwrap().contains("12500000000"));
 
-    let (node, month) = (&app.gateway, month.to_string());
+    let node = &app.gateway;
+    let month = month.to_string();
     done(
         node,
         &[

@@ -1,13 +1,13 @@
-//! Prices out of a catalogue: what a vendor bills is what is charged, and what has no price is named.
+//! Tests prices from a catalog: the gateway charges what the provider bills, and reports models that have no price.
 
-use crate::people::{done, gateway};
 use crate::rig::{app, sized, usage_rows};
+use crate::user_management::{done, gateway};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
 use support::Reply;
 
-/// As published for the model in December 2026.
+/// The catalog entry that was published for the model in December 2026.
 const HAIKU: &str = r#""claude-haiku-5-5": {
   "input_cost_per_token": 1e-07, "input_cost_per_token_above_100k_tokens": 5e-07,
   "output_cost_per_token": 5e-07, "output_cost_per_token_above_100k_tokens": 2.5e-06,
@@ -16,7 +16,8 @@ const HAIKU: &str = r#""claude-haiku-5-5": {
   "cache_creation_input_token_cost_above_1hr": 2e-07, "cache_creation_input_token_cost_above_1hr_above_100k_tokens": 1e-06,
   "litellm_provider": "anthropic", "mode": "chat" }"#;
 
-/// An answer that has read so many tokens, of which 90,000 were in the cache and 9,000 are now, 2,000 of them for an hour.
+/// Builds a response with `prompt` input tokens. Of these, 90,000 are cache reads and 9,000 are cache writes, 2,000 of
+/// which are cached for an hour.
 fn answer(prompt: u64) -> Reply {
     let usage = json!({
         "input_tokens": prompt - 99_000, "cache_read_input_tokens": 90_000, "cache_creation_input_tokens": 9_000,
@@ -29,14 +30,14 @@ fn answer(prompt: u64) -> Reply {
     Reply::raw_body("application/json", &message.to_string())
 }
 
-/// The models of an import, and what became of each.
+/// Returns each model of an import together with the change that was made to it.
 fn changes(answer: &Value) -> Vec<(&str, &str)> {
     let changes = answer["changes"].as_array().unwrap().iter();
     changes.map(|row| (row["model"].as_str().unwrap(), row["change"].as_str().unwrap())).collect()
 }
 
 #[tokio::test]
-async fn what_a_catalogue_says_is_charged_to_the_last_digit() {
+async fn catalog_prices_are_charged_exactly() {
     let claude = |pool: support::Pool| pool.set("dialect", "anthropic");
     let app = app().pool("claude-*", claude).pool("llama", |pool| pool).pool("own", |pool| pool);
     let app = app.set("prices.own.free", true).script(answer(100_000)).start().await.unwrap();
@@ -44,7 +45,7 @@ async fn what_a_catalogue_says_is_charged_to_the_last_digit() {
     assert_eq!(without_price().await, Some(2.0));
     assert!(app.gateway.log().contains("claude-*, llama"), "{}", app.gateway.log());
 
-    // As a tool on Windows saves it.
+    // Windows tools save files as UTF-16 with a byte order mark.
     let text = format!("\u{feff}{{{HAIKU}}}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let file = app.gateway.data_dir().join("catalogue.json");
     std::fs::write(&file, text).unwrap();
@@ -62,8 +63,9 @@ async fn what_a_catalogue_says_is_charged_to_the_last_digit() {
         [json!(["claude-haiku-5-5", "database"]), json!(["own", "configuration"]), json!(["llama", null])]
     );
 
-    // Dollars for a million: 1,000 fresh at 0.10, 90,000 cached at 0.01, 7,000 put into the cache at 0.125 and 2,000 for an hour at 0.20, 500
-    // written at 0.50: 0.0001 + 0.0009 + 0.000875 + 0.0004 + 0.00025. One token more, and all of it costs five times as much.
+    // With prices in dollars per million tokens: 1,000 uncached at 0.10, 90,000 cache reads at 0.01, 7,000 cache writes
+    // at 0.125, 2,000 one-hour cache writes at 0.20 and 500 output tokens at 0.50. The total is 0.0001 + 0.0009 +
+    // 0.000875 + 0.0004 + 0.00025. With one more token, everything costs five times as much.
     for (calls, prompt, cost) in [(1, 100_000, 2_525_000), (2, 100_001, 5 * 2_525_000 + 500)] {
         app.upstream.set(answer(prompt));
         assert_eq!(app.client.chat(&sized("claude-haiku-5-5", "x", 9_000)).await.unwrap().status, 200);
@@ -73,10 +75,10 @@ async fn what_a_catalogue_says_is_charged_to_the_last_digit() {
 }
 
 #[tokio::test]
-async fn a_file_that_is_no_catalogue_changes_nothing_and_says_why() {
+async fn an_invalid_catalog_changes_nothing_and_reports_why() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let file = app.gateway.data_dir().join("prices.txt");
-    for (text, said) in [("<html>", "is not JSON"), ("{}", "has no model"), ("", "is empty")] {
+    for (text, said) in [("<html>", "is not valid JSON"), ("{}", "contains no model"), ("", "is empty")] {
         std::fs::write(&file, text).unwrap();
         let ran = gateway(&app, &["price", "import", file.to_str().unwrap()]).await;
         let error = String::from_utf8_lossy(&ran.stderr).into_owned();
@@ -85,13 +87,15 @@ async fn a_file_that_is_no_catalogue_changes_nothing_and_says_why() {
     assert_eq!(done(&app, &["price", "list"]).await[0]["source"], Value::Null);
 }
 
-/// Serves a text that may change, over HTTP.
+/// Serves the current value of `text` over HTTP, and returns the URL.
 fn published(text: &Arc<Mutex<String>>) -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (url, text) = (format!("http://{}/prices.json", listener.local_addr().unwrap()), text.clone());
+    let url = format!("http://{}/prices.json", listener.local_addr().unwrap());
+    let text = text.clone();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let (mut stream, text) = (stream.unwrap(), text.lock().unwrap().clone());
+            let mut stream = stream.unwrap();
+            let text = text.lock().unwrap().clone();
             let _ = stream.read(&mut [0; 4_096]).unwrap();
             let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", text.len());
             stream.write_all(&[head.as_bytes(), text.as_bytes()].concat()).unwrap();
@@ -101,7 +105,7 @@ fn published(text: &Arc<Mutex<String>>) -> String {
 }
 
 #[tokio::test]
-async fn prices_follow_a_catalogue_and_one_that_is_off_by_ten_waits_for_an_admin() {
+async fn prices_follow_a_catalog_and_a_tenfold_change_waits_for_an_admin() {
     let catalogue = |haiku: &str, other: &str| {
         format!(
             "{{\"claude-haiku-5-5\": {{\"input_cost_per_token\": {haiku}, \"output_cost_per_token\": 5e-07}}, \
@@ -120,11 +124,14 @@ async fn prices_follow_a_catalogue_and_one_that_is_off_by_ten_waits_for_an_admin
     let second = done(&app, &["price", "update"]).await;
     assert_eq!(changes(&second), [("claude-haiku-5-5", "held"), ("claude-opus-5", "kept")]);
     let doctor = String::from_utf8(gateway(&app, &["doctor"]).await.stdout).unwrap();
-    assert!(doctor.contains("price_held") && doctor.contains("claude-haiku-5-5: $1 and $0.5"), "{doctor}");
+    assert!(
+        doctor.contains("price_held") && doctor.contains(r#"\"claude-haiku-5-5\" changed to $1 input and $0.5 output"#),
+        "{doctor}"
+    );
     let accepted = done(&app, &["price", "update", "--accept"]).await;
     assert_eq!(changes(&accepted), [("claude-haiku-5-5", "changed"), ("claude-opus-5", "kept")]);
     assert!(gateway(&app, &["doctor"]).await.status.success());
     *text.lock().unwrap() = "<html>".to_owned();
     let broken = gateway(&app, &["price", "update"]).await;
-    assert!(String::from_utf8(broken.stderr).unwrap().contains("is not JSON"), "and nothing changed");
+    assert!(String::from_utf8(broken.stderr).unwrap().contains("is not valid JSON"), "and nothing changed");
 }

@@ -1,4 +1,4 @@
-//! Scenarios of priority: who is served first, who is never starved, and what a request may say about itself.
+//! Tests priority scheduling: the order of service, starvation prevention, and the priority that a request may claim.
 
 use crate::rig::{app, begin, begin_at, client_with, replies, row_of, served, sized, usage_rows, waiting};
 use serde_json::json;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use support::{GatewayClient, Reply, Script, TestApp};
 
-/// One slot, taken by a request that the upstream holds back; nobody ages.
+/// Starts a gateway with aging disabled and a single slot, which is occupied by a request that the upstream holds back.
 async fn one_slot(policy: &str) -> (TestApp, crate::rig::Pending) {
     let app = app().pool("m", |pool| pool.concurrent(1)).set("scheduling.policy", policy);
     let app = app.set("scheduling.aging_quantum_ms", 0).script(Reply::tokens(1).held()).start().await.unwrap();
@@ -17,7 +17,7 @@ async fn one_slot(policy: &str) -> (TestApp, crate::rig::Pending) {
 }
 
 #[tokio::test]
-async fn p0_pri_001_the_more_urgent_is_served_first_then_who_came_first() {
+async fn p0_pri_001_requests_are_served_by_priority_then_arrival_order() {
     let (app, held) = one_slot("strict").await;
     let mut pending = vec![held];
     for (name, priority) in [("A", 4), ("B", 1), ("C", 4), ("D", 2)] {
@@ -37,7 +37,7 @@ async fn p0_pri_001_the_more_urgent_is_served_first_then_who_came_first() {
 }
 
 #[tokio::test]
-async fn int_001_a_high_request_takes_the_next_of_ten_slots_that_low_ones_hold() {
+async fn int_001_a_high_priority_request_takes_the_next_of_ten_low_priority_slots() {
     let app = app().pool("m", |pool| pool.concurrent(10)).set("scheduling.aging_quantum_ms", 0);
     let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
     let low = |name: String| begin_at(&app.client, 9, sized("m", &name, 100));
@@ -68,11 +68,11 @@ async fn within_a_priority_one_busy_key_does_not_keep_another_waiting() {
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
     let order = served(&app.upstream);
     let last_quiet = order.iter().rposition(|text| text.starts_with("quiet")).unwrap();
-    // In turn, the five are through among the first ten; first come, first served would let them be the last.
+    // With round-robin, the five quiet requests are among the first ten. With FIFO, they would be the last.
     assert!(last_quiet <= 12, "{order:?}");
 }
 
-/// An endless stream of priority-1 requests on one slot, never less than three waiting.
+/// An endless stream of priority-1 requests for a single slot, with at least three always waiting.
 struct Stream {
     stop: Arc<AtomicBool>,
     clients: Vec<tokio::task::JoinHandle<u64>>,
@@ -85,7 +85,7 @@ impl Stream {
         Self { stop, clients }
     }
 
-    /// How many were served.
+    /// Stops the stream and returns the number of requests that were served.
     async fn end(self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         let mut served = 0;
@@ -106,20 +106,21 @@ async fn urgent(client: GatewayClient, stop: Arc<AtomicBool>) -> u64 {
     served
 }
 
-/// One slot of 10 ms, with this aging.
+/// Starts a gateway with the given aging quantum and a single slot, which each request occupies for 10 ms.
 async fn aging(quantum_ms: i64) -> TestApp {
     let app = app().pool("m", |pool| pool.concurrent(1)).set("scheduling.aging_quantum_ms", quantum_ms);
     app.script(Reply::tokens(1).head_delay(Duration::from_millis(10))).start().await.unwrap()
 }
 
 #[tokio::test]
-async fn p0_pri_002_a_low_request_under_an_endless_urgent_stream_is_served_within_the_aging_bound() {
+async fn p0_pri_002_low_priority_is_served_within_the_aging_bound_under_urgent_load() {
     let app = aging(100).await;
     let stream = Stream::begin(&app.client);
     app.upstream.arrived(10).await;
     let low = begin_at(&app.client, 5, sized("m", "low", 100)).await.unwrap();
     assert_eq!(low.status, 200);
-    // (5 - 1) quanta, then those of priority 1 that came before it; the rest is a loaded machine's.
+    // The request waits (5 - 1) quanta, and then for earlier priority-1 requests. The rest of the range allows for a
+    // loaded machine.
     let wait = low.queue_wait_ms();
     assert!((300.0..1_500.0).contains(&wait), "{wait} ms");
     let seen = app.upstream.stats().requests;
@@ -136,7 +137,7 @@ async fn p0_pri_002_without_aging_the_same_request_starves_and_nothing_is_counte
     app.upstream.arrived(10).await;
     let low = begin_at(&app.client, 5, sized("m", "low", 100));
     waiting_at(&app.client, 5).await;
-    // As many as pass in three times the bound of the test above.
+    // This many requests take three times the bound of the test above.
     app.upstream.arrived(app.upstream.stats().requests + 100).await;
     assert!(!low.is_finished() && !served(&app.upstream).contains(&"low".to_owned()));
     stream.end().await;
@@ -154,7 +155,7 @@ async fn waiting_at(client: &GatewayClient, priority: u8) {
 }
 
 #[tokio::test]
-async fn p0_pri_003_a_key_has_its_tiers_priority_without_the_client_saying_so() {
+async fn p0_pri_003_a_key_defaults_to_its_tiers_priority() {
     let (app, held) = one_slot("strict").await;
     let partner = client_with(&app, json!({"name": "partner", "tier": "partner"})).await;
     let internal = client_with(&app, json!({"name": "internal", "tier": "internal"})).await;
@@ -172,7 +173,7 @@ async fn p0_pri_003_a_key_has_its_tiers_priority_without_the_client_saying_so() 
 }
 
 #[tokio::test]
-async fn a_request_lowers_itself_at_will_and_rises_to_its_keys_ceiling_only() {
+async fn a_request_can_lower_its_priority_but_raise_it_only_to_its_keys_ceiling() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let client = client_with(&app, json!({"name": "bounded", "priority": 5, "priority_ceiling": 3})).await;
     let tier = |name: &str| {
@@ -202,14 +203,14 @@ async fn a_request_lowers_itself_at_will_and_rises_to_its_keys_ceiling_only() {
     }
     let refused = client.chat_with(&sized("m", "hello", 100), &[("x-tokligence-priority", "hihg")]).await.unwrap();
     assert_eq!((refused.status, &refused.json()["error"]["param"]), (400, &json!("x-tokligence-priority")));
-    assert!(refused.json()["error"]["message"].as_str().unwrap().ends_with("`high`"), "{}", refused.json());
+    assert!(refused.json()["error"]["message"].as_str().unwrap().ends_with("`high`."), "{}", refused.json());
     assert_eq!(usage_rows(&client, 10).await.len(), 10);
 }
 
 #[tokio::test]
-async fn where_priorities_are_off_who_comes_first_is_served_first_and_tenants_take_turns() {
+async fn without_priorities_requests_are_fifo_and_tenants_take_turns() {
     let app = app().pool("m", |pool| pool.concurrent(1)).set("scheduling.priority_enabled", false);
-    // Long waits would give an order of their own, if they counted.
+    // If waiting time counted, the long waits would produce a different order.
     let app = app.set("scheduling.aging_quantum_ms", 20).script(Reply::tokens(1).held()).start().await.unwrap();
     let urgent = client_with(&app, json!({"name": "urgent", "tier": "internal", "priority_ceiling": 0})).await;
     let mut pending = vec![begin(&app.client, sized("m", "first", 100), &[])];
@@ -230,7 +231,7 @@ async fn where_priorities_are_off_who_comes_first_is_served_first_and_tenants_ta
     assert_eq!(health["priority_enabled"], false);
 }
 
-/// The priorities of those that are served one after the other, when 30 of each of these have come to wait.
+/// Queues 30 requests at each of `priorities`, and returns the priorities in the order in which they are served.
 async fn order_of(policy: &str, priorities: &[u8]) -> Vec<u8> {
     let (app, held) = one_slot(policy).await;
     let mut pending = vec![held];
@@ -250,14 +251,14 @@ fn count(order: &[u8], priority: u8) -> usize {
 }
 
 #[tokio::test]
-async fn strict_serves_each_priority_to_its_end_before_the_next() {
+async fn strict_drains_each_priority_before_the_next() {
     let order = order_of("strict", &[1, 4, 7]).await;
     assert!(order.is_sorted(), "{order:?}");
 }
 
 #[tokio::test]
 async fn weighted_fair_gives_each_priority_its_share() {
-    // Of ten levels, 1 and 7 have shares of 9 and 3.
+    // With ten levels, priorities 1 and 7 have weights of 9 and 3.
     let order = order_of("weighted_fair", &[1, 7]).await;
     let first = &order[..32];
     assert!((20..=28).contains(&count(first, 1)), "{order:?}");
@@ -268,7 +269,7 @@ async fn weighted_fair_gives_each_priority_its_share() {
 async fn hybrid_serves_priority_0_first_and_the_others_by_their_shares() {
     let order = order_of("hybrid", &[0, 2, 8]).await;
     assert_eq!(count(&order[..30], 0), 30, "{order:?}");
-    // Of ten levels, 2 and 8 have shares of 8 and 2.
+    // With ten levels, priorities 2 and 8 have weights of 8 and 2.
     let shared = &order[30..60];
     assert!((20..=28).contains(&count(shared, 2)) && count(shared, 8) >= 2, "{order:?}");
 }

@@ -1,24 +1,28 @@
-//! A provider's own limits hold for all nodes: what it would refuse waits at home, and what it refused as well.
+//! Tests that a provider's own rate limits apply across all nodes. Requests that the provider would reject, or has
+//! rejected, wait in the gateway.
 
 use crate::rig::{GATEWAYD, report, sized};
 use serde_json::{Value as Json, json};
 use std::time::Duration;
 use support::{Allowance, Call, Cluster, ClusterBuilder, Pool, Reply, Script, Usage, clock};
 
-/// Requests in parallel at each node.
+/// The number of concurrent requests per node.
 const CLIENTS: usize = 12;
 
-/// For how long the load comes, and from when on it counts.
+/// The duration of the load. Measurement starts after `WARM`.
 const LOAD: Duration = Duration::from_secs(14);
 const WARM: Duration = Duration::from_secs(4);
 
-/// Three nodes on one key of a provider.
+/// Starts three nodes that share one provider API key.
 async fn three(script: Script, pool: fn(Pool) -> Pool) -> Cluster {
     ClusterBuilder::new(GATEWAYD, 3).pool("m", pool).script(script).start().await.unwrap()
 }
 
-/// How much of what a provider allows must be used, and what part of the calls it may refuse. A machine that is busy with other tests
-/// stands still for longer than requests may be apart; `make bench-cluster` has the aims.
+/// Returns the minimum share of the provider's limit that must be used, and the maximum share of requests that the
+/// provider may reject.
+///
+/// The default bounds are loose, because a machine that is busy with other tests stalls for longer than the allowed gap
+/// between requests. `make bench-cluster` checks the real targets.
 fn bounds() -> (f64, f64) {
     if std::env::var_os("PROVIDER_AIMS").is_some() { (0.95, 0.01) } else { (0.8, 0.1) }
 }
@@ -30,7 +34,7 @@ fn hold(calls: &[Call], per_sec: f64) {
     assert!(used >= used_min && refused < refused_max, "{used}, {refused}");
 }
 
-/// Keeps every node busy; gives the calls that the provider saw once it was.
+/// Keeps every node busy, and returns the requests that the provider received after the warm-up.
 async fn load(cluster: &Cluster, ask: impl Fn(usize) -> Json) -> Vec<Call> {
     let began = clock::boot_us();
     let clients = cluster.clients.iter().flat_map(|client| (0..CLIENTS).map(move |_| client));
@@ -56,16 +60,16 @@ fn share_of(calls: &[Call], per_sec: f64) -> (f64, f64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_use_what_a_provider_allows_and_hardly_ever_more() {
+async fn three_nodes_use_a_providers_limit_and_rarely_exceed_it() {
     let allowance = Allowance { requests_per_min: 2_400, begins_with_s: 2, ..Allowance::default() };
     let cluster = three(Script::from(Reply::tokens(2)).allowing(allowance), |pool| pool).await;
     let calls = load(&cluster, |number| sized("m", &format!("hello {number}"), 50)).await;
     hold(&calls, 40.0);
 }
 
-/// Of the prompts of an agent nine tenths come out of the cache, and count nothing at Anthropic.
+/// Nine tenths of an agent's input tokens are cache reads, which do not count toward Anthropic's rate limits.
 #[tokio::test(flavor = "multi_thread")]
-async fn turns_of_an_agent_use_what_a_provider_allows_that_does_not_count_its_cache() {
+async fn agent_turns_use_the_limit_of_a_provider_that_excludes_cache_reads() {
     let each = 500;
     let allowance =
         Allowance { input_tokens_per_min: 600_000, input_tokens_each: each, begins_with_s: 2, ..Allowance::default() };
@@ -73,20 +77,20 @@ async fn turns_of_an_agent_use_what_a_provider_allows_that_does_not_count_its_ca
     let script = Script::from(Reply::tokens(20).usage(Usage::Raw(usage))).allowing(allowance);
     let cluster = three(script, |pool| pool.set("dialect", "anthropic")).await;
     let prompt = "word ".repeat(4_990);
-    // As agents do, it names a cap that it never uses.
+    // Like an agent, the request specifies an output limit that it never reaches.
     let calls = load(&cluster, |number| sized("m", &format!("{number} {prompt}"), 32_000)).await;
     hold(&calls, 20.0);
 }
 
 #[tokio::test]
-async fn what_one_node_is_refused_waits_at_home_and_so_does_what_comes_to_the_others() {
+async fn a_provider_rejection_on_one_node_queues_requests_on_all_nodes() {
     let cluster = three(Script::default().first(1, Reply::too_many(2)), |pool| pool).await;
     let body = sized("m", "hello", 50);
     let ask = |node: usize| cluster.clients[node].chat(&body);
     let first = ask(0);
     let others = async {
         cluster.upstream.ended(1).await;
-        // The other nodes hear of it as they hear of anything in the log.
+        // The other nodes learn about the rejection through the log, like any other entry.
         tokio::time::sleep(Duration::from_millis(300)).await;
         futures_util::future::join_all([1, 2, 1, 2].map(ask)).await
     };

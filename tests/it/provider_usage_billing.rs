@@ -1,4 +1,5 @@
-//! Upstreams with usage records as each vendor's pages print them: what is booked is a bill made by hand, to the nano-dollar.
+//! Tests billing against upstreams that report usage exactly as each provider documents it. The recorded cost must
+//! match a hand-calculated bill to the nano-dollar.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{PATIENCE, app, prompt_tokens, row_of, sized};
@@ -6,7 +7,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use support::{Hook, Reply, TestApp, Usage};
 
-/// What a million tokens cost in dollars: read, read from the cache, written.
+/// Each model's prices in dollars per million tokens: input, cached input and output.
 const PRICES: [(&str, [f64; 3]); 4] = [
     ("claude-sonnet-5-5", [3.0, 0.3, 15.0]),
     ("gpt-chat", [1.25, 0.125, 10.0]),
@@ -21,7 +22,7 @@ async fn start() -> TestApp {
     {
         builder = builder.pool(model, move |pool| pool.set("dialect", dialect).set("api", api));
         for (name, dollars) in ["input", "cached_input", "output"].into_iter().zip(dollars) {
-            // A dollar for a million is a million nano-dollars for a thousand.
+            // One dollar per million tokens is one million nano-dollars per thousand tokens.
             let nano_usd = (dollars * 1e6) as i64;
             builder = builder.set(&format!("prices.{model}.{name}_nano_usd_per_1k"), nano_usd);
         }
@@ -29,26 +30,26 @@ async fn start() -> TestApp {
     builder.start().await.unwrap()
 }
 
-/// What one call used, as its vendor says, and what it costs.
+/// The usage that a provider reports for one request, and the expected cost.
 struct Bill {
     model: &'static str,
-    /// The answer in one piece.
+    /// The non-streaming response.
     whole: Value,
-    /// The same as a stream.
+    /// The same response as a sequence of stream events.
     stream: Vec<Value>,
-    /// Tokens read and written, and nano-dollars.
+    /// The expected input tokens, output tokens and cost in nano-dollars.
     booked: [u64; 3],
     incomplete: Option<&'static str>,
 }
 
-/// platform.claude.com, API reference of messages, and web search tool.
+/// Builds a bill in the Anthropic format. Source: platform.claude.com, Messages API reference and web search tool.
 fn of_claude(usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
     let text = json!({"type": "text", "text": "so"});
     let message = |content: Value, stop: Value, usage: &Value| {
         json!({"id": "msg_1", "type": "message", "role": "assistant", "model": "claude", "content": content,
             "stop_reason": stop, "stop_sequence": null, "usage": usage})
     };
-    // A stream says at its begin what was read, and at its end what was written and searched.
+    // A stream reports input tokens at the start, and output tokens and searches at the end.
     let mut read = usage.clone();
     let read = read.as_object_mut().unwrap();
     read.insert("output_tokens".to_owned(), json!(1));
@@ -66,7 +67,7 @@ fn of_claude(usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -
     Bill { model: "claude-sonnet-5-5", whole, stream, booked, incomplete }
 }
 
-/// developers.openai.com, prompt caching.
+/// Builds a bill in the Chat Completions format. Source: developers.openai.com, prompt caching.
 fn of_chat(usage: Value, tier: &str, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
     let chunk = |choices: Value, usage: &Value| {
         json!({"id": "chatcmpl-1", "object": "chat.completion.chunk", "created": 1, "model": "gpt", "service_tier": tier,
@@ -85,7 +86,7 @@ fn of_chat(usage: Value, tier: &str, booked: [u64; 3], incomplete: Option<&'stat
     Bill { model: "gpt-chat", whole, stream, booked, incomplete }
 }
 
-/// developers.openai.com, API reference of responses, and file search.
+/// Builds a bill in the Responses format. Source: developers.openai.com, Responses API reference and file search.
 fn of_responses(items: &[Value], usage: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
     let said = json!({"type": "message", "id": "msg_1", "status": "completed", "role": "assistant",
         "content": [{"type": "output_text", "text": "so", "annotations": []}]});
@@ -109,7 +110,7 @@ fn of_responses(items: &[Value], usage: Value, booked: [u64; 3], incomplete: Opt
     Bill { model: "gpt-responses", whole, stream, booked, incomplete }
 }
 
-/// ai.google.dev, URL context, and grounding with Google Search.
+/// Builds a bill in the Gemini format. Source: ai.google.dev, URL context and grounding with Google Search.
 fn of_gemini(usage: Value, grounding: Value, booked: [u64; 3], incomplete: Option<&'static str>) -> Bill {
     let answer = |text: &str, more: Value| {
         let mut answer = json!({"candidates": [{"index": 0, "content": {"role": "model", "parts": [{"text": text}]}}],
@@ -145,25 +146,26 @@ fn bills() -> Vec<Bill> {
         "toolUsePromptTokenCount": 10_309, "totalTokenCount": 10_412,
         "promptTokensDetails": [{"modality": "TEXT", "tokenCount": 27}]});
     vec![
-        // 2,095 x 3,000 + 2,051 x 3,750 written to the cache + 2,051 x 300 read from it + 503 x 15,000.
+        // 2,095 x 3,000 + 2,051 x 3,750 (cache writes) + 2,051 x 300 (cache reads) + 503 x 15,000.
         of_claude(claude, [6_197, 503, 6_285_000 + 7_691_250 + 615_300 + 7_545_000], None),
         // 105 x 3,000 + 7,345 x 3,750 + 7,123 x 300 + 6,039 x 15,000, and a search, which has no price here.
         of_claude(searching, [14_573, 6_039, 315_000 + 27_543_750 + 2_136_900 + 90_585_000], Some("unpriced")),
         // 86 x 1,250 + 1,920 x 125 from the cache + 300 x 10,000.
         of_chat(chat.clone(), "default", [2_006, 300, 107_500 + 240_000 + 3_000_000], None),
-        // The same at another class's price, which is not known here.
+        // The same usage in another service tier, whose price is not configured here.
         of_chat(chat, "priority", [2_006, 300, 107_500 + 240_000 + 3_000_000], Some("unpriced")),
         // 36 x 1,250 + 87 x 10,000.
         of_responses(&[], responses(36, 87), [36, 87, 45_000 + 870_000], None),
-        // 18,307 x 1,250 + 348 x 10,000, and a search of files.
+        // 18,307 x 1,250 + 348 x 10,000, and a file search.
         of_responses(&[file_search], responses(18_307, 348), [18_307, 348, 22_883_750 + 3_480_000], Some("unpriced")),
-        // (27 + 10,309 of tools) x 300 + (45 + 31 of thoughts) x 2,500.
+        // (27 + 10,309 tool tokens) x 300 + (45 + 31 reasoning tokens) x 2,500.
         of_gemini(gemini.clone(), json!({}), [10_336, 76, 3_100_800 + 190_000], None),
         of_gemini(gemini, json!({"webSearchQueries": ["rain"]}), [10_336, 76, 3_100_800 + 190_000], Some("unpriced")),
     ]
 }
 
-/// What the vendor's own clients ask, and the route of OpenAI's.
+/// Returns the path and body of two requests for `model`: one in the provider's native API format, and one for the
+/// OpenAI route.
 fn asks(model: &str, is_stream: bool) -> [(String, Value); 2] {
     let messages = json!([{"role": "user", "content": "hi"}]);
     let chat = json!({"model": model, "max_tokens": 50, "stream": is_stream, "messages": messages});
@@ -192,9 +194,11 @@ fn streamed(model: &str, events: &[Value]) -> Reply {
 }
 
 #[tokio::test]
-async fn each_vendors_usage_is_booked_as_a_bill_made_by_hand() {
+async fn each_providers_recorded_cost_matches_a_hand_computed_bill() {
     let app = start().await;
-    let (mut problems, mut calls, mut incomplete) = (Vec::new(), 0, 0);
+    let mut problems = Vec::new();
+    let mut calls = 0;
+    let mut incomplete = 0;
     for (number, bill) in bills().into_iter().enumerate() {
         for is_stream in [false, true] {
             for (path, body) in asks(bill.model, is_stream) {
@@ -231,15 +235,15 @@ async fn each_vendors_usage_is_booked_as_a_bill_made_by_hand() {
     );
 }
 
-/// The day at so many hours before Greenwich.
+/// Returns the current date in the time zone that is `hours` hours behind UTC.
 fn day_at(hours: &str) -> String {
     let shown = std::process::Command::new("date").arg("+%F").env("TZ", format!("XXX{hours}")).output().unwrap();
     String::from_utf8(shown.stdout).unwrap().trim().to_owned()
 }
 
 #[tokio::test]
-async fn a_days_report_is_of_the_day_that_budgets_count() {
-    // At any time one of these has another day than Greenwich.
+async fn a_daily_report_uses_the_budget_day() {
+    // At any time, the date in at least one of these zones differs from the UTC date.
     for (zone, hours) in [("Pacific/Kiritimati", "-14"), ("Pacific/Pago_Pago", "11")] {
         let app = app().pool("m", |pool| pool).set("quotas.time_zone", zone).start().await.unwrap();
         let key = app.client.create_key(&json!({"name": "daily", "tokens_per_day": 1_000})).await.unwrap();
@@ -264,7 +268,7 @@ async fn a_days_report_is_of_the_day_that_budgets_count() {
 }
 
 #[tokio::test]
-async fn usage_that_cannot_be_is_charged_at_worst_marked_and_told_once_a_day() {
+async fn impossible_usage_is_charged_at_worst_case_flagged_and_reported_once_a_day() {
     let hook = Hook::start(&[500]).await.unwrap();
     let app = app().pool("m", |pool| pool).set("prices.m.output_nano_usd_per_1k", 1_000_000);
     let app = app.set("quotas.alert_url", hook.url()).start().await.unwrap();
@@ -273,7 +277,7 @@ async fn usage_that_cannot_be_is_charged_at_worst_marked_and_told_once_a_day() {
             .usage(Usage::Raw(json!({"prompt_tokens": 10, "completion_tokens": completion, "total_tokens": 0})))
     };
     let written = 100 - prompt_tokens("x");
-    // Ten million tokens are believed, and one more is not.
+    // A reported usage of ten million tokens is accepted. One more token makes it implausible.
     for (said, expected) in [
         (9_999_990, json!([9_999_990_u64, 10_000_000, 9_999_990_000_u64, null])),
         (9_999_991, json!([written, 100, written * 1_000, "implausible"])),
@@ -285,7 +289,7 @@ async fn usage_that_cannot_be_is_charged_at_worst_marked_and_told_once_a_day() {
         let booked = ["completion_tokens", "charged_tokens", "cost_nano_usd", "incomplete"].map(|name| &row[name]);
         assert_eq!(json!(booked), expected, "{said}");
     }
-    // The first try was refused.
+    // The webhook rejected the first delivery attempt.
     let calls = tokio::time::timeout(PATIENCE, hook.called(2)).await.unwrap();
     let told: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
     assert_eq!(told[0], told[1]);

@@ -1,5 +1,6 @@
-//! Several targets behind a model, and models behind a model: whose turn it is, what is tried after a failure, what never
-//! is, and how long anything may take. The upstreams count.
+//! Tests models with several targets or fallback models, using the upstreams' request counts.
+//!
+//! The tests cover load balancing, which failures are retried and which never are, and timeouts.
 
 use crate::rig::{GATEWAYD, app, begin, idle, replies, row_of, usage_rows};
 use serde_json::{Value as Json, json};
@@ -9,7 +10,7 @@ use support::client::chat_body;
 use support::{Act, ChatReply, ClusterBuilder, Reply, TestApp, TestAppBuilder, Upstream, clock};
 use toml::{Table, Value};
 
-/// One target of a pool: its name, where it is, its weight.
+/// Builds the configuration of one pool target from its name, upstream and weight.
 pub(crate) fn target(name: &str, upstream: &Upstream, weight: i64) -> Value {
     let mut table = Table::new();
     table.insert("name".into(), name.into());
@@ -18,14 +19,15 @@ pub(crate) fn target(name: &str, upstream: &Upstream, weight: i64) -> Value {
     Value::Table(table)
 }
 
-/// A gateway whose model `m` has these targets, under limits that would show a leak.
+/// Configures a gateway whose model `m` has these targets, with limits that would reveal leaked capacity.
 fn app_of(targets: Vec<Value>) -> TestAppBuilder {
     let limits = |pool: support::Pool| pool.concurrent(8).tokens_per_sec(100_000).rps(1_000);
     app().pool("m", move |pool| limits(pool).set("targets", targets))
 }
 
 pub(crate) async fn a_and_b(a: impl Into<support::Script>, b: impl Into<support::Script>) -> (Upstream, Upstream) {
-    let (one, other) = (Upstream::start().await, Upstream::start().await);
+    let one = Upstream::start().await;
+    let other = Upstream::start().await;
     one.set(a);
     other.set(b);
     (one, other)
@@ -43,7 +45,7 @@ pub(crate) fn to(status: u16, provider: &str) -> (u16, String) {
     (status, provider.to_owned())
 }
 
-/// Status, HTTP status, charged tokens and provider of each usage row, in the order of the calls.
+/// Returns the status, HTTP status, charged tokens and provider of each usage record, in request order.
 async fn rows(app: &TestApp, count: usize) -> Vec<(String, u64, u64, String)> {
     let mut rows = usage_rows(&app.client, count).await;
     rows.sort_by_key(|row| row["request_id"].as_str().unwrap().to_owned());
@@ -71,7 +73,7 @@ async fn targets_share_the_requests_by_their_weights() {
 }
 
 #[tokio::test]
-async fn a_call_that_failed_before_its_first_byte_goes_to_another_target_and_each_has_its_row() {
+async fn a_failure_before_the_first_byte_fails_over_and_each_attempt_is_recorded() {
     let (a, b) = a_and_b(Reply::status(500), Reply::tokens(5).prompt_tokens(20)).await;
     let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
     let reply = app.client.chat(&hello()).await.unwrap();
@@ -91,7 +93,7 @@ async fn a_call_that_failed_before_its_first_byte_goes_to_another_target_and_eac
 }
 
 #[tokio::test]
-async fn a_stream_that_fails_before_its_first_words_is_served_by_another_target() {
+async fn a_stream_that_fails_before_its_first_token_is_served_by_another_target() {
     let (a, b) = a_and_b(Reply::default(), Reply::tokens(3).prompt_tokens(20)).await;
     let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]);
     let app = app.set("upstream.retry_budget_percent", 100).set("upstream.cancel_grace_ms", 10).start().await.unwrap();
@@ -122,7 +124,7 @@ async fn a_stream_that_fails_before_its_first_words_is_served_by_another_target(
         assert_eq!((seen.iter().map(String::as_str).collect::<Vec<_>>(), after), expected, "{what}");
         idle(&app.client).await;
     }
-    // With nobody left, the client is told by a status, which SDKs try again after.
+    // When no target is left, the client gets an HTTP error status that SDKs retry.
     for upstream in [&a, &b] {
         upstream.set(Reply { act: Act::ErrorAfter { chunks: 0 }, ..Reply::default() });
     }
@@ -132,10 +134,10 @@ async fn a_stream_that_fails_before_its_first_words_is_served_by_another_target(
 }
 
 #[tokio::test]
-async fn every_failure_before_the_first_byte_is_tried_elsewhere_and_no_refusal_is() {
+async fn failures_before_the_first_byte_fail_over_but_rejections_do_not() {
     let (a, b) = a_and_b(Reply::default(), Reply::tokens(1)).await;
     let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]);
-    // A budget for all of these: the pool's requests earn a whole retry each.
+    // The retry budget covers all of these cases, because each request to the pool earns a whole retry.
     let app = app.set("upstream.first_byte_timeout_ms", 150).set("upstream.cancel_grace_ms", 10);
     let app = app.set("upstream.retry_budget_percent", 100).start().await.unwrap();
     let elsewhere = [401, 408, 429, 500, 502, 503, 504, 529].map(Reply::status).into_iter().chain([
@@ -146,8 +148,9 @@ async fn every_failure_before_the_first_byte_is_tried_elsewhere_and_no_refusal_i
     for reply in elsewhere {
         let what = format!("{:?}", reply.act);
         a.set(reply.header("retry-after-ms", "0"));
-        let (before_a, before_b) = (a.stats().requests, b.stats().requests);
-        // Whoever's turn it is first, of two requests one meets the failure.
+        let before_a = a.stats().requests;
+        let before_b = b.stats().requests;
+        // Whichever target is next in turn, one of two requests hits the failure.
         for _ in 0..2 {
             assert_eq!(provider(&app.client.chat(&hello()).await.unwrap()), to(200, "b"), "{what}");
         }
@@ -178,7 +181,7 @@ fn garbage() -> Reply {
 }
 
 #[tokio::test]
-async fn a_stream_is_not_tried_again_after_its_first_words_and_a_whole_answer_is() {
+async fn a_stream_is_not_retried_after_its_first_token_but_a_buffered_response_is() {
     let (a, b) = a_and_b(Reply::cut_after(2), Reply::tokens(1)).await;
     let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
     let stream = app.client.chat_stream(&hello()).await.unwrap();
@@ -193,10 +196,10 @@ async fn a_stream_is_not_tried_again_after_its_first_words_and_a_whole_answer_is
 }
 
 #[tokio::test]
-async fn the_last_failure_is_told_with_the_providers_own_retry_after() {
+async fn the_last_failure_is_returned_with_the_providers_retry_after() {
     let (a, b) = a_and_b(Reply::status(503), Reply::too_many(7)).await;
     let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)]).start().await.unwrap();
-    // It would wait here until the provider takes it, if it had the time.
+    // With a longer timeout, the request would wait in the gateway until the provider accepts it.
     let reply = app.client.chat_with(&hello(), &[("x-tokligence-timeout-ms", "3000")]).await.unwrap();
     assert_eq!((provider(&reply), reply.header("retry-after")), (to(429, "b"), "7"));
     let metrics = app.client.metrics().await.unwrap();
@@ -206,7 +209,7 @@ async fn the_last_failure_is_told_with_the_providers_own_retry_after() {
 }
 
 #[tokio::test]
-async fn the_same_target_is_tried_again_only_where_that_is_configured() {
+async fn the_same_target_is_retried_only_when_configured() {
     let script = support::Script::from(Reply::tokens(1)).first(2, Reply::status(500));
     let app = app().pool("m", |pool| pool.concurrent(1)).script(script.clone());
     let app = app.set("upstream.retry_backoff_ms", 20).start().await.unwrap();
@@ -229,15 +232,16 @@ async fn retries_stay_within_their_budget() {
         assert_eq!(app.client.chat(&hello()).await.unwrap().status, 500);
     }
     let calls = a.stats().requests + b.stats().requests;
-    // Ten that were saved up, and one for every five requests.
+    // The retry budget has ten saved retries, plus one for every five requests.
     assert!((128..=130).contains(&calls), "{calls} calls of 100 requests");
     idle(&app.client).await;
 }
 
 #[tokio::test]
-async fn a_model_falls_back_on_others_in_order_over_providers_and_dialects() {
+async fn a_model_falls_back_in_order_across_providers_and_dialects() {
     let (down, claude) = a_and_b(Reply::status(503), Reply::tokens(3).prompt_tokens(9)).await;
-    let (down_url, claude_url) = (down.base_url(), claude.base_url());
+    let down_url = down.base_url();
+    let claude_url = claude.base_url();
     let app = app()
         .pool("gpt", move |pool| {
             let fallback = vec![Value::from("small"), Value::from("gone"), Value::from("claude")];
@@ -257,13 +261,14 @@ async fn a_model_falls_back_on_others_in_order_over_providers_and_dialects() {
     assert_eq!((down.stats().requests, claude.stats().requests, app.upstream.stats().requests), (2, 2, 0));
     let mut seen = rows(&app, 4).await;
     seen.sort();
-    let (failed, answered) = (row("failed", 503, 0, "gpt"), row("ok", 200, 12, "claude"));
+    let failed = row("failed", 503, 0, "gpt");
+    let answered = row("ok", 200, 12, "claude");
     assert_eq!(seen, [failed.clone(), failed, answered.clone(), answered]);
     idle(&app.client).await;
 }
 
 #[tokio::test]
-async fn an_upstream_at_its_limit_is_left_alone_before_it_says_429() {
+async fn an_upstream_at_its_limit_is_skipped_before_it_returns_429() {
     let spent = Reply::tokens(1)
         .header("x-ratelimit-limit-requests", "10")
         .header("x-ratelimit-remaining-requests", "0")
@@ -281,7 +286,7 @@ async fn an_upstream_at_its_limit_is_left_alone_before_it_says_429() {
     let headers = [("x-tokligence-timeout-ms", "500")];
     let reply = app.client.chat_with(&chat_body("alone", "x", 5), &headers).await.unwrap();
     assert_eq!((reply.status, reply.error_code().as_str()), (429, "rate_limit_exceeded"));
-    // Of ten requests in five minutes one is back in 30 s.
+    // At ten requests per five minutes, one request is refilled every 30 s.
     let seconds: u64 = reply.header("retry-after").parse().unwrap();
     assert!((1..=30).contains(&seconds), "{seconds}");
     assert_eq!(a.stats().requests, 2);
@@ -289,8 +294,8 @@ async fn an_upstream_at_its_limit_is_left_alone_before_it_says_429() {
 }
 
 #[tokio::test]
-async fn connecting_the_first_byte_the_bytes_between_and_the_whole_have_each_a_time_limit() {
-    // A listener whose backlog is full: whoever connects waits.
+async fn connect_first_byte_idle_and_total_timeouts_each_apply() {
+    // Fill a listener's backlog, so that new connections hang.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let listener = socket.listen(1).unwrap();
@@ -323,7 +328,7 @@ async fn connecting_the_first_byte_the_bytes_between_and_the_whole_have_each_a_t
     let stalled = app.client.chat_stream(&hello()).await.unwrap();
     assert_eq!((stalled.status, &stalled.error().unwrap()["code"]), (200, &json!("upstream_timeout")));
 
-    // Never silent for long, and never done.
+    // The stream never pauses for long, but does not finish in time.
     app.upstream.set(Reply::tokens(90).chunk_delay(Duration::from_millis(50)));
     let endless = app.client.chat_stream(&chat_body("brief", "x", 90)).await.unwrap();
     assert_eq!((endless.status, &endless.error().unwrap()["code"]), (200, &json!("upstream_timeout")));
@@ -331,7 +336,7 @@ async fn connecting_the_first_byte_the_bytes_between_and_the_whole_have_each_a_t
     idle(&app.client).await;
 }
 
-/// A target that takes so many requests at a time, beside what its pool takes.
+/// Builds a target with its own concurrency limit of `most`, in addition to its pool's limit.
 fn narrow(name: &str, upstream: &Upstream, most: i64) -> Value {
     let Value::Table(mut table) = target(name, upstream, 1) else { panic!("a target is a table") };
     table.insert("max_concurrent".into(), most.into());
@@ -339,7 +344,7 @@ fn narrow(name: &str, upstream: &Upstream, most: i64) -> Value {
 }
 
 #[tokio::test]
-async fn a_target_has_limits_of_its_own_and_what_it_has_no_room_for_goes_to_others() {
+async fn a_target_has_its_own_limits_and_overflow_goes_to_other_targets() {
     let (a, b) = a_and_b(Reply::tokens(1).held(), Reply::tokens(1).held()).await;
     let app = app_of(vec![narrow("a", &a, 2), narrow("b", &b, 3)]).start().await.unwrap();
     let headers = [("x-tokligence-timeout-ms", "15000".to_owned())];
@@ -351,14 +356,15 @@ async fn a_target_has_limits_of_its_own_and_what_it_has_no_room_for_goes_to_othe
     for reply in replies(pending).await {
         assert_eq!(reply.status, 200, "{:?}", reply.body);
     }
-    let (a, b) = (a.stats(), b.stats());
+    let a = a.stats();
+    let b = b.stats();
     assert_eq!((a.peak_in_flight, b.peak_in_flight, a.requests + b.requests), (2, 3, 10));
     idle(&app.client).await;
     assert_eq!(usage_rows(&app.client, 10).await.len(), 10);
 }
 
 #[tokio::test]
-async fn a_targets_own_limit_holds_over_the_cluster_and_nobody_is_refused() {
+async fn a_targets_limit_holds_across_the_cluster_without_rejections() {
     let (a, b) = a_and_b(Reply::tokens(1), Reply::tokens(1)).await;
     let Value::Table(mut limited) = target("a", &a, 1) else { panic!("a target is a table") };
     limited.extend([("max_rpm".to_owned(), Value::from(60)), ("burst_requests".to_owned(), Value::from(10))]);
@@ -373,12 +379,13 @@ async fn a_targets_own_limit_holds_over_the_cluster_and_nobody_is_refused() {
         }
     }
     let most = 10 + clock::since(began).as_secs() + 1;
-    let (limited, free) = (a.stats().requests, b.stats().requests);
+    let limited = a.stats().requests;
+    let free = b.stats().requests;
     assert_eq!(limited + free, 60);
     assert!((5..=most).contains(&limited), "{limited} of at most {most}");
 }
 
-/// What a caller offers to speak in its TLS greeting.
+/// Returns the ALPN protocols that the next client offers in its TLS handshake.
 fn offered(listener: &std::net::TcpListener) -> Vec<String> {
     let (mut stream, _) = listener.accept().unwrap();
     let mut greeting = rustls::server::Acceptor::default();
@@ -398,13 +405,13 @@ async fn an_upstream_behind_tls_may_choose_http_2() {
     let url = format!("https://{}/v1", listener.local_addr().unwrap());
     let app = app().pool("m", move |pool| pool.set("base_url", url)).start().await.unwrap();
     let greeting = tokio::task::spawn_blocking(move || offered(&listener));
-    // It hangs up after the greeting.
+    // The listener closes the connection after the client hello.
     assert_eq!(app.client.chat(&hello()).await.unwrap().status, 502);
     assert_eq!(greeting.await.unwrap(), ["h2", "http/1.1"]);
 }
 
 #[tokio::test]
-async fn a_key_that_its_provider_refuses_is_the_operators_fault_and_not_the_clients() {
+async fn a_rejected_provider_key_is_an_operator_error_not_a_client_error() {
     let said = Reply {
         act: Act::Status {
             status: 401,
@@ -416,5 +423,5 @@ async fn a_key_that_its_provider_refuses_is_the_operators_fault_and_not_the_clie
     let got = app.client.chat(&hello()).await.unwrap();
     assert_eq!((got.status, got.error_code().as_str()), (502, "upstream_key_refused"));
     assert!(!got.json().to_string().contains("sk-up"), "{}", got.json());
-    assert!(app.gateway.log().contains("the provider refuses the key of this target"), "{}", app.gateway.log());
+    assert!(app.gateway.log().contains("the provider rejected this target's API key"), "{}", app.gateway.log());
 }

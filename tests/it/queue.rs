@@ -1,10 +1,10 @@
-//! The queue: how many may wait, for how long, and that whoever leaves frees the place.
+//! Tests the queue: its size limit, its timeout, and that a client that disconnects frees its place.
 
 use crate::rig::{Pending, app, assert_told_to_wait, begin, begin_at, idle, replies, sized, waiting};
 use std::time::Duration;
 use support::{Reply, TestApp, TestAppBuilder};
 
-/// One slot, taken.
+/// Starts a gateway with a single slot, and occupies the slot.
 async fn taken(app: TestAppBuilder) -> (TestApp, Pending) {
     let app = app.pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let held = begin(&app.client, sized("m", "held", 100), &[]);
@@ -13,7 +13,7 @@ async fn taken(app: TestAppBuilder) -> (TestApp, Pending) {
 }
 
 #[tokio::test]
-async fn a_full_queue_refuses_at_once_and_each_priority_has_its_own() {
+async fn a_full_queue_rejects_immediately_and_each_priority_has_its_own_queue() {
     let (app, held) = taken(app().set("scheduling.queue_depth", 2)).await;
     let mut pending = vec![held];
     for i in 0..2 {
@@ -32,7 +32,7 @@ async fn a_full_queue_refuses_at_once_and_each_priority_has_its_own() {
 }
 
 #[tokio::test]
-async fn who_waits_too_long_is_told_when_to_come_back() {
+async fn a_queue_timeout_returns_retry_after() {
     let (app, held) = taken(app().set("scheduling.queue_timeout_ms", 300)).await;
     let refused = app.client.chat(&sized("m", "queued", 100)).await.unwrap();
     assert_told_to_wait(&refused);
@@ -55,7 +55,7 @@ async fn a_request_bounds_its_own_wait() {
         let took = refused.took();
         assert!((Duration::from_millis(least)..Duration::from_millis(most)).contains(&took), "{millis}: {took:?}");
     }
-    // No request waits longer than the configuration allows, whatever it says.
+    // No request waits longer than the configuration allows, whatever timeout it specifies.
     let patient = begin(&app.client, sized("m", "patient", 100), &[("x-tokligence-timeout-ms", u64::MAX.to_string())]);
     waiting(&app.client, 1).await;
     app.upstream.open();
@@ -80,14 +80,14 @@ async fn a_client_that_leaves_the_queue_frees_its_place_and_never_reaches_the_up
 }
 
 #[tokio::test]
-async fn a_request_larger_than_the_burst_goes_and_one_larger_than_a_minutes_worth_is_refused_at_once() {
+async fn a_request_over_the_burst_is_served_but_over_the_minute_limit_is_rejected() {
     let app = app().pool("m", |pool| pool.set("max_tokens_per_min", 60_000).burst_tokens(1_000)).start().await.unwrap();
     let refused = app.client.chat(&sized("m", &"x".repeat(60_000), 60_100)).await.unwrap();
     assert_eq!((refused.status, refused.error_code().as_str()), (400, "request_exceeds_limit"), "{}", refused.json());
     assert_eq!(refused.header("retry-after"), "");
     let message = refused.json()["error"]["message"].to_string();
-    assert!(message.contains("at most 60000 tokens") && message.contains("`max_tokens_per_min`"), "{message}");
-    // What counts of an answer is what is usual, of a prompt all of it.
+    assert!(message.contains("at most 60,000 tokens") && message.contains("`max_tokens_per_min`"), "{message}");
+    // Output counts at its typical size, while input counts in full.
     let large = format!("large {}", "x".repeat(2_000));
     assert_eq!(app.client.chat(&sized("m", &large, 2_100)).await.unwrap().status, 200);
     let behind = app.client.chat(&sized("m", "behind", 500)).await.unwrap();
@@ -100,18 +100,19 @@ async fn a_request_larger_than_the_burst_goes_and_one_larger_than_a_minutes_wort
 }
 
 #[tokio::test]
-async fn the_time_to_come_back_is_the_time_that_refill_takes() {
+async fn retry_after_equals_the_refill_time() {
     let pool = app().pool("m", |pool| pool.tokens_per_sec(100).burst_tokens(1_000)).script(Reply::default());
     let app = pool.start().await.unwrap();
     let began = tokio::time::Instant::now();
     assert_eq!(app.client.chat(&sized("m", "all of it", 1_000)).await.unwrap().status, 200);
-    // Whether or not the leader has heard of it before its time is up, it counts once.
+    // The rejection counts once, whether or not the request reached the leader before its timeout.
     for patience in ["0", "300"] {
         let headers = [("x-tokligence-timeout-ms", patience)];
         let refused = app.client.chat_with(&sized("m", "more", 500), &headers).await.unwrap();
         assert_told_to_wait(&refused);
         assert_eq!(refused.json()["error"]["type"], "tokens", "{}", refused.json());
-        // 500 tokens at 100 each second, less what came back meanwhile and what the first did not use of its prompt.
+        // The wait is for 500 tokens at 100 per second, minus what has been refilled since and the input tokens that
+        // the first request did not use.
         let millis: u128 = refused.header("retry-after-ms").parse().unwrap();
         let least = 4_000_u128.saturating_sub(began.elapsed().as_millis()).max(1);
         assert!((least..=5_000).contains(&millis), "after {patience} ms: {millis} ms, at least {least}");
@@ -119,16 +120,17 @@ async fn the_time_to_come_back_is_the_time_that_refill_takes() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_just_as_its_turn_comes_takes_no_permit_with_it() {
+async fn a_client_that_disconnects_as_it_is_admitted_leaks_no_permit() {
     let (app, mut held) = taken(app().set("upstream.cancel_grace_ms", 20)).await;
     for i in 0..60 {
-        let (client, body) = (app.client.clone(), sized("m", &format!("leaver {i}"), 100));
+        let client = app.client.clone();
+        let body = sized("m", &format!("leaver {i}"), 100);
         let leaver = tokio::spawn(async move { client.chat(&body).await });
         waiting(&app.client, 1).await;
         let ended = app.upstream.stats().ended;
         app.upstream.release(1);
         app.upstream.ended(ended + 1).await;
-        // It goes a little before the word comes to it, with it, or a little after.
+        // The client disconnects shortly before, at, or shortly after the moment of its admission.
         for _ in 0..20 * i {
             tokio::task::yield_now().await;
         }

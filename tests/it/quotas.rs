@@ -1,7 +1,8 @@
-//! Quotas and budgets: set, shown and corrected by the command line; windows; alerts by webhook; prices from the database.
+//! Tests quotas and budgets: setting, showing and adjusting them with the CLI, windows, webhook alerts, and prices from
+//! the database.
 
-use crate::people::done;
 use crate::rig::{GATEWAYD, PATIENCE, app, client_with, prompt_tokens, sized, until};
+use crate::user_management::done;
 use serde_json::{Value, json};
 use support::{ClusterBuilder, Hook, PostgresServer, Reply};
 
@@ -38,7 +39,7 @@ async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
     let expected =
         json!([["tokens_per_day", 100, 900], ["tokens_per_month", 100, 150], ["budget_day_nano_usd", 0, 500_000_000]]);
     crate::rig::until(async || json!(used().await) == expected).await;
-    // The month binds now, and lets 200 more pass once 50 are taken off.
+    // The monthly quota is now the tightest. It admits 200 more tokens once its usage is reduced by 50.
     let refused = client.chat(&sized("m", "x", 200)).await.unwrap();
     assert_eq!((refused.status, refused.error_code().as_str()), (429, "insufficient_quota"));
     done(&app, &["quota", "adjust", "key:app", "--quota", "tokens-per-month", "--by", "-50"]).await;
@@ -53,7 +54,7 @@ async fn quotas_are_set_shown_and_adjusted_by_the_command_line() {
 }
 
 #[tokio::test]
-async fn a_quota_of_requests_in_all_is_exact_over_three_nodes_until_more_are_allowed() {
+async fn a_lifetime_request_quota_is_exact_across_three_nodes_until_it_is_raised() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     let limits =
         json!({ "name": "prepaid", "requests_total": 7, "tokens_per_week": 9_000_000, "time_zone": "Asia/Tokyo" });
@@ -65,13 +66,17 @@ async fn a_quota_of_requests_in_all_is_exact_over_three_nodes_until_more_are_all
     let (served, refused): (Vec<_>, Vec<_>) = all.partition(|reply| reply.status == 200);
     assert_eq!((served.len(), cluster.upstream.calls().len()), (7, 7));
     assert!(refused.iter().all(|reply| (reply.status, &*reply.error_code()) == (429, "insufficient_quota")));
-    assert!(refused[0].json()["error"]["message"].to_string().contains("requests in all"), "{}", refused[0].json());
+    assert!(
+        refused[0].json()["error"]["message"].to_string().contains("total quota of 7 requests"),
+        "{}",
+        refused[0].json()
+    );
 
     let set = ["quota", "set", "key:prepaid", "--requests-total", "8"];
     let shown = crate::command::done(&cluster.nodes[1], &set).await;
     let quota = |name: &str| shown["quotas"].as_array().unwrap().iter().find(|quota| quota["quota"] == name).unwrap();
     assert_eq!((&quota("requests_total")["left"], &quota("requests_total")["resets_at"]), (&json!(1), &Value::Null));
-    // Monday begins in Tokyo at 15:00 in UTC.
+    // Monday starts in Tokyo at 15:00 UTC.
     assert!(quota("tokens_per_week")["resets_at"].as_str().unwrap().contains("T15:00:00"), "{shown}");
     until(async || clients[2].chat(&sized("m", "x", 100)).await.unwrap().status == 200).await;
     assert_eq!(clients[0].chat(&sized("m", "x", 100)).await.unwrap().status, 429);
@@ -82,16 +87,17 @@ async fn a_quota_of_requests_in_all_is_exact_over_three_nodes_until_more_are_all
 }
 
 #[tokio::test]
-async fn tokens_of_prompts_and_answers_of_a_key_are_limited_apart() {
+async fn a_keys_input_and_output_tokens_are_limited_separately() {
     let app =
         app().pool("m", |pool| pool).script(Reply::tokens(50).prompt_tokens(prompt_tokens("x"))).start().await.unwrap();
     let of = async |limit: &str| client_with(&app, json!({ "name": limit, limit: 60 })).await;
-    let (prompts, answers) = (of("input_tpm").await, of("output_tpm").await);
+    let prompts = of("input_tpm").await;
+    let answers = of("output_tpm").await;
     let statuses = async |client: &support::GatewayClient| {
         let body = json!({ "model": "m", "max_tokens": 50, "messages": [{ "role": "user", "content": "x" }] });
         [client.chat(&body).await.unwrap().status, client.chat(&body).await.unwrap().status]
     };
-    // A short prompt and fifty tokens of answer, twice.
+    // Each key sends two requests with a short prompt and 50 output tokens.
     assert_eq!((statuses(&prompts).await, statuses(&answers).await), ([200, 200], [200, 429]));
 }
 
@@ -108,7 +114,7 @@ async fn the_database_shows_what_a_key_has_used_today() {
 }
 
 #[tokio::test]
-async fn a_webhook_is_told_once_of_each_level_signed_and_again_until_it_listens() {
+async fn a_signed_webhook_is_sent_once_per_level_and_retried_until_delivered() {
     let hook = Hook::start(&[500, 503]).await.unwrap();
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app = app.set("quotas.alert_url", hook.url()).set("quotas.alert_secret", SECRET).env("RUST_LOG", "debug");
@@ -121,7 +127,7 @@ async fn a_webhook_is_told_once_of_each_level_signed_and_again_until_it_listens(
     let calls = tokio::time::timeout(PATIENCE, hook.called(5)).await.unwrap();
     let told: Vec<Value> = calls.iter().map(|call| serde_json::from_slice(&call.body).unwrap()).collect();
     let percents: Vec<_> = told.iter().map(|alert| alert["percent"].as_u64().unwrap()).collect();
-    // The first was refused twice.
+    // The webhook rejected the first alert twice.
     assert_eq!(percents, [80, 80, 80, 90, 100]);
     assert_eq!((&told[0]["id"], &told[0]["name"], &told[0]["limit"]), (&told[2]["id"], &json!("daily"), &json!(1_000)));
     for call in &calls {
@@ -130,16 +136,16 @@ async fn a_webhook_is_told_once_of_each_level_signed_and_again_until_it_listens(
         let signed = [time.strip_prefix("t=").unwrap().as_bytes(), b".", &call.body].concat();
         assert_eq!(code, openssl_hmac(&signed), "{header}");
     }
-    // One more request reaches no further level.
+    // One more request crosses no further alert threshold.
     assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 429);
     let log = app.gateway.log();
-    assert!(log.contains("a quota reached a level") && log.contains("the webhook did not accept alert"));
+    assert!(log.contains("quota usage reached an alert threshold") && log.contains("the webhook did not accept alert"));
     assert!(!log.contains(SECRET) && !log.contains("hidden-part-of-the-address"));
     assert_eq!(hook.calls().len(), 5);
 }
 
 #[tokio::test]
-async fn a_quota_that_refuses_is_told_as_used_up_though_a_little_is_left() {
+async fn a_rejecting_quota_is_reported_as_exhausted_despite_a_small_remainder() {
     let hook = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app = app.set("quotas.alert_url", hook.url()).start().await.unwrap();
@@ -156,7 +162,7 @@ async fn a_quota_that_refuses_is_told_as_used_up_though_a_little_is_left() {
     assert_eq!(hook.calls().len(), 1);
 }
 
-/// The same code from another program.
+/// Computes the same HMAC with an independent program.
 fn openssl_hmac(message: &[u8]) -> String {
     use std::io::Write;
     use std::process::{Command, Stdio};
@@ -171,7 +177,7 @@ fn openssl_hmac(message: &[u8]) -> String {
 async fn a_price_set_by_the_command_line_is_charged_and_outlives_a_restart() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let mut app = app.start().await.unwrap();
-    // A million tokens for 200 000 dollars: a hundred for twenty.
+    // A million tokens cost $200,000, so 100 tokens cost $20.
     let price = ["price", "set", "m", "--input-usd-per-million", "200000", "--output-usd-per-million", "200000"];
     done(&app, &price).await;
     let key = done(&app, &["key", "create", "--name", "rich", "--budget-usd", "60"]).await;
@@ -188,19 +194,20 @@ async fn a_price_set_by_the_command_line_is_charged_and_outlives_a_restart() {
 }
 
 #[tokio::test]
-async fn more_for_a_while_ends_by_itself_and_never_undoes_what_was_set_since() {
+async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     let app = app().pool("m", |pool| pool).set("prices.m.input_nano_usd_per_1k", 1_000_000_000);
     let app = app.set("prices.m.output_nano_usd_per_1k", 1_000_000_000).start().await.unwrap();
-    // A request costs some cents, so that a tenth of a dollar is soon spent.
+    // A request costs a few cents, so a budget of $0.10 is soon exhausted.
     let client = client_with(&app, json!({ "name": "app", "budget_nano_usd": 100_000_000 })).await;
     let ask = async || client.chat(&sized("m", "x", 60)).await.unwrap().status;
     until(async || ask().await == 429).await;
-    let soon = |seconds: u64| store::written::moment(base::clock::wall_us() + seconds * 1_000_000);
+    let soon = |seconds: u64| store::format::moment(base::clock::wall_us() + seconds * 1_000_000);
     let give = async |amount: &str, until: &str| {
         done(&app, &["quota", "extra", "key:app", "--extra-usd", amount, "--until", until]).await
     };
     let given = give("50", &soon(4)).await;
-    let (quota, extra) = (&given["quotas"][0], 50_000_000_000_u64);
+    let quota = &given["quotas"][0];
+    let extra = 50_000_000_000_u64;
     assert_eq!((&quota["limit"], &quota["extra"]["amount"]), (&json!(extra + 100_000_000), &json!(extra)), "{given}");
     until(async || ask().await == 200).await;
     let export = crate::command::said(&crate::command::gateway(&app.gateway, &["config", "export"]).await);
@@ -208,7 +215,7 @@ async fn more_for_a_while_ends_by_itself_and_never_undoes_what_was_set_since() {
     let limit = async || done(&app, &["quota", "show", "key:app"]).await["quotas"][0]["limit"].clone();
     until(async || limit().await == 100_000_000).await;
     until(async || ask().await == 429).await;
-    // A limit that was set meanwhile stays.
+    // A limit that was set while the extra budget was active is kept.
     give("50", &soon(2)).await;
     done(&app, &["quota", "set", "key:app", "--budget-usd", "7"]).await;
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
@@ -220,5 +227,5 @@ async fn more_for_a_while_ends_by_itself_and_never_undoes_what_was_set_since() {
         )
         .await,
     );
-    assert!(refused.contains("must be a day, as monday"), "{refused}");
+    assert!(refused.contains("must be a day or a time, e.g. monday"), "{refused}");
 }

@@ -1,4 +1,5 @@
-//! Providers and clients as they really are: errors behind a 200, accounts without credit, login proxies before the gateway, pages in browsers.
+//! Tests real-world behavior of providers and clients: errors in a 200 response, accounts without credit, login proxies
+//! in front of the gateway, and requests from browser pages.
 
 use crate::providers::{a_and_b, hello, provider, target, to};
 use crate::rig::{app, idle, usage_rows};
@@ -8,13 +9,14 @@ use support::upstream::Act;
 use support::{Reply, Upstream};
 use toml::Value;
 
-/// OpenRouter's 200 for a provider that has failed.
+/// The body that `OpenRouter` returns with status 200 when a provider has failed.
 const FAILED: &str = r#"{"error": {"message": "the engine has melted", "code": 502}, "user_id": "u"}"#;
 
 #[tokio::test]
-async fn an_error_behind_a_200_is_one_and_the_next_target_or_fallback_serves() {
+async fn an_error_in_a_200_response_fails_over_to_the_next_target_or_fallback() {
     let (a, b) = a_and_b(Reply::raw_body("application/json", FAILED), Reply::tokens(3).prompt_tokens(7)).await;
-    let (targets, [alone, behind]) = (vec![target("a", &a, 1), target("b", &b, 1)], [a.base_url(), a.base_url()]);
+    let targets = vec![target("a", &a, 1), target("b", &b, 1)];
+    let [alone, behind] = [a.base_url(), a.base_url()];
     let app = app()
         .pool("m", move |pool| pool.set("targets", targets))
         .pool("alone", move |pool| pool.set("base_url", alone))
@@ -37,11 +39,12 @@ async fn an_error_behind_a_200_is_one_and_the_next_target_or_fallback_serves() {
 }
 
 #[tokio::test]
-async fn an_account_without_credit_is_asked_once_and_its_client_told_at_once() {
+async fn an_account_without_credit_is_tried_once_and_the_client_is_notified_immediately() {
     let words = r#"{"error": {"message": "You exceeded your current quota.", "type": "insufficient_quota", "code": "insufficient_quota"}}"#;
     let spent = || Reply { act: Act::Status { status: 429, body: Some(words.to_owned()) }, ..Reply::default() };
     let (a, b) = a_and_b(spent(), Reply::tokens(1)).await;
-    let (targets, alone) = (vec![target("a", &a, 1), target("b", &b, 1)], Upstream::start().await);
+    let targets = vec![target("a", &a, 1), target("b", &b, 1)];
+    let alone = Upstream::start().await;
     alone.set(spent());
     let url = alone.base_url();
     let app =
@@ -63,7 +66,7 @@ async fn an_account_without_credit_is_asked_once_and_its_client_told_at_once() {
 }
 
 #[tokio::test]
-async fn a_provider_sees_no_person_and_a_relay_what_it_needs() {
+async fn a_provider_sees_no_user_identity_and_a_relay_sees_what_it_needs() {
     let (a, b) = a_and_b(Reply::tokens(1), Reply::tokens(1)).await;
     let [one, other] = [a.base_url(), b.base_url()];
     let app = app().pool("m", move |pool| pool.set("base_url", one)).pool("relay", move |pool| {
@@ -92,10 +95,11 @@ async fn a_provider_sees_no_person_and_a_relay_what_it_needs() {
 }
 
 #[tokio::test]
-async fn a_page_in_a_browser_may_call_and_an_agent_is_told_where_there_is_no_websocket() {
+async fn browser_requests_are_allowed_and_agents_learn_when_websockets_are_unsupported() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let client = reqwest::Client::new();
-    let (page, chat) = ("https://chat.example.org", app.client.url("/v1/chat/completions"));
+    let page = "https://chat.example.org";
+    let chat = app.client.url("/v1/chat/completions");
     let asked = client.request(Method::OPTIONS, &chat).header("origin", page);
     let asked = asked.header("access-control-request-method", "POST");
     let may = asked.header("access-control-request-headers", "authorization,x-stainless-os").send().await.unwrap();
@@ -115,7 +119,7 @@ async fn a_page_in_a_browser_may_call_and_an_agent_is_told_where_there_is_no_web
 }
 
 #[tokio::test]
-async fn an_array_whose_stream_breaks_is_json_with_the_error_at_its_end() {
+async fn an_interrupted_array_stream_is_valid_json_ending_with_the_error() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let asked = json!({"contents": [{"parts": [{"text": "hello"}]}], "generationConfig": {"maxOutputTokens": 9}});
     for act in [Act::ErrorAfter { chunks: 2 }, Act::CutAfter { chunks: 2, reset: false }] {

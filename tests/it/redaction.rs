@@ -109,13 +109,13 @@ async fn url_secrets_are_never_displayed_and_survive_export_and_apply() {
     }
     let rejected = gateway(node, &["config", "apply", file]).await;
     assert!(!rejected.status.success());
-    for owner in ["model `one`", "target `east` of model `two`"] {
+    for owner in ["model \"one\"", "target \"east\" of model \"two\""] {
         let missing = "is missing the user name and password and the value of the query parameter `code`";
         assert!(said(&rejected).contains(&format!("`base_url` of {owner} {missing}")), "{}", said(&rejected));
     }
     std::fs::write(&path, export.replace("***@", "").replace("code=***", "code=replaced")).unwrap();
     let applied = said(&gateway(node, &["config", "apply", file]).await);
-    assert!(applied.contains("omitted the provider API key of one,"), "{applied}");
+    assert!(applied.contains("omitted the provider API key for \"one\","), "{applied}");
     assert!(upstream_path(&app, "one").await.contains("code=replaced"));
 }
 

@@ -1,18 +1,21 @@
-//! A real Redis Cluster as the cache of keys: keys on all its servers, servers that change their places, and one that dies.
+//! Tests a real Redis Cluster as the key cache: keys spread over all servers, servers that swap roles, and a server
+//! that crashes.
 
 use crate::rig::{app, sized, until};
 use support::{GatewayClient, RedisCluster, TestApp};
 
 const KEYS: usize = 24;
 
-/// What Redis and the database were asked for and had.
+/// Returns the number of key lookups that hit in Redis and in the database.
 async fn found(client: &GatewayClient) -> (f64, f64) {
     let metrics = client.metrics().await.unwrap();
     let hits = |layer| metrics.get("tokligence_token_lookup_total", &[("layer", layer), ("result", "hit")]).unwrap();
     (hits("redis"), hits("sql"))
 }
 
-/// Has every key served once; says whether Redis had all of them. The node remembers one key only, so that it asks for each.
+/// Sends one request with each key, and returns whether Redis had all the keys.
+///
+/// The node caches only one key in memory, so it has to look up each key.
 async fn all_are_cached(app: &TestApp, keys: &[String]) -> bool {
     let before = found(&app.client).await;
     for key in keys {
@@ -34,35 +37,35 @@ async fn started(url: String) -> (TestApp, Vec<String>) {
 }
 
 #[tokio::test]
-async fn keys_are_cached_on_all_servers_of_a_cluster_whoever_leads_or_dies() {
+async fn keys_are_cached_on_all_cluster_servers_across_failovers_and_crashes() {
     let mut cluster = RedisCluster::start().unwrap();
     let (app, keys) = started(cluster.url()).await;
     until(async || all_are_cached(&app, &keys).await).await;
     let masters = cluster.masters().unwrap();
     assert!(masters.len() == 3 && masters.iter().all(|(_, keys)| *keys > 0), "{masters:?}");
 
-    // The server that has a third of the keys sends on to another one.
+    // The server that has a third of the keys now redirects to another server.
     cluster.replace(masters[0].0).unwrap();
     until(async || all_are_cached(&app, &keys).await).await;
 
-    // One dies, and after a while its replica takes its place. Meanwhile the database is asked.
+    // A master crashes, and its replica takes over after a while. Until then, lookups go to the database.
     let before: Vec<usize> = cluster.masters().unwrap().iter().map(|(at, _)| *at).collect();
     cluster.kill(before[1]).unwrap();
     assert!(!all_are_cached(&app, &keys).await);
     until(async || all_are_cached(&app, &keys).await).await;
 
-    // It dies, too, and nobody has a third of the keys until it is back.
+    // The successor crashes too, so a third of the keys are unavailable until it restarts.
     let masters = cluster.masters().unwrap();
     let successor = masters.iter().map(|(at, _)| *at).find(|at| !before.contains(at)).unwrap();
     cluster.kill(successor).unwrap();
     assert!(!all_are_cached(&app, &keys).await);
-    assert!(app.gateway.log().contains("a key store does not answer"));
+    assert!(app.gateway.log().contains("a key store is unavailable"));
     cluster.launch(successor).unwrap();
     until(async || all_are_cached(&app, &keys).await).await;
 }
 
 #[tokio::test]
-async fn one_server_of_a_cluster_names_the_others() {
+async fn cluster_servers_are_discovered_from_one_seed() {
     let cluster = RedisCluster::start().unwrap();
     let (app, keys) = started(cluster.url_of(4)).await;
     until(async || all_are_cached(&app, &keys).await).await;

@@ -1,14 +1,15 @@
-//! Replicas of one's own model behind real nodes: how they are found, who is next, where a conversation goes, scaling, and guarantees.
+//! Tests replicas of a self-hosted model behind real nodes: discovery, replica selection, conversation affinity,
+//! scaling and guarantees.
 
 mod llama;
-mod stand_in;
+mod mocks;
 
 use crate::batches;
 use crate::command::{done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, begin, begin_at, client_with, replies, sized, until, usage_rows, waiting};
+use mocks::Engine;
 use reqwest::Method;
 use serde_json::{Value, json};
-use stand_in::Engine;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -23,7 +24,7 @@ fn listed(engines: &[&Engine], slots: u32) -> toml::Value {
     table(&json!({"find": "list", "addresses": addresses, "slots": slots}))
 }
 
-/// Those that a file names, by a command.
+/// Returns settings that discover replicas with a command that prints `file`.
 fn in_file(file: &Path) -> Value {
     json!({"find": "command", "command": format!("cat '{}'", file.display()), "find_every_ms": 100, "slots": 1, "keep_ms": 500})
 }
@@ -33,7 +34,7 @@ async fn start(replicas: toml::Value) -> TestApp {
     app.set("scheduling.queue_timeout_ms", 20_000).start().await.unwrap()
 }
 
-/// Waits until a node shows the replicas of `m` so.
+/// Waits until a node's view of the replicas of `m` satisfies `is_so`, and returns that view.
 async fn shown(client: &GatewayClient, is_so: impl Fn(&Value) -> bool) -> Value {
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {
@@ -55,8 +56,10 @@ fn ask(text: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_replica_is_checked_before_it_gets_requests_and_one_that_leaves_finishes_what_it_has() {
-    let (dir, old, new) = (tempfile::tempdir().unwrap(), Engine::start().await, Engine::start().await);
+async fn a_replica_is_checked_before_use_and_drained_on_removal() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = Engine::start().await;
+    let new = Engine::start().await;
     let file = dir.path().join("replicas");
     std::fs::write(&file, &old.address).unwrap();
     let app = start(table(&in_file(&file))).await;
@@ -66,7 +69,10 @@ async fn a_replica_is_checked_before_it_gets_requests_and_one_that_leaves_finish
 
     new.shared.is_well.store(false, Ordering::SeqCst);
     std::fs::write(&file, format!("# the new one\r\nhttp://{}/v1\r\n", new.address)).unwrap();
-    let model = shown(&app.client, |model| model["replicas"][1]["problem"] == "its /health answers with 503").await;
+    let model = shown(&app.client, |model| {
+        model["replicas"][1]["problem"] == "the replica's /health endpoint returned HTTP status 503"
+    })
+    .await;
     assert_eq!([&model["replicas"][0]["state"], &model["replicas"][1]["state"]], ["leaving", "starting"]);
     let second = begin(&app.client, ask("second"), &[]);
     waiting(&app.client, 1).await;
@@ -88,19 +94,20 @@ async fn a_replica_is_checked_before_it_gets_requests_and_one_that_leaves_finish
     assert_eq!(app.client.chat(&ask("third")).await.unwrap().status, 200, "a search that fails takes none away");
     let text = said(&gateway(&app.gateway, &["replica", "list"]).await);
     assert!(
-        text.contains("m: 1 ready") && text.contains(&new.address) && text.contains("`command` ended with"),
+        text.contains("m: 1 ready") && text.contains(&new.address) && text.contains("`command` failed with"),
         "{text}"
     );
     let findings = said(&gateway(&app.gateway, &["doctor"]).await);
-    assert!(findings.contains("the replicas of m cannot be looked for"), "{findings}");
-    // Not the base URL, at which another upstream stands.
+    assert!(findings.contains("Replica discovery failed for model \"m\""), "{findings}");
+    // The test request goes to the replica, not to the base URL, where a different upstream listens.
     let tried = said(&gateway(&app.gateway, &["model", "test", "m"]).await);
     assert!(tried.contains("m#2") && new.asked().len() == 5 && app.upstream.calls().is_empty(), "{tried}");
 }
 
 #[tokio::test]
-async fn replicas_are_found_by_dns_and_at_kubernetes() {
-    let (dir, engine) = (tempfile::tempdir().unwrap(), Engine::start().await);
+async fn replicas_are_discovered_through_dns_and_kubernetes() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Engine::start().await;
     engine.open();
     let port: u16 = engine.address.rsplit(':').next().unwrap().parse().unwrap();
     let by_name = move |pool: support::Pool| {
@@ -112,18 +119,19 @@ async fn replicas_are_found_by_dns_and_at_kubernetes() {
 
     let slices = |conditions| json!([{"ports": [{"port": port}], "endpoints": [{"addresses": ["127.0.0.1"], "conditions": conditions}]}]);
     let items = Arc::new(Mutex::new(slices(json!({"ready": false}))));
-    let (api, _server) = stand_in::kubernetes("of-the-pod", items.clone()).await;
+    let (api, _server) = mocks::kubernetes("of-the-pod", items.clone()).await;
     let app = start(table(&json!({
         "find": "kubernetes", "service": "models/llama", "find_every_ms": 100,
         "kubernetes_url": format!("http://{api}"), "kubernetes_dir": dir.path(),
     })))
     .await;
     shown(&app.client, |model| {
-        model["problem"].as_str().is_some_and(|problem| problem.contains("list endpointslices in models"))
+        model["problem"].as_str().is_some_and(|problem| problem.contains("list endpointslices in namespace models"))
     })
     .await;
     std::fs::write(dir.path().join("token"), "of-the-pod\n").unwrap();
-    shown(&app.client, |model| model["replicas"][0]["problem"] == "Kubernetes says that it is not ready").await;
+    shown(&app.client, |model| model["replicas"][0]["problem"] == "Kubernetes reports that the replica is not ready")
+        .await;
     *items.lock().unwrap() = slices(json!({"ready": true}));
     assert_eq!(app.client.chat(&ask("x")).await.unwrap().status, 200);
     *items.lock().unwrap() = slices(json!({"ready": false, "terminating": true}));
@@ -131,9 +139,9 @@ async fn replicas_are_found_by_dns_and_at_kubernetes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_have_one_queue_before_all_replicas_also_after_the_leaders_death() {
+async fn three_nodes_share_one_queue_for_all_replicas_even_after_the_leader_dies() {
     let mut engines = [Engine::start().await, Engine::start().await];
-    // Of two that are alike the one with the lower address is first.
+    // When two replicas are otherwise equal, the one with the lower address is chosen first.
     engines.sort_by_key(|engine| engine.address.clone());
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("scheduling.aging_quantum_ms", 0);
     let mut cluster =
@@ -151,7 +159,8 @@ async fn three_nodes_have_one_queue_before_all_replicas_also_after_the_leaders_d
     }
     shown(&other, |model| model["waiting"] == 4).await;
 
-    // The engine says that the dead node's request is gone, and the new leader knows that the other one runs.
+    // The engine reports that the dead node's request is gone, and the new leader knows that the other request is still
+    // running.
     cluster.nodes[leader - 1].kill9().await.unwrap();
     assert!(lost.await.unwrap().is_err());
     until(async || engines[1].asked().len() == 2).await;
@@ -164,11 +173,11 @@ async fn three_nodes_have_one_queue_before_all_replicas_also_after_the_leaders_d
 }
 
 #[tokio::test]
-async fn memory_is_reserved_by_the_prompt_and_the_usual_answer_and_not_by_the_cap() {
+async fn memory_is_reserved_for_the_prompt_and_typical_output_not_the_cap() {
     let engine = Engine::start().await;
     let app = start(listed(&[&engine], 100)).await;
     ready(&app.client, 1).await;
-    // With 1,024 for each answer three of these fit 16,000 tokens.
+    // With 1,024 output tokens reserved for each, three of these requests fit in 16,000 tokens.
     let pending = (0..5).map(|_| begin(&app.client, sized("m", &"x".repeat(4_000), 30_000), &[])).collect();
     let model = shown(&app.client, |model| model["waiting"] == 2 && model["replicas"][0]["engine_running"] == 3).await;
     assert_eq!(model["replicas"][0]["kv_held_tokens"], 3 * (4_012 + 1_024));
@@ -177,7 +186,7 @@ async fn memory_is_reserved_by_the_prompt_and_the_usual_answer_and_not_by_the_ca
 }
 
 #[tokio::test]
-async fn a_request_that_one_replica_fails_goes_to_another() {
+async fn a_request_that_fails_on_one_replica_goes_to_another() {
     let engines = [Engine::start().await, Engine::start().await];
     engines.iter().for_each(Engine::open);
     let app = app().pool("m", {
@@ -197,7 +206,7 @@ async fn a_request_that_one_replica_fails_goes_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_limits_do_not_count_a_request_goes_to_any_replica_that_is_ready() {
+async fn when_limits_are_not_enforced_a_request_goes_to_any_ready_replica() {
     let engine = Engine::start().await;
     engine.open();
     let replicas = listed(&[&engine], 1);
@@ -207,7 +216,7 @@ async fn where_limits_do_not_count_a_request_goes_to_any_replica_that_is_ready()
     assert_eq!((app.client.chat(&ask("x")).await.unwrap().status, engine.asked().len()), (200, 1));
 }
 
-/// One call of KEDA about a model: the message of its answer, or the code of its refusal.
+/// Makes one KEDA call for a model. Returns the response message, or the error code if the call is rejected.
 async fn keda(app: &TestApp, call: &str, model: &str) -> Result<Vec<u8>, String> {
     let field = |tag: u8, bytes: &[u8]| [&[tag << 3 | 2, u8::try_from(bytes.len()).unwrap()], bytes].concat();
     let object = [field(1, b"llama"), field(3, &[field(1, b"model"), field(2, model.as_bytes())].concat())].concat();
@@ -223,8 +232,9 @@ async fn keda(app: &TestApp, call: &str, model: &str) -> Result<Vec<u8>, String>
 }
 
 #[tokio::test]
-async fn from_zero_a_request_has_a_replica_wanted_and_waits_for_it_with_pings() {
-    let (dir, engine) = (tempfile::tempdir().unwrap(), Engine::start().await);
+async fn a_request_triggers_scale_from_zero_and_waits_with_pings() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Engine::start().await;
     let file = dir.path().join("replicas");
     std::fs::write(&file, "").unwrap();
     let replicas = table(&in_file(&file));
@@ -266,7 +276,7 @@ async fn from_zero_a_request_has_a_replica_wanted_and_waits_for_it_with_pings() 
 }
 
 #[tokio::test]
-async fn a_share_is_lent_its_team_goes_first_and_a_booking_beyond_the_rest_is_refused() {
+async fn a_share_is_lent_its_team_goes_first_and_overbooking_is_rejected() {
     let engine = Engine::start().await;
     let mut app = start(listed(&[&engine], 2)).await;
     for team in ["search", "evals"] {
@@ -279,7 +289,8 @@ async fn a_share_is_lent_its_team_goes_first_and_a_booking_beyond_the_rest_is_re
     shown(&app.client, |model| model["waiting"] == 2 && engine.running() == 2).await;
     pending.extend((0..2).map(|_| begin(&of_team, ask("team"), &[])));
     shown(&app.client, |model| model["waiting"] == 4).await;
-    // Its first request goes first; with that it has its half, and the second one waits for its priority.
+    // The team's first request goes first. The team then has its 50% share, so its second request waits according to
+    // its priority.
     for count in [3, 4] {
         engine.shared.answers.add_permits(1);
         until(async || engine.asked().len() == count).await;
@@ -292,7 +303,7 @@ async fn a_share_is_lent_its_team_goes_first_and_a_booking_beyond_the_rest_is_re
         ["replica", "book", "m", "--team", "evals", "--percent", percent, "--from", "tuesday 22:00", "--until", "06:00"]
     };
     let refused = said(&gateway(&app.gateway, &book("60")).await);
-    assert!(refused.contains("cannot be kept") && refused.contains("only 50 %"), "{refused}");
+    assert!(refused.contains("Only 50% of model \"m\" is still unreserved"), "{refused}");
     let booked = done(&app.gateway, &book("50")).await["guarantees"][1].clone();
     assert!(
         booked["from"].as_str().unwrap().contains("T22:00") && booked["until"].as_str().unwrap().contains("T06:00"),
@@ -302,7 +313,7 @@ async fn a_share_is_lent_its_team_goes_first_and_a_booking_beyond_the_rest_is_re
 
     app.restart().await.unwrap();
     let page = crate::console::signed_in(&app).await.get("/console/models/m").await.1;
-    assert!(page.contains(&engine.address) && page.contains("evals") && page.contains("Guarantee it"), "{page}");
+    assert!(page.contains(&engine.address) && page.contains("evals") && page.contains("Reserve capacity"), "{page}");
     let left =
         done(&app.gateway, &["replica", "cancel", "m", "--team", "evals", "--from", booked["from"].as_str().unwrap()])
             .await;
@@ -310,7 +321,7 @@ async fn a_share_is_lent_its_team_goes_first_and_a_booking_beyond_the_rest_is_re
 }
 
 #[tokio::test]
-async fn a_batch_takes_all_slots_and_goes_behind_people_though_its_team_has_a_share() {
+async fn a_batch_fills_all_slots_but_yields_to_users_despite_its_teams_share() {
     let engine = Engine::start().await;
     let app = start(listed(&[&engine], 20)).await;
     ready(&app.client, 1).await;
@@ -335,8 +346,9 @@ async fn a_batch_takes_all_slots_and_goes_behind_people_though_its_team_has_a_sh
 }
 
 #[tokio::test]
-async fn a_route_adds_a_model_with_replicas_and_has_no_node_run_a_command() {
-    let (dir, engine) = (tempfile::tempdir().unwrap(), Engine::start().await);
+async fn the_api_adds_a_model_with_replicas_but_cannot_make_a_node_run_a_command() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Engine::start().await;
     engine.open();
     let app = app().pool("other", |pool| pool).start().await.unwrap();
     let add = async |replicas: Value| {
@@ -349,7 +361,7 @@ async fn a_route_adds_a_model_with_replicas_and_has_no_node_run_a_command() {
         json!({"find": "kubernetes", "service": "a/b", "kubernetes_url": format!("http://{}", engine.address), "kubernetes_dir": dir.path()}),
     ] {
         let (status, refusal) = add(replicas).await;
-        assert!(status == 400 && refusal.to_string().contains("files only"), "{status} {refusal}");
+        assert!(status == 400 && refusal.to_string().contains("only in the configuration file"), "{status} {refusal}");
     }
     assert_eq!(add(json!({"find": "list"})).await.0, 400);
     assert_eq!(add(json!({"find": "list", "addresses": [engine.address]})).await.0, 200);

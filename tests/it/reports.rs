@@ -1,4 +1,5 @@
-//! Reports as finance asks for them: by several things, of one month or team, as a file for its tools, and in the console.
+//! Tests finance reports: grouped by several dimensions, filtered by month or team, exported as a file, and shown in
+//! the console.
 
 use crate::command::{gateway, said};
 use crate::rig::{app, client_with, sized, usage_rows};
@@ -6,7 +7,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 #[tokio::test]
-async fn a_month_is_told_by_team_and_model_and_to_the_tools_of_finance() {
+async fn a_month_is_reported_by_team_and_model_and_exported_for_finance() {
     let app = app().pool("a", |pool| pool).pool("b", |pool| pool);
     let app = app.set("prices.a.input_nano_usd_per_1k", 1_000_000).set("prices.a.output_nano_usd_per_1k", 1_000_000);
     let app = app.start().await.unwrap();
@@ -25,7 +26,7 @@ async fn a_month_is_told_by_team_and_model_and_to_the_tools_of_finance() {
         assert!(ran.status.success(), "{words:?}: {}", said(&ran));
         serde_json::from_slice::<Value>(&ran.stdout).unwrap()["sums"].as_array().unwrap().clone()
     };
-    let today: String = store::written::moment(base::clock::wall_us()).chars().take(10).collect();
+    let today: String = store::format::moment(base::clock::wall_us()).chars().take(10).collect();
     let month = &today[..7];
 
     let rows = read(&["--by", "month,team,model", "--month", month]).await;
@@ -35,7 +36,7 @@ async fn a_month_is_told_by_team_and_model_and_to_the_tools_of_finance() {
     };
     assert_eq!((rows.len(), &row("core", "b")["calls"]), (4, &json!(1)));
     assert!(row("S\u{fc}d", "a")["calls"] == 2 && row("S\u{fc}d", "a")["month"] == month);
-    // Each part adds up to the whole.
+    // The rows add up to the total.
     let whole = read(&["--by", "month"]).await[0]["cost_nano_usd"].as_u64().unwrap();
     assert_eq!(rows.iter().map(|row| row["cost_nano_usd"].as_u64().unwrap()).sum::<u64>(), whole);
     let core = read(&["--by", "model", "--team", "core", "--from", &today, "--through", &today]).await;
@@ -53,8 +54,7 @@ async fn a_month_is_told_by_team_and_model_and_to_the_tools_of_finance() {
     assert!(csv.starts_with("team,model,calls,") && csv.contains("S\u{fc}d,a,2,"), "{csv}");
     let table = said(&export(&["--by", "team", "--format", "table"]).await);
     assert!(
-        table.contains("S\u{fc}d")
-            && table.trim_end().lines().last().unwrap().contains(&store::identity::Amount(whole as i64).to_string()),
+        table.contains("S\u{fc}d") && table.trim_end().lines().last().unwrap().contains(&base::format::money(whole)),
         "{table}"
     );
     let focus = said(&export(&["--format", "focus", "--month", month]).await);
@@ -64,9 +64,9 @@ async fn a_month_is_told_by_team_and_model_and_to_the_tools_of_finance() {
     );
 
     for (words, problem) in [
-        (&["--team", "core"][..], "name what they are by"),
-        (&["--by", "session,team"], "sessions stand alone"),
-        (&["--by", "month", "--month", "2026"], "must be a month, as 2026-12"),
+        (&["--team", "core"][..], "applies only to totals. Add `--by`"),
+        (&["--by", "session,team"], "A report by session cannot be combined"),
+        (&["--by", "month", "--month", "2026"], "must be a month, e.g. 2026-12"),
         (&["--by", "month", "--team", "nobody"], "team"),
     ] {
         let refused = export(words).await;
@@ -75,7 +75,7 @@ async fn a_month_is_told_by_team_and_model_and_to_the_tools_of_finance() {
 }
 
 #[tokio::test]
-async fn whoever_has_a_key_sees_what_is_left_of_it_and_nothing_of_others() {
+async fn a_key_holder_sees_only_its_own_remaining_quota() {
     let app = app().pool("m", |pool| pool).pool("other", |pool| pool).set("prices.m.input_nano_usd_per_1k", 3_000_000);
     let app = app.set("prices.m.output_nano_usd_per_1k", 15_000_000).start().await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "core", "tokens_per_day": 9_000 }))).await.unwrap();
@@ -103,7 +103,7 @@ async fn whoever_has_a_key_sees_what_is_left_of_it_and_nothing_of_others() {
     let mut command = crate::command::command(&["me"]);
     command.env("TOKLIGENCE_ENDPOINT", app.gateway.base_url()).env("TOKLIGENCE_API_KEY", client.key());
     let shown = said(&command.output().await.unwrap());
-    for part in ["key app", "team core", "budget_usd", "$5", "rpm"] {
+    for part in ["API key: app", "team: core", "budget_usd", "$5", "rpm"] {
         assert!(shown.contains(part), "{part}: {shown}");
     }
 }

@@ -1,10 +1,11 @@
-//! The answer cache: who gets a stored answer, what that costs, and everything that must not get one.
+//! Tests the response cache: which callers get a cached response, what a cache hit costs, and which requests must never
+//! be served from the cache.
 
 use crate::command;
-use crate::kinds::provider::Provider;
-use crate::kinds::{form, in_front_of, post, wav};
-use crate::people::done;
+use crate::endpoint_types::provider::Provider;
+use crate::endpoint_types::{form, in_front_of, post, wav};
 use crate::rig::{GATEWAYD, app, client_with, idle, row_of};
+use crate::user_management::done;
 use serde_json::{Value, json};
 use support::client::chat_body;
 use support::upstream::Act;
@@ -20,21 +21,24 @@ async fn ask(client: &GatewayClient, body: &Value) -> String {
 }
 
 #[tokio::test]
-async fn the_same_request_of_a_team_gets_the_stored_answer_at_a_part_of_its_price() {
+async fn a_teams_repeated_request_gets_the_cached_response_at_a_reduced_price() {
     let provider = Provider::start().await;
     let app = in_front_of(&provider).start().await.unwrap();
     for team in ["search", "other"] {
         done(&app, &["team", "create", "--name", team]).await;
     }
     let key = async |name: &str, team: &str| client_with(&app, json!({"name": name, "team": team})).await;
-    let (ann, bob, eve) = (key("ann", "search").await, key("bob", "search").await, key("eve", "other").await);
+    let ann = key("ann", "search").await;
+    let bob = key("bob", "search").await;
+    let eve = key("eve", "other").await;
     let embed =
         async |client: &GatewayClient| post(client, "/v1/embeddings", &json!({"model": "tokens", "input": "a"})).await;
     assert_eq!(outcome(&embed(&ann).await), "", "off by default");
     for team in ["team:search", "team:other"] {
         done(&app, &["cache", "on", team, "--price-percent", "10"]).await;
     }
-    let (first, second) = (embed(&ann).await, embed(&bob).await);
+    let first = embed(&ann).await;
+    let second = embed(&bob).await;
     assert_eq!([outcome(&first), outcome(&second), outcome(&embed(&eve).await)], ["miss", "hit", "miss"]);
     assert_eq!((&second.body, second.header("x-tokligence-replay-of")), (&first.body, first.header("x-request-id")));
     assert_eq!(provider.got().len(), 3);
@@ -45,7 +49,7 @@ async fn the_same_request_of_a_team_gets_the_stored_answer_at_a_part_of_its_pric
         client_with(&app, json!({"name": "narrow", "team": "search", "models": ["tokens"], "budget_nano_usd": 13_000}))
             .await;
     assert_eq!(outcome(&embed(&narrow).await), "miss", "other rights");
-    // What is left pays for 16 of them, and not for one more call of the model.
+    // The remaining budget covers 16 cache hits, but not another upstream request.
     for _ in 0..16 {
         assert_eq!(outcome(&embed(&narrow).await), "hit");
     }
@@ -72,11 +76,12 @@ async fn the_same_request_of_a_team_gets_the_stored_answer_at_a_part_of_its_pric
 }
 
 #[tokio::test]
-async fn whatever_may_change_an_answer_makes_it_another_request_and_nothing_broken_is_kept() {
+async fn inputs_that_affect_a_response_change_the_cache_key_and_failures_are_not_cached() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(3)).start().await.unwrap();
     done(&app, &["model", "add", "added", "--url", &app.upstream.base_url(), "--untested"]).await;
     done(&app, &["cache", "on", "key:test"]).await;
-    let (client, hello) = (&app.client, chat_body("m", "hello", 9));
+    let client = &app.client;
+    let hello = chat_body("m", "hello", 9);
     let with = async |header: (&str, &str)| outcome(&client.chat_with(&hello, &[header]).await.unwrap());
     assert_eq!([ask(client, &hello).await, with(("x-stainless-retry-count", "1")).await], ["miss", "hit"]);
     assert_eq!([with(("openai-beta", "new")).await, with(("openai-beta", "new")).await], ["miss", "hit"]);
@@ -115,7 +120,8 @@ async fn whatever_may_change_an_answer_makes_it_another_request_and_nothing_brok
         assert_eq!(client.chat_stream(&streamed).await.unwrap().header("x-tokligence-cache"), "miss");
     }
     app.upstream.set(Reply::tokens(5));
-    let (first, second) = (client.chat_stream(&streamed).await.unwrap(), client.chat_stream(&streamed).await.unwrap());
+    let first = client.chat_stream(&streamed).await.unwrap();
+    let second = client.chat_stream(&streamed).await.unwrap();
     assert_eq!([first.header("x-tokligence-cache"), second.header("x-tokligence-cache")], ["miss", "hit"]);
     assert!(second.is_done() && second.events.len() == first.events.len() && second.text() == first.text());
 
@@ -125,13 +131,16 @@ async fn whatever_may_change_an_answer_makes_it_another_request_and_nothing_brok
 }
 
 #[tokio::test]
-async fn nodes_hold_it_together_and_go_on_without_the_one_that_had_an_answer() {
+async fn nodes_share_the_cache_and_continue_without_the_node_that_held_a_response() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).start().await.unwrap();
     command::done(&cluster.nodes[0], &["cache", "on", "key:test"]).await;
-    let (hello, leader) = (chat_body("m", "hello", 9), cluster.leader().await.unwrap());
+    let hello = chat_body("m", "hello", 9);
+    let leader = cluster.leader().await.unwrap();
     let [holder, other] = [leader % 3, (leader + 1) % 3];
     let at = |node: usize| cluster.clients[node].clone();
-    let (holds, asks, leads) = (at(holder), at(other), at(leader - 1));
+    let holds = at(holder);
+    let asks = at(other);
+    let leads = at(leader - 1);
     assert_eq!(
         [ask(&holds, &hello).await, ask(&asks, &hello).await, ask(&leads, &hello).await],
         ["miss", "hit", "hit"]

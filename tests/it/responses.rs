@@ -1,5 +1,5 @@
-//! Conversations of OpenAI's Responses: they go on at every upstream and on every node, belong to their key, and can be
-//! listed and removed.
+//! Tests conversations in the OpenAI Responses API. They continue on any upstream and any node, belong to their key,
+//! and can be listed and deleted.
 
 use crate::rig::{GATEWAYD, app};
 use reqwest::Method;
@@ -23,7 +23,7 @@ async fn call(client: &GatewayClient, method: Method, path: &str) -> ChatReply {
     client.send(client.request(method, &format!("/v1/responses/{path}"))).await.unwrap()
 }
 
-/// The id of a response, plain or streamed.
+/// Returns the ID of a streamed or non-streamed response.
 fn id_of(reply: &ChatReply) -> String {
     assert_eq!(reply.status, 200, "{}", String::from_utf8_lossy(&reply.body));
     let plain = reply.json();
@@ -37,7 +37,7 @@ fn id_of(reply: &ChatReply) -> String {
 }
 
 #[tokio::test]
-async fn a_conversation_goes_on_at_every_upstream() {
+async fn a_conversation_continues_on_every_upstream() {
     let app = start().await;
     for stream in [false, true] {
         let first = post(&app.client, json!({"model": "openai", "input": "name it", "stream": stream})).await;
@@ -60,7 +60,7 @@ async fn a_conversation_goes_on_at_every_upstream() {
         let kept = call(&app.client, Method::GET, &previous).await;
         assert_eq!(kept.json()["output"][0]["content"][0]["text"], "the capital is Paris");
         let items = call(&app.client, Method::GET, &format!("{previous}/input_items?order=asc&limit=100")).await.json();
-        // A question and an answer for each response before, and the last question.
+        // There is an input item and an output item for each earlier response, plus the last input.
         assert_eq!(items["data"].as_array().unwrap().len(), 9, "{items}");
         assert_eq!(items["data"][0]["content"], json!([{"type": "input_text", "text": "name it"}]));
         let after = items["data"][6]["id"].as_str().unwrap();
@@ -71,7 +71,7 @@ async fn a_conversation_goes_on_at_every_upstream() {
 }
 
 #[tokio::test]
-async fn what_is_not_kept_cannot_be_gone_on_from() {
+async fn an_unstored_response_cannot_be_continued() {
     let app = start().await;
     let other = crate::rig::client_with(&app, json!({"name": "other"})).await;
     let kept = id_of(&post(&app.client, json!({"model": "openai", "input": "hi"})).await);
@@ -98,7 +98,7 @@ async fn what_is_not_kept_cannot_be_gone_on_from() {
 }
 
 #[tokio::test]
-async fn what_came_before_is_counted_and_reserved() {
+async fn conversation_history_is_counted_and_reserved() {
     let app = start().await;
     let count = async |previous: Option<&str>| {
         let body = json!({"model": "openai", "input": "and then?", "previous_response_id": previous});
@@ -110,7 +110,7 @@ async fn what_came_before_is_counted_and_reserved() {
 }
 
 #[tokio::test]
-async fn a_conversation_goes_on_at_another_node() {
+async fn a_conversation_continues_on_another_node() {
     let postgres = PostgresServer::start().unwrap();
     postgres.create("gateway").unwrap();
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).script(Reply::tokens(5).text("Paris"));

@@ -1,5 +1,7 @@
-//! Revoked keys: refused on every node in contact at once, whatever the stores do, and on a node that is cut off at the end of
-//! its lease, since it cannot have heard.
+//! Tests that revoked keys are rejected.
+//!
+//! Every connected node rejects the key immediately, whatever the state of the stores. A partitioned node cannot learn
+//! of the revocation, so it rejects the key when its lease expires.
 
 use crate::rig::{GATEWAYD, Lateness, PATIENCE, report, until};
 use crate::stores::{Stores, ask, mode_is, new_key, strangers};
@@ -8,9 +10,9 @@ use serde_json::json;
 use std::time::Duration;
 use support::{ClusterBuilder, clock};
 
-/// A request that is sent later than that after a revocation is refused, wherever it is sent.
+/// The time after a revocation beyond which every node must reject requests with the key.
 const REVOKED_MAX: Duration = Duration::from_millis(100);
-/// A lease, from the last message that renewed it.
+/// The duration of a lease, measured from the last message that renewed it.
 const LEASE: Duration = Duration::from_millis(2_500);
 
 #[tokio::test]
@@ -20,7 +22,7 @@ async fn a_key_is_revoked_with_every_store_down() {
     let client = new_key(&app, "gone").await;
     assert_eq!(ask(&client).await.status, 200);
     stores.kill();
-    // The first to ask finds the stores dead.
+    // The first lookup detects that the stores are down.
     let stranger = &strangers(&app.client, 1)[0];
     assert_eq!(ask(stranger).await.status, 503);
     let (status, body) = app.client.admin(Method::DELETE, "/keys/gone", None).await.unwrap();
@@ -35,7 +37,7 @@ async fn a_key_is_revoked_with_every_store_down() {
 }
 
 #[tokio::test]
-async fn a_key_revoked_on_one_node_is_refused_on_all_with_every_store_down() {
+async fn a_key_revoked_on_one_node_is_rejected_on_all_with_every_store_down() {
     let mut stores = Stores::start();
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool);
     let cluster = cluster.set("identity.database_url", stores.postgres.url("gateway"));
@@ -49,7 +51,8 @@ async fn a_key_revoked_on_one_node_is_refused_on_all_with_every_store_down() {
     mode_is(&cluster.clients[1], "identity_fail_closed", 1.0).await;
     let (status, body) = clients[1].admin(Method::DELETE, "/keys/gone", None).await.unwrap();
     assert_eq!(status, 200, "{body}");
-    let (load, began_us) = (Lateness::watch(), clock::boot_us());
+    let load = Lateness::watch();
+    let began_us = clock::boot_us();
     let served = clients.iter().map(|client| async move {
         let mut last = Duration::ZERO;
         loop {
@@ -72,14 +75,15 @@ async fn a_key_revoked_on_one_node_is_refused_on_all_with_every_store_down() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_cut_off_serves_a_revoked_key_no_longer_than_its_lease_though_nothing_is_limited() {
+async fn a_partitioned_node_rejects_a_revoked_key_after_its_lease_even_without_limits() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool);
     let cluster = cluster.set("cluster.degraded_after_ms", 300).start().await.unwrap();
     let cut = cluster.leader().await.unwrap() % 3;
     let key = cluster.clients[cut].create_key(&json!({ "name": "gone" })).await.unwrap();
     let client = cluster.clients[cut].with_key(&key);
     assert_eq!(ask(&client).await.status, 200);
-    let (load, began_us) = (Lateness::watch(), clock::boot_us());
+    let load = Lateness::watch();
+    let began_us = clock::boot_us();
     cluster.isolate(cut + 1, true);
     let (status, body) = cluster.clients[(cut + 1) % 3].admin(Method::DELETE, "/keys/gone", None).await.unwrap();
     assert_eq!(status, 200, "{body}");
@@ -96,10 +100,11 @@ async fn a_node_that_is_cut_off_serves_a_revoked_key_no_longer_than_its_lease_th
     assert!(last < LEASE + load.worst(), "{last:?}, timers {:?} late", load.worst());
     assert_eq!((refused.status, refused.header("x-tokligence-degraded")), (503, "scheduling_fail_closed"));
     assert_eq!(ask(&cluster.clients[cut]).await.status, 503, "who can tell which keys are good");
-    // The others go on. Where the leader's decision takes longer than the 300 ms, as it may on a busy machine, they refuse, too.
+    // The other nodes keep serving. They also reject a request if the leader's decision takes longer than the 300 ms,
+    // which can happen on a busy machine.
     until(async || ask(&cluster.clients[(cut + 1) % 3]).await.status == 200).await;
     cluster.isolate(cut + 1, false);
-    // It admits again only once it has heard what was revoked meanwhile.
+    // The node admits requests again only after it has learned which keys were revoked during the partition.
     until(async || ask(&cluster.clients[cut]).await.status == 200).await;
     let back_us = clock::boot_us();
     while ask(&client).await.status != 401 {
@@ -108,7 +113,7 @@ async fn a_node_that_is_cut_off_serves_a_revoked_key_no_longer_than_its_lease_th
 }
 
 #[tokio::test]
-async fn a_member_that_was_taken_out_refuses_what_it_revoked() {
+async fn a_removed_member_rejects_the_keys_it_revoked() {
     let mut stores = Stores::start();
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool);
     let cluster = cluster.set("identity.database_url", stores.postgres.url("gateway")).start().await.unwrap();
@@ -121,7 +126,7 @@ async fn a_member_that_was_taken_out_refuses_what_it_revoked() {
     let member = format!("/cluster/members/{}", out + 1);
     let (status, body) = cluster.clients[(out + 1) % 3].admin(Method::DELETE, &member, None).await.unwrap();
     assert_eq!(status, 200, "{body}");
-    // The others revoke it, and it hears no more of them.
+    // The other nodes revoke the key, and the removed node no longer receives their updates.
     let (status, body) = cluster.clients[out].admin(Method::DELETE, "/keys/gone", None).await.unwrap();
     assert_eq!(status, 200, "{body}");
     assert_eq!(ask(&client).await.status, 401);

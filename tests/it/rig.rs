@@ -1,4 +1,5 @@
-//! What the scenarios share: a gateway in front of a scripted upstream, requests of a known size, and what to wait for.
+//! Shared test fixtures: a gateway in front of a scripted upstream, requests of a known size, and functions that wait
+//! for a condition.
 
 use reqwest::Method;
 use serde_json::Value;
@@ -14,42 +15,43 @@ use tokio::task::JoinHandle;
 pub(crate) const GATEWAYD: &str = env!("CARGO_BIN_EXE_gatewayd");
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What a request of one user message costs beside its text, where the tokenizer is `bytes`.
+/// The tokens that a request with one user message costs in addition to its text, with the `bytes` tokenizer.
 const FRAME_TOKENS: usize = 12;
 
-/// A gateway whose pools are still to be named.
+/// Returns a builder for a gateway that has no pools yet.
 pub(crate) fn app() -> TestAppBuilder {
     TestApp::builder(GATEWAYD)
 }
 
-/// Tokens of the prompt of a request made by [`sized`].
+/// Returns the number of input tokens of a request built by [`sized`].
 pub(crate) fn prompt_tokens(text: &str) -> u64 {
     (text.len() + FRAME_TOKENS) as u64
 }
 
-/// A request that reserves exactly `tokens` of a pool whose tokenizer is `bytes`.
+/// Builds a request that reserves exactly `tokens` in a pool whose tokenizer is `bytes`.
 pub(crate) fn sized(model: &str, text: &str, tokens: u64) -> Value {
     chat_body(model, text, tokens - prompt_tokens(text))
 }
 
-/// A request on its way.
+/// A request in flight.
 pub(crate) type Pending = JoinHandle<ChatReply>;
 
-/// Sends a request and goes on.
+/// Sends a request in the background.
 pub(crate) fn begin(client: &GatewayClient, body: Value, headers: &[(&'static str, String)]) -> Pending {
-    let (client, headers) = (client.clone(), headers.to_vec());
+    let client = client.clone();
+    let headers = headers.to_vec();
     tokio::spawn(async move {
         let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
         client.chat_with(&body, &headers).await.unwrap()
     })
 }
 
-/// Sends a request of a priority and goes on.
+/// Sends a request with the given priority in the background.
 pub(crate) fn begin_at(client: &GatewayClient, priority: u8, body: Value) -> Pending {
     begin(client, body, &[("x-tokligence-priority", priority.to_string())])
 }
 
-/// Every reply, in the order of the requests.
+/// Waits for every response, and returns the responses in request order.
 pub(crate) async fn replies(pending: Vec<Pending>) -> Vec<ChatReply> {
     let mut replies = Vec::new();
     for reply in pending {
@@ -58,20 +60,20 @@ pub(crate) async fn replies(pending: Vec<Pending>) -> Vec<ChatReply> {
     replies
 }
 
-/// Waits until exactly so many requests wait in queues.
+/// Waits until exactly `count` requests are queued.
 pub(crate) async fn waiting(client: &GatewayClient, count: usize) {
     let is_so = |metrics: &support::Metrics| metrics.sum("tokligence_scheduling_queue_depth", &[]) == count as f64;
     client.metrics_until(PATIENCE, is_so).await.unwrap();
 }
 
-/// What is used of a pool's limit, and the part of it.
+/// Returns the usage of a pool's limit, as an absolute value and as a fraction of the limit.
 pub(crate) fn usage(metrics: &support::Metrics, dimension: &str, model: &str) -> (f64, f64) {
     let labels = [("dimension", dimension), ("model", model)];
     let value = |name| metrics.get(name, &labels).unwrap_or_else(|| panic!("no {name} of {dimension} {model}"));
     (value("tokligence_capacity_usage"), value("tokligence_capacity_utilization"))
 }
 
-/// Waits until nothing is taken of any pool and nobody waits.
+/// Waits until no pool has capacity in use and no request is queued.
 pub(crate) async fn idle(client: &GatewayClient) {
     let is_so = |metrics: &support::Metrics| {
         let taken = metrics.sum("tokligence_capacity_usage", &[]);
@@ -81,19 +83,19 @@ pub(crate) async fn idle(client: &GatewayClient) {
     client.metrics_until(PATIENCE, is_so).await.unwrap();
 }
 
-/// The text of every request that reached the upstream, in the order of arrival.
+/// Returns the text of every request that reached the upstream, in order of arrival.
 pub(crate) fn served(upstream: &Upstream) -> Vec<String> {
     let text = |call: &support::Call| call.json()["messages"][0]["content"].as_str().unwrap_or_default().to_owned();
     upstream.calls().iter().map(text).collect()
 }
 
-/// A client with a new key.
+/// Creates a key and returns a client that uses it.
 pub(crate) async fn client_with(app: &TestApp, fields: Value) -> GatewayClient {
     let key = app.client.create_key(&fields).await.unwrap();
     app.client.with_key(&key)
 }
 
-/// Waits until something is so.
+/// Waits until `is_so` returns true.
 pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
     let wait = async {
         while !is_so().await {
@@ -103,7 +105,7 @@ pub(crate) async fn until(is_so: impl AsyncFn() -> bool) {
     tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("it never came to be so"));
 }
 
-/// Every usage row, once there are so many.
+/// Waits until there are at least `count` usage records, and returns all of them.
 pub(crate) async fn usage_rows(client: &GatewayClient, count: usize) -> Vec<Value> {
     let read = async {
         loop {
@@ -123,7 +125,9 @@ pub(crate) async fn all_rows(client: &GatewayClient) -> Vec<Value> {
     rows.as_array().cloned().unwrap_or_default()
 }
 
-/// The usage row of a reply. A call that was too late for its admission has none, and the next one another number.
+/// Waits for the usage record of a request and returns it.
+///
+/// An attempt that was too late for its admission has no record, and the next attempt has a different number.
 pub(crate) async fn row_of(client: &GatewayClient, request_id: &str) -> Value {
     let read = async {
         loop {
@@ -141,7 +145,7 @@ pub(crate) async fn row_of(client: &GatewayClient, request_id: &str) -> Value {
     tokio::time::timeout(PATIENCE, read).await.unwrap_or_else(|_| panic!("{request_id} never had a usage row"))
 }
 
-/// Checks an OpenAI refusal for want of capacity: its code, and that it says when to come back.
+/// Asserts that a response is an OpenAI rate limit error with the right code and with `Retry-After` headers.
 pub(crate) fn assert_told_to_wait(reply: &ChatReply) {
     assert_eq!((reply.status, reply.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", reply.json());
     let seconds: u64 = reply.header("retry-after").parse().unwrap();
@@ -150,7 +154,8 @@ pub(crate) fn assert_told_to_wait(reply: &ChatReply) {
     assert_eq!(reply.header("x-should-retry"), "");
 }
 
-/// How late this process's timers are: what the machine's load adds to every time that is measured meanwhile.
+/// A monitor of how late this process's timers fire, which is the delay that machine load adds to every measured
+/// duration.
 pub(crate) struct Lateness {
     worst_us: Arc<AtomicU64>,
     watch: JoinHandle<()>,
@@ -183,8 +188,8 @@ impl Drop for Lateness {
     }
 }
 
-/// Shows a measured value in the test's output.
+/// Prints a measured value in the test's output.
 pub(crate) fn report(text: &str) {
-    // Nobody may be there to read it.
+    // Ignore the error, because stderr may have no reader.
     let _ = writeln!(std::io::stderr(), "measured: {text}");
 }

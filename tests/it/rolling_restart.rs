@@ -1,4 +1,4 @@
-//! Nodes restarted one after another while clients call them through a balancer.
+//! Tests rolling restarts of the nodes while clients send requests through a load balancer.
 
 use crate::rig::{GATEWAYD, PATIENCE, report, sized};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use support::{Balancer, Cluster, ClusterBuilder, GatewayClient, Reply, clock};
 
-/// What clients saw.
+/// The results that the clients observed.
 #[derive(Debug, Default)]
 struct Seen {
     over: AtomicBool,
@@ -15,7 +15,8 @@ struct Seen {
     failed: Mutex<Vec<String>>,
 }
 
-/// Calls, one request after another, until it is over: streams over connections that are kept, others over a new one each.
+/// Sends requests one after another until the test is over. Streams reuse their connections, and other requests each
+/// open a new connection.
 async fn call(client: GatewayClient, streams: bool, seen: Arc<Seen>) {
     while !seen.over.load(Ordering::Relaxed) {
         let began_us = clock::boot_us();
@@ -55,7 +56,7 @@ async fn restart(cluster: &mut Cluster, balancer: &Balancer, node: usize) {
 async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     let plenty = |pool: support::Pool| pool.tokens_per_sec(1_000_000).rps(5_000).concurrent(500);
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", plenty).set("http.drain_notice_ms", 1_000);
-    // Long enough to be in the middle of at the signal, much shorter than the drain timeout.
+    // The streams are long enough to be in progress at the signal, but much shorter than the drain timeout.
     let streams = Reply::tokens(8).spread(Duration::from_millis(400), 1);
     let script = support::Script::from(Reply::tokens(1)).on_body("long", streams);
     let mut cluster = cluster.script(script).start().await.unwrap();
@@ -64,7 +65,8 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     for at in 0..3 {
         assert!(balancer.ready(at, true, PATIENCE).await);
     }
-    let (seen, key) = (Arc::new(Seen::default()), cluster.clients[0].key().to_owned());
+    let seen = Arc::new(Seen::default());
+    let key = cluster.clients[0].key().to_owned();
     let callers = (0..12).map(|at| {
         let client = GatewayClient::new(&balancer.base_url(), &key, "");
         tokio::spawn(call(client, at % 2 == 0, seen.clone()))
@@ -72,7 +74,7 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     let callers: Vec<_> = callers.collect();
     let began_us = clock::boot_us();
     let first = cluster.leader().await.unwrap();
-    // The leader goes first: its successor may be any of the others, and goes later.
+    // The leader restarts first. Its successor can be either of the other nodes, and restarts later.
     for node in [first, first % 3 + 1, (first + 1) % 3 + 1] {
         let before = seen.served.load(Ordering::Relaxed);
         restart(&mut cluster, &balancer, node).await;
@@ -82,7 +84,8 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     for caller in callers {
         caller.await.unwrap();
     }
-    let (served, longest_us) = (seen.served.load(Ordering::Relaxed), seen.longest_us.load(Ordering::Relaxed));
+    let served = seen.served.load(Ordering::Relaxed);
+    let longest_us = seen.longest_us.load(Ordering::Relaxed);
     report(&format!(
         "{served} requests in {:.1} s while all nodes restarted, the longest took {} ms",
         clock::since(began_us).as_secs_f64(),
@@ -91,6 +94,7 @@ async fn no_request_fails_while_all_nodes_restart_behind_a_balancer() {
     let failed = seen.failed.lock().unwrap();
     assert!(failed.is_empty(), "{} failed of {served}: {:?}", failed.len(), &failed[..failed.len().min(5)]);
     assert!(balancer.given().iter().all(|&given| given > 0), "{:?}", balancer.given());
-    let handed_over = cluster.nodes.iter().all(|node| !node.log().contains("was not handed over"));
+    let handed_over =
+        cluster.nodes.iter().all(|node| !node.log().contains("leadership; the other nodes will elect a new leader"));
     assert!(handed_over, "a leader that stops hands over");
 }

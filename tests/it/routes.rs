@@ -1,5 +1,5 @@
-//! Which pool and target a model's requests go to: aliases that change while the node runs, work modes, and what
-//! `gateway route explain` says of all that.
+//! Tests which pool and target receive a model's requests: aliases that change at runtime, work modes, and the output
+//! of `gateway route explain`.
 
 use crate::rig::{PATIENCE, app};
 use serde_json::Value as Json;
@@ -38,7 +38,7 @@ async fn aliases_are_reloaded_when_the_file_changes_and_a_broken_file_changes_no
 
     std::fs::write(&file, format!("{before}\n[aliases]\nother = \"\"\n")).unwrap();
     let told = async {
-        while !app.gateway.log().contains("models and aliases stay as they were") {
+        while !app.gateway.log().contains("keeping the previous models and aliases") {
             tokio::task::yield_now().await;
         }
     };
@@ -72,12 +72,12 @@ async fn a_route_is_explained_with_its_reasons() {
     assert_eq!(
         steps,
         [
-            "`best` is an alias of `gpt-4o`",
-            "the pool `gpt-*` is the longest pattern that fits",
-            "prompt and output may have 1000 tokens; a longer request is refused: 400 context_length_exceeded",
-            "work mode auto: the client's bytes pass to targets of its own dialect, and are translated for others",
-            "when no target of it answers, `other` is tried",
-            "`east` of `gpt-*` can be called now",
+            "\"best\" is an alias for \"gpt-4o\"",
+            "model \"gpt-*\" is the longest matching pattern",
+            "the context window is 1,000 tokens (input and output), and a longer request is rejected with 400 context_length_exceeded",
+            "work mode auto: requests are forwarded unchanged to targets that use the client's API format, and translated for other targets",
+            "if no target responds, the request falls back to \"other\"",
+            "target \"east\" of model \"gpt-*\" is available now",
         ]
     );
     assert_eq!(
@@ -85,7 +85,7 @@ async fn a_route_is_explained_with_its_reasons() {
         (&75.0.into(), &25.0.into())
     );
     assert_eq!(route["targets"][0]["upstream_model"], "gpt-4o");
-    assert!(table.contains("east") && table.contains("75 %"), "{table}");
+    assert!(table.contains("east") && table.contains("75%"), "{table}");
 
     let (_, json) = app
         .client
@@ -95,13 +95,13 @@ async fn a_route_is_explained_with_its_reasons() {
     assert_eq!(json["by_hand"], true);
     let (route, _) = explained(&app.client, "gpt-4").await;
     assert_eq!(route["target"], "west", "{route}");
-    assert!(route["targets"][0]["why"].as_str().unwrap().contains("circuit is open"), "{route}");
+    assert!(route["targets"][0]["why"].as_str().unwrap().contains("circuit breaker is open"), "{route}");
     let (route, _) = explained(&app.client, "nothing").await;
     assert_eq!((&route["pool"], &route["target"]), (&Json::Null, &Json::Null));
 }
 
 #[tokio::test]
-async fn a_work_mode_keeps_requests_from_targets_that_would_need_the_other() {
+async fn a_work_mode_excludes_targets_that_need_the_other_mode() {
     for (mode, openai, anthropic) in [("auto", 200, 200), ("passthrough", 200, 400), ("translation", 400, 200)] {
         let app = app()
             .pool("openai", |pool| pool.concurrent(1))

@@ -1,4 +1,5 @@
-//! Every field that the official SDKs can send, in whatever depth, has a row in the docs that says what becomes of it.
+//! Checks that every field that the official SDKs can send, at any depth, has a row in the docs that describes how the
+//! gateway handles it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,9 +11,10 @@ fn text(path: &str) -> String {
     std::fs::read_to_string(root.join(path)).unwrap()
 }
 
-/// The rows of the page, as `api field`; `Type.*` stands for every field of a type.
+/// Returns the rows of the page in the form `api field`. `Type.*` matches every field of a type.
 fn rows(page: &str) -> BTreeSet<String> {
-    let (mut rows, mut api) = (BTreeSet::new(), "");
+    let mut rows = BTreeSet::new();
+    let mut api = "";
     for line in page.lines() {
         if let Some(title) = line.strip_prefix("## ") {
             api = title;
@@ -31,11 +33,13 @@ fn rows(page: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_field_of_the_sdks_has_a_row_and_every_row_a_field() {
-    let (list, page) = (text("tests/sdk/fields.txt"), text("docs/dialects/fields.md"));
+    let list = text("tests/sdk/fields.txt");
+    let page = text("docs/reference/translated-fields.md");
     let versions = list.lines().next().unwrap().trim_start_matches("# ");
     assert!(page.contains(versions), "the page does not name {versions}");
     let rows = rows(&page);
-    let (mut used, mut bare) = (BTreeSet::new(), Vec::new());
+    let mut used = BTreeSet::new();
+    let mut bare = Vec::new();
     for field in list.lines().skip(1) {
         let whole = field.rsplit_once('.').map(|(kind, _)| format!("{kind}.*"));
         match [Some(field.to_owned()), whole].into_iter().flatten().find(|row| rows.contains(row)) {

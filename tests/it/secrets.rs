@@ -1,4 +1,4 @@
-//! No key in any log line, however much is logged, and none in answers, metrics, backups, files and crash dumps.
+//! Tests that no key appears in logs at any log level, or in responses, metrics, backups, files or crash dumps.
 
 use crate::rig::{app, idle, sized};
 use reqwest::Method;
@@ -34,17 +34,18 @@ async fn no_key_is_in_the_log_at_debug() {
     }
     let secrets = [app.client.key(), &key, &admin_key, UPSTREAM_KEY, WRONG_KEY, WRONG_ADMIN_KEY];
     for secret in secrets {
-        // The first twelve characters of a key name it in the log; what follows is nobody's business.
+        // The first twelve characters of a key identify it in the log. The rest must stay secret.
         let tail = &secret[12..];
         let line = log.lines().find(|line| line.contains(tail));
         assert_eq!(line, None, "{}.. is in the log", &secret[..12]);
     }
-    let advice = "send it as `Authorization: Bearer KEY`";
+    let advice = "in the `Authorization: Bearer KEY` header";
     let bare = log.replace(advice, "").to_lowercase();
     assert_eq!(bare.lines().find(|line| line.contains("authorization") || line.contains("bearer")), None);
 }
 
-/// Uses keys in every way that the gateway knows, good and bad ones; gives one that was made and revoked.
+/// Presents valid and invalid keys in every way that the gateway supports. Returns a key that was created and then
+/// revoked.
 async fn every_way_of_showing_a_key(app: &TestApp) -> String {
     let client = &app.client;
     for model in ["m", "fails", "cut", "unknown"] {
@@ -73,7 +74,7 @@ async fn every_way_of_showing_a_key(app: &TestApp) -> String {
     made
 }
 
-/// Every file below a folder, with what it holds.
+/// Returns the path and contents of every file under `dir`.
 fn files(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let read = |path: std::path::PathBuf| match path.is_dir() {
@@ -83,7 +84,7 @@ fn files(dir: &Path) -> Vec<(String, Vec<u8>)> {
     entries.flat_map(read).collect()
 }
 
-/// A program that runs another with no limit on the size of crash dumps.
+/// Writes a wrapper script that runs `program` with no limit on the size of crash dumps, and returns its path.
 fn dumping(dir: &Path, program: &str) -> std::path::PathBuf {
     let script = dir.join("dumping");
     std::fs::write(&script, format!("#!/bin/sh\nulimit -c unlimited 2>/dev/null || :\nexec {program} \"$@\"\n"))
@@ -97,7 +98,7 @@ fn abort(pid: u32) {
 }
 
 #[tokio::test]
-async fn no_key_is_in_an_answer_a_metric_a_backup_a_file_or_a_crash_dump() {
+async fn no_key_is_in_a_response_a_metric_a_backup_a_file_or_a_crash_dump() {
     let dir = tempfile::tempdir().unwrap();
     let app = TestApp::builder(dumping(dir.path(), crate::rig::GATEWAYD)).pool("m", |pool| pool);
     let mut app = app.script(Reply::tokens(1)).start().await.unwrap();
@@ -120,13 +121,13 @@ async fn no_key_is_in_an_answer_a_metric_a_backup_a_file_or_a_crash_dump() {
         said.push((path.to_owned(), answer.body.to_vec()));
     }
     idle(&client).await;
-    // What runs has no dump, though another program that ends so leaves one here.
+    // The gateway leaves no crash dump, although another program that aborts the same way leaves one here.
     abort(app.gateway.pid().unwrap());
     let ended = app.gateway.wait_exit(crate::rig::PATIENCE).await.unwrap();
     assert_eq!((ended.signal(), ended.core_dumped()), (Some(6), false));
     let mut other = Command::new(dumping(dir.path(), "sleep"));
     let mut other = other.arg("60").current_dir(dir.path()).stderr(Stdio::null()).spawn().unwrap();
-    // Its shell has become the program once it sleeps.
+    // Wait until the wrapper shell has replaced itself with `sleep`.
     let sleeps = async || std::fs::read_to_string(format!("/proc/{}/comm", other.id())).unwrap().trim() == "sleep";
     crate::rig::until(sleeps).await;
     abort(other.id());

@@ -1,12 +1,13 @@
-//! Sessions: one budget for a run of an agent and all that it starts, exact over parallel calls, and an end that is not tried again.
+//! Tests sessions: one budget for an agent run and everything that it starts, exact accounting of parallel requests,
+//! and a final error that is not retried.
 
-use crate::people::{done, gateway};
 use crate::rig::{app, begin, prompt_tokens, replies, sized};
+use crate::user_management::{done, gateway};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{ChatReply, Reply, TestApp};
 
-/// A gateway whose model costs a dollar for a token, and a key whose sessions may use so many.
+/// Starts a gateway whose model costs one dollar per token, and creates a key with the session budget given in `key`.
 async fn dollars(reply: Reply, key: Value) -> (TestApp, support::GatewayClient) {
     let app = app().pool("m", |pool| pool).script(reply).start().await.unwrap();
     let price = ["price", "set", "m", "--input-usd-per-million", "1000000", "--output-usd-per-million", "1000000"];
@@ -25,7 +26,7 @@ async fn ask(client: &support::GatewayClient, name: &str, tokens: u64) -> ChatRe
 
 #[tokio::test]
 async fn parallel_agents_share_a_budget_to_the_last_dollar() {
-    // Each answer uses what its cap allows.
+    // Each response uses its full output limit.
     let reply = Reply::default().prompt_tokens(prompt_tokens("x"));
     let key = json!({ "name": "agents", "session_budget_usd": 5_000 });
     let (app, client) = dollars(reply, key).await;
@@ -58,10 +59,10 @@ async fn parallel_agents_share_a_budget_to_the_last_dollar() {
 }
 
 #[tokio::test]
-async fn a_request_waits_for_those_that_run_and_is_told_to_come_again_and_then_what_is_left() {
+async fn a_request_waits_for_running_ones_then_gets_a_retry_hint_then_the_remainder() {
     let reply = Reply::default().prompt_tokens(prompt_tokens("x")).held();
     let (app, client) = dollars(reply, json!({ "name": "agents", "session_budget_usd": 1_000 })).await;
-    // All of the budget is held by one that will use little of it.
+    // The first request reserves the whole budget, but will use little of it.
     let first = begin(&client, sized("m", "x", 1_000), &named("run"));
     crate::rig::until(async || app.upstream.calls().len() == 1).await;
     let mut headers = named("run");
@@ -76,7 +77,7 @@ async fn a_request_waits_for_those_that_run_and_is_told_to_come_again_and_then_w
 }
 
 #[tokio::test]
-async fn an_answer_is_cut_to_what_the_budget_affords_and_says_so() {
+async fn a_response_is_capped_to_the_budget_and_reports_it() {
     let reply = Reply::default().prompt_tokens(prompt_tokens("x"));
     let (_app, client) = dollars(reply, json!({ "name": "agents", "session_budget_usd": 700 })).await;
     let whole = ask(&client, "run", 400).await;
@@ -90,7 +91,7 @@ async fn an_answer_is_cut_to_what_the_budget_affords_and_says_so() {
 }
 
 #[tokio::test]
-async fn sub_agents_count_in_their_parent_and_a_client_asks_for_less_but_never_for_more() {
+async fn sub_agents_count_toward_their_parent_and_clients_can_only_lower_limits() {
     let reply = Reply::default().prompt_tokens(prompt_tokens("x"));
     let (app, client) = dollars(reply, json!({ "name": "agents", "session_budget_usd": 1_000 })).await;
     let child = |name: &str, budget: &str| {
@@ -116,18 +117,22 @@ async fn sub_agents_count_in_their_parent_and_a_client_asks_for_less_but_never_f
 }
 
 #[tokio::test]
-async fn the_last_answer_names_the_session_that_is_spent_and_the_command_that_lets_it_go_on() {
+async fn the_final_error_names_the_exhausted_session_and_the_command_to_resume_it() {
     let reply = Reply::default().prompt_tokens(prompt_tokens("x"));
     let (app, client) = dollars(reply, json!({ "name": "agents", "session_budget_usd": 500 })).await;
     let mut child = named("child");
     child.push(("x-tokligence-session-parent", "the whole run".to_owned()));
     assert_eq!(begin(&client, sized("m", "x", 500), &child).await.unwrap().status, 200);
-    // Both have spent theirs, and each is told in its turn.
+    // Both sessions have exhausted their budgets, and the error names each session in turn.
     for name in ["child", "the whole run"] {
         let refused = begin(&client, sized("m", "x", 300), &child).await.unwrap();
         let message = refused.json()["error"]["message"].as_str().unwrap().to_owned();
-        assert!(refused.status == 402 && message.contains(&format!("the session {name} has ended")), "{message}");
-        let command = message.split('`').nth(1).expect("it has a command");
+        assert!(
+            refused.status == 402
+                && message.contains(&format!("Session \"{name}\" has reached its `session_budget_usd` limit")),
+            "{message}"
+        );
+        let command = message.split('`').find(|part| part.starts_with("gateway ")).expect("it has a command");
         let id = command.strip_prefix("gateway session extend ").and_then(|rest| rest.split(' ').next()).unwrap();
         assert_eq!(done(&app, &["session", "extend", id, "--budget-usd", "400"]).await["name"], name);
     }
@@ -135,14 +140,14 @@ async fn the_last_answer_names_the_session_that_is_spent_and_the_command_that_le
 }
 
 #[tokio::test]
-async fn a_client_limits_what_its_key_does_not() {
+async fn a_client_can_set_session_limits_that_its_key_lacks() {
     let reply = Reply::default().prompt_tokens(prompt_tokens("x"));
     let (app, client) = dollars(reply, json!({ "name": "agents", "session_tokens": 9_000 })).await;
     let mut asked = named("run");
     asked.push(("x-tokligence-session-budget-usd", "500".to_owned()));
     assert_eq!(begin(&client, sized("m", "x", 400), &asked).await.unwrap().status, 200);
     assert_eq!(ask(&client, "run", 400).await.status, 402, "also where a later request does not say so again");
-    for (options, says) in [(&[][..], "is needed"), (&["--tokens", "500"], "")] {
+    for (options, says) in [(&[][..], "specify an additional budget"), (&["--tokens", "500"], "")] {
         let extended = gateway(&app, &[&["session", "extend", "run"], options].concat()).await;
         let said = String::from_utf8_lossy(&extended.stderr).into_owned();
         assert!(said.contains(says) && extended.status.success() == says.is_empty(), "{options:?}: {said}");
@@ -151,14 +156,17 @@ async fn a_client_limits_what_its_key_does_not() {
     assert_eq!(client.chat(&sized("m", "x", 600)).await.unwrap().status, 200, "nor that of the day");
 
     let unlimited = gateway(&app, &["session", "extend", "other", "--budget-usd", "5"]).await;
-    assert!(String::from_utf8_lossy(&unlimited.stderr).contains("is not limited in this session"), "{unlimited:?}");
+    assert!(
+        String::from_utf8_lossy(&unlimited.stderr).contains("this session does not have that limit"),
+        "{unlimited:?}"
+    );
     assert_eq!(done(&app, &["session", "stop", "other"]).await["state"], "stopped");
     let stopped = ask(&client, "other", 100).await;
     assert_eq!((stopped.status, stopped.error_code().as_str()), (402, "session_budget_spent"), "{}", stopped.json());
 }
 
 #[tokio::test]
-async fn no_answer_is_cut_to_less_than_its_thoughts() {
+async fn a_response_is_never_capped_below_its_thinking_budget() {
     let answer = json!({ "id": "m", "type": "message", "role": "assistant", "model": "m", "stop_reason": "end_turn",
         "content": [{ "type": "text", "text": "ok" }], "usage": { "input_tokens": 10, "output_tokens": 1_500 } });
     let reply = Reply::raw_body("application/json", &answer.to_string());
@@ -193,7 +201,7 @@ async fn a_session_whose_name_looks_like_an_id_is_found() {
 }
 
 #[tokio::test]
-async fn requests_without_a_name_and_beyond_the_days_sessions_share_one() {
+async fn unnamed_requests_and_those_over_the_daily_session_cap_share_one_session() {
     let reply = Reply::default().prompt_tokens(prompt_tokens("x"));
     let key = json!({ "name": "agents", "session_budget_usd": 500, "sessions_per_day": 1 });
     let (app, client) = dollars(reply, key).await;
@@ -208,14 +216,14 @@ async fn requests_without_a_name_and_beyond_the_days_sessions_share_one() {
 }
 
 #[tokio::test]
-async fn what_has_no_price_or_no_bound_is_refused_in_a_session_with_a_budget() {
+async fn unpriced_or_unbounded_requests_are_rejected_in_a_session_with_a_budget() {
     let app = app().pool("m", |pool| pool).pool("free", |pool| pool).script(Reply::default()).start().await.unwrap();
     done(&app, &["price", "set", "m", "--input-usd-per-million", "3", "--output-usd-per-million", "15"]).await;
     let key = app.client.create_key(&json!({ "name": "agents", "session_budget_usd": "0.5" })).await.unwrap();
     let client = app.client.with_key(&key);
     let unpriced = client.chat(&sized("free", "x", 100)).await.unwrap();
     let message = unpriced.json()["error"]["message"].as_str().unwrap().to_owned();
-    assert!(unpriced.status == 400 && message.contains("gateway price set free"), "{message}");
+    assert!(unpriced.status == 400 && message.contains("gateway model price set free"), "{message}");
     let mut search = sized("m", "x", 100);
     search["web_search_options"] = json!({});
     let refused = client.chat(&search).await.unwrap();

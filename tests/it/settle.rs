@@ -1,4 +1,4 @@
-//! Settlement: however a call ends, its permit comes back, what it used is charged, and nothing stays reserved.
+//! Tests settlement: however a request ends, its permit is released, its usage is charged, and nothing stays reserved.
 
 use crate::rig::{PATIENCE, app, begin, client_with, idle, prompt_tokens, report, row_of, sized, waiting};
 use serde_json::{Value, json};
@@ -7,13 +7,13 @@ use support::{Act, GatewayClient, Reply, Script, TestApp, Usage, clock};
 
 const BURST: u64 = 2_000;
 
-/// One permit, and a bucket that is full again in one second.
+/// Starts a gateway with one permit and a token bucket that refills in one second.
 async fn tight(reply: Reply) -> TestApp {
     let app = app().pool("m", |pool| pool.concurrent(1).tokens_per_sec(2_000).burst_tokens(2_000));
     app.script(reply).start().await.unwrap()
 }
 
-/// Checks that nothing is left of any call: all gauges read zero, and a request for all there is passes.
+/// Asserts that no request has leaked capacity: all gauges read zero, and a request for the full capacity is admitted.
 async fn nothing_is_left(app: &TestApp) {
     idle(&app.client).await;
     app.upstream.set(Reply::tokens(1));
@@ -23,7 +23,7 @@ async fn nothing_is_left(app: &TestApp) {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_in_mid_stream_closes_the_upstream_and_frees_the_permit() {
+async fn a_mid_stream_disconnect_closes_the_upstream_and_releases_the_permit() {
     let app = tight(Reply::default().spread(Duration::from_secs(60), 1)).await;
     app.upstream.set(Reply { chunk_delay_ms: 20, ..Reply::default() });
     let mut stream = app.client.open_stream(&sized("m", "x", 1_000), &[]).await.unwrap();
@@ -45,16 +45,16 @@ async fn a_client_that_goes_in_mid_stream_closes_the_upstream_and_frees_the_perm
     assert_eq!(reply.status, 200);
     let row = row_of(&app.client, &id).await;
     let streamed = row["completion_tokens"].as_u64().unwrap();
-    // Four words of five bytes at least had come; the 985 of the cap had not.
+    // At least four words of five bytes had arrived, but not the full output limit of 985 tokens.
     assert!((20..600).contains(&streamed), "{row}");
     assert_eq!((&row["status"], &row["prompt_tokens"]), (&json!("cut"), &json!(prompt_tokens("x"))), "{row}");
     assert_eq!(row["charged_tokens"], streamed + prompt_tokens("x"), "{row}");
     nothing_is_left(&app).await;
 }
 
-/// Our count of tokens is a guess: here it takes each word of five bytes for five tokens.
+/// The gateway's token count is an estimate. Here it counts each five-byte word as five tokens.
 #[tokio::test]
-async fn a_cut_answer_is_charged_at_most_what_it_was_allowed() {
+async fn an_interrupted_response_is_charged_at_most_its_allowance() {
     let app = tight(Reply { chunk_delay_ms: 20, ..Reply::default() }).await;
     let mut stream = app.client.open_stream(&sized("m", "x", 40), &[]).await.unwrap();
     let id = stream.headers()["x-request-id"].to_str().unwrap().to_owned();
@@ -68,7 +68,7 @@ async fn a_cut_answer_is_charged_at_most_what_it_was_allowed() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_before_the_answer_closes_the_upstream_and_is_charged_in_full() {
+async fn a_disconnect_before_the_response_closes_the_upstream_and_is_charged_in_full() {
     let app = tight(Reply::tokens(1).held()).await;
     let gone = begin(&app.client, sized("m", "gone", 700), &[]);
     app.upstream.in_flight(1).await;
@@ -79,12 +79,12 @@ async fn a_client_that_goes_before_the_answer_closes_the_upstream_and_is_charged
     nothing_is_left(&app).await;
 }
 
-/// How a call that goes wrong is told to the client, and what its usage row says.
+/// A failure case, with the error that the client should see and the expected usage record.
 struct Wrong {
     name: &'static str,
     reply: Reply,
     stream: bool,
-    /// Status, and the code of the error in the body or the stream; none for an answer.
+    /// The HTTP status, and the error code in the body or the stream. The code is `None` for a successful response.
     told: (u16, Option<&'static str>),
     status: &'static str,
     charged: u64,
@@ -96,7 +96,7 @@ fn wrongs() -> Vec<Wrong> {
     let prompt = prompt_tokens("x");
     let ten_words = 50;
     vec![
-        // First, on a connection that was not idle before.
+        // This case is first, so that it runs on a connection that was not idle before.
         wrong(
             "closed",
             Reply { act: Act::Close, ..Reply::default() },
@@ -184,11 +184,11 @@ async fn however_a_call_ends_it_is_charged_once_and_nothing_stays_reserved() {
     assert!(problems.is_empty(), "{}", problems.join("\n"));
     nothing_is_left(&app).await;
     let metrics = app.client.metrics().await.unwrap();
-    // 420 of each usage that is too large; the absurd one is charged what was reserved.
+    // Each excessive usage report overruns by 420 tokens. The implausible report is charged only the reserved amount.
     assert_eq!(metrics.sum("tokligence_reservation_overrun_tokens_total", &[]), 840.0);
 }
 
-/// Numbers that look random and are the same in every run.
+/// A deterministic pseudorandom number generator.
 struct Dice(u64);
 
 impl Dice {
@@ -198,7 +198,8 @@ impl Dice {
     }
 }
 
-/// One client: plain or streamed, patient or not, who may go at any moment; the upstream may do anything.
+/// Runs one client that randomly picks streaming, a timeout and the upstream's behavior, and may disconnect at any
+/// moment.
 async fn fickle(client: GatewayClient, seed: u64) {
     let mut dice = Dice(seed);
     for i in 0..100 {
@@ -210,7 +211,7 @@ async fn fickle(client: GatewayClient, seed: u64) {
         ];
         let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
         let stay = if dice.below(2) == 0 { Duration::from_millis(dice.below(60)) } else { PATIENCE };
-        // Whatever comes back, or nothing: the books are looked at in the end.
+        // The result does not matter here, because the recorded usage is checked at the end.
         if dice.below(2) == 0 {
             drop(tokio::time::timeout(stay, client.chat_with(&body, &headers)).await);
         } else {
@@ -220,11 +221,11 @@ async fn fickle(client: GatewayClient, seed: u64) {
     }
 }
 
-/// After so long without a request of a key, its node has no slice of its limits.
+/// The time without requests from a key after which a node no longer has a slice of the key's limits.
 const SLICES_KEPT: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[tokio::test]
-async fn after_fickle_clients_and_upstreams_every_permit_is_back_and_every_token_is_booked() {
+async fn after_flaky_clients_and_upstreams_all_permits_are_released_and_tokens_recorded() {
     const DAY: u64 = 10_000_000;
     let slow = || Reply { chunk_delay_ms: 2, ..Reply::tokens(10) };
     let script = Script::from(Reply::tokens(5).prompt_tokens(20))
@@ -248,7 +249,7 @@ async fn after_fickle_clients_and_upstreams_every_permit_is_back_and_every_token
     assert!(app.upstream.stats().peak_in_flight <= 6, "{:?}", app.upstream.stats());
     assert_eq!(app.upstream.in_flight(0).await.in_flight, 0);
 
-    // The key's own permits: eight may come at once, of which six run.
+    // The key's own permits are intact: eight requests may arrive concurrently, and six of them run.
     app.upstream.set(Reply::tokens(1).held_at("after"));
     let eight: Vec<_> = (0..8).map(|i| begin(&client, sized("m", &format!("after {i}"), 50), &[])).collect();
     app.upstream.in_flight(6).await;
@@ -257,8 +258,8 @@ async fn after_fickle_clients_and_upstreams_every_permit_is_back_and_every_token
     assert!(crate::rig::replies(eight).await.iter().all(|reply| reply.status == 200));
     idle(&app.client).await;
 
-    // The day's quota has been charged what the usage rows say, to the token. The header is that exact once the node has given back its
-    // slices of the key's limits.
+    // The daily quota has been charged exactly what the usage records show. The header is exact only after the node has
+    // released its slices of the key's limits.
     tokio::time::sleep(SLICES_KEPT).await;
     let calls = app.upstream.stats().requests;
     let last = client.chat(&sized("m", "last", 50)).await.unwrap();

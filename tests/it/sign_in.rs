@@ -1,4 +1,5 @@
-//! People and programs with the company's own sign-in: a certified OpenID provider on loopback, a real browser, and the command line.
+//! Tests single sign-on for users and programs, with a certified `OpenID` provider on loopback, a real browser and the
+//! CLI.
 
 use crate::browser::Browser;
 use crate::command::GATEWAY;
@@ -10,7 +11,7 @@ use support::{OpenIdProvider, TestApp};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use toml::Value as Toml;
 
-/// A gateway that believes the provider, with the teams that people have there.
+/// Starts a gateway that trusts the identity provider and has the teams that users belong to there.
 async fn believing(provider: &OpenIdProvider) -> TestApp {
     let texts = |texts: &[&str]| Toml::Array(texts.iter().map(|text| Toml::from(*text)).collect());
     let app = app()
@@ -38,7 +39,7 @@ async fn admin(app: &TestApp, path: &str) -> Value {
 }
 
 #[tokio::test]
-async fn tokens_of_the_company_are_taken_instead_of_keys() {
+async fn company_sso_tokens_are_accepted_instead_of_keys() {
     let Some(mut provider) = OpenIdProvider::start().await.unwrap() else { return };
     let app = believing(&provider).await;
     let now = base::clock::wall_us() / 1_000_000;
@@ -61,31 +62,36 @@ async fn tokens_of_the_company_are_taken_instead_of_keys() {
     let key = admin(&app, "/keys/company%3A%20Ann").await;
     assert_eq!((&key["user"], &key["origin"]), (&json!("Ann"), &json!("issuer:company")), "{key}");
 
-    // What a verifier must refuse, each with its cause; a clock may be off by a minute.
+    // These are the tokens that a verifier must reject, each with its reason. A clock skew of one minute is tolerated.
     for (claims, by, expected, why) in [
         (with(json!({ "exp": now - 60 })), "itself", 200, ""),
         (with(json!({ "nbf": now + 60 })), "itself", 200, ""),
-        (with(json!({ "exp": now - 300 })), "itself", 401, "it has ended"),
-        (with(json!({ "aud": "another" })), "itself", 401, "it is for another service"),
-        (with(json!({ "iss": "http://127.0.0.1:1" })), "itself", 401, "no issuer that this gateway knows"),
-        (ann.clone(), "another", 401, "no key of its issuer has signed it"),
-        (ann.clone(), "nobody", 401, "it cannot be read"),
-        (json!({ "sub": "eve", "email": "eve@elsewhere.org" }), "itself", 401, "is unknown here"),
+        (with(json!({ "exp": now - 300 })), "itself", 401, "the token has expired"),
+        (with(json!({ "aud": "another" })), "itself", 401, "does not match any configured audience"),
+        (with(json!({ "iss": "http://127.0.0.1:1" })), "itself", 401, "not signed by a configured issuer"),
+        (ann.clone(), "another", 401, "does not match any of the issuer's keys"),
+        (ann.clone(), "nobody", 401, "the token is malformed"),
+        (json!({ "sub": "eve", "email": "eve@elsewhere.org" }), "itself", 401, "This user does not exist"),
         (
             json!({ "sub": "eve", "email": "ann@example.com", "email_verified": false, "groups": "search" }),
             "itself",
             401,
-            "is unknown here",
+            "This user does not exist",
         ),
-        (json!({ "sub": "some-program" }), "itself", 401, "its team is unknown"),
-        (with(json!({ "groups": [] })), "itself", 401, "is in no team"),
+        (json!({ "sub": "some-program" }), "itself", 401, "the token's team does not exist"),
+        (with(json!({ "groups": [] })), "itself", 401, "has no team"),
         (
             json!({ "sub": "auth0|7", "email": "o@example.com", "name": "O / Sales", "groups": ["search", "search"] }),
             "itself",
             200,
             "",
         ),
-        (json!({ "sub": "system:serviceaccount:shop:cart", "groups": "shop" }), "itself", 401, "its team is unknown"),
+        (
+            json!({ "sub": "system:serviceaccount:shop:cart", "groups": "shop" }),
+            "itself",
+            401,
+            "the token's team does not exist",
+        ),
         (json!({ "sub": "system:serviceaccount:search:web", "groups": "search" }), "itself", 200, ""),
     ] {
         let answer = ask(&provider.sign(claims.clone(), by).await.unwrap()).await;
@@ -95,7 +101,8 @@ async fn tokens_of_the_company_are_taken_instead_of_keys() {
     let pod = admin(&app, "/keys/company%3A%20search%3Aweb").await;
     assert_eq!((&pod["team"], &pod["user"]), (&json!("search"), &Value::Null), "{pod}");
 
-    // A header has another of her teams pay, by the models of that one, as long as she is in it.
+    // A header charges the request to another of the user's teams, with that team's models, provided that the user is a
+    // member.
     let of_both = provider.sign(with(json!({ "groups": ["search", "support"] })), "itself").await.unwrap();
     let client = app.client.with_key(&of_both);
     let paid_by =
@@ -116,7 +123,7 @@ async fn tokens_of_the_company_are_taken_instead_of_keys() {
     assert_eq!(ask(&provider.sign(with(json!({ "jti": "renewed" })), "itself").await.unwrap()).await.status, 200);
     until(async || paid_by("support").await == 403).await;
 
-    // Limits of the person hold for the token, and whoever is suspended is out.
+    // The user's limits apply to the token, and a suspended user is rejected.
     let limit = json!({ "requests_per_day": 1 });
     app.client.admin(Method::PATCH, "/users/ann@example.com", Some(&limit)).await.unwrap();
     until(async || ask(&token).await.status == 429).await;
@@ -127,7 +134,8 @@ async fn tokens_of_the_company_are_taken_instead_of_keys() {
     app.client.admin(Method::PATCH, "/users/ann@example.com", Some(&back)).await.unwrap();
     until(async || ask(&token).await.status == 200).await;
 
-    // While the provider is away its tokens are good; those of its next key are once it is back.
+    // Tokens stay valid while the provider is unavailable. Tokens signed with its next key are accepted once it is
+    // back.
     let unseen = provider
         .sign(with(json!({ "sub": "bob", "email": "bob@example.com", "name": "Bob" })), "itself")
         .await
@@ -139,7 +147,7 @@ async fn tokens_of_the_company_are_taken_instead_of_keys() {
     until(async || ask(&rolled).await.status == 200).await;
 }
 
-/// Signs in at the provider, whose own pages ask for a name and for consent.
+/// Signs in at the identity provider, whose pages prompt for a name and for consent.
 async fn at_the_provider(browser: &Browser, name: &str) {
     until(async || browser.run("return !!document.querySelector('[name=login]')").await == true).await;
     let typed = "document.querySelector('[name=login]').value = 'NAME'; document.querySelector('[name=password]').value = 'x'; \
@@ -149,7 +157,7 @@ async fn at_the_provider(browser: &Browser, name: &str) {
     browser.run("document.forms[0].submit()").await;
 }
 
-/// As Claude Code does after `/login`.
+/// Signs in with the device authorization flow, as Claude Code does after `/login`.
 async fn a_program_signs_in(app: &TestApp, browser: &Browser) {
     let read = async |request: reqwest::RequestBuilder| request.send().await.unwrap().json::<Value>().await.unwrap();
     let http = reqwest::Client::new();
@@ -163,8 +171,8 @@ async fn a_program_signs_in(app: &TestApp, browser: &Browser) {
     };
     assert_eq!(poll(&begun["device_code"]).await["error"], "authorization_pending");
     browser.open(begun["verification_uri_complete"].as_str().unwrap()).await;
-    browser.press("Let it in").await;
-    browser.read("Go on in the terminal").await;
+    browser.press("Authorize").await;
+    browser.read("return to your terminal").await;
     assert_eq!(poll(&begun["user_code"]).await["error"], "invalid_grant", "who has seen the code gets nothing");
     let token = poll(&begun["device_code"]).await;
     assert!(poll(&begun["device_code"]).await["access_token"].is_null(), "it is given once");
@@ -175,7 +183,7 @@ async fn a_program_signs_in(app: &TestApp, browser: &Browser) {
 }
 
 #[tokio::test]
-async fn people_sign_in_with_their_browser_and_see_what_is_theirs() {
+async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     let Some(provider) = OpenIdProvider::start().await.unwrap() else { return };
     let Some(browser) = Browser::start(false).await else { return };
     let app = believing(&provider).await;
@@ -183,27 +191,27 @@ async fn people_sign_in_with_their_browser_and_see_what_is_theirs() {
     browser.open(&format!("{console}/people")).await;
     browser.press("Sign in with company").await;
     at_the_provider(&browser, "ann").await;
-    // People see their own part, make a key within what the team lets them, and choose who pays.
-    browser.read("People and keys").await;
+    // Users see only their own data, create keys within their team's limits, and choose which team is charged.
+    browser.read("Users and keys").await;
     browser.open(&console).await;
-    let page = browser.read("pays for what you ask").await;
-    assert!(page.contains("The team search") && !page.contains("Changes and cluster"), "{page}");
+    let page = browser.read("Your requests are charged to").await;
+    assert!(page.contains("charged to team search") && !page.contains("Audit log and cluster"), "{page}");
     browser.fill("Name", "my-editor").await;
-    browser.press("Make it").await;
-    let page = browser.read("it is shown this once").await;
+    browser.press("Create key").await;
+    let page = browser.read("It will not be shown again").await;
     let key = page.split_whitespace().find(|word| word.starts_with("tok_")).unwrap().to_owned();
     assert_eq!(app.client.with_key(&key).chat(&sized("m", "x", 50)).await.unwrap().status, 200);
-    browser.press("I have it").await;
-    browser.read("end one first").await;
+    browser.press("Done").await;
+    browser.read("Revoke one first").await;
     browser.run("document.querySelector('[name=team]').value = 'support'").await;
-    browser.press("Choose").await;
-    browser.read("The team support").await;
+    browser.press("Save").await;
+    browser.read("charged to team support").await;
     let made = admin(&app, "/keys/my-editor").await;
     assert_eq!((&made["user"], &made["team"]), (&json!("ann"), &json!("support")), "{made}");
     browser.open(&format!("{console}/people")).await;
-    browser.read("this key is no admin's").await;
+    browser.read("This API key does not have admin access").await;
     a_program_signs_in(&app, &browser).await;
-    // As a lead she sees the same pages, with her team alone.
+    // A team lead sees the same pages, restricted to her own team.
     app.client.admin(Method::POST, "/keys", Some(&json!({ "name": "of-others", "team": "search" }))).await.unwrap();
     app.client.admin(Method::PATCH, "/users/ann", Some(&json!({ "role": "team_lead" }))).await.unwrap();
     let leads = app.client.create_key(&json!({ "name": "leads", "user": "ann", "scopes": ["admin"] })).await.unwrap();
@@ -211,18 +219,18 @@ async fn people_sign_in_with_their_browser_and_see_what_is_theirs() {
     browser.fill("Key", &leads).await;
     browser.press("Sign in").await;
     let page = browser.read("my-editor").await;
-    assert!(page.contains("Money") && !page.contains("of-others") && !page.contains("Requests\n"), "{page}");
+    assert!(page.contains("Usage and spend") && !page.contains("of-others") && !page.contains("Logs\n"), "{page}");
     browser.close().await;
 
-    // Whom the company calls an admin is one here.
+    // An administrator at the identity provider is also an administrator of the gateway.
     let browser = Browser::start(false).await.unwrap();
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "platform" }))).await.unwrap();
     browser.open(&console).await;
     browser.press("Sign in with company").await;
     at_the_provider(&browser, "root").await;
-    browser.read("Near their limit").await;
+    browser.read("Budgets and quotas near their limit").await;
 
-    // The command line signs in by the same browser, and goes on as that person.
+    // The CLI signs in through the same browser, and then acts as that user.
     let home = tempfile::tempdir().unwrap();
     let gateway = |args: &[&str]| {
         let mut command = tokio::process::Command::new(GATEWAY);
@@ -231,7 +239,7 @@ async fn people_sign_in_with_their_browser_and_see_what_is_theirs() {
             .args(args)
             .env("HOME", home.path())
             .current_dir(home.path());
-        // No browser of whoever runs the tests opens.
+        // An empty `PATH` prevents the CLI from opening the developer's own browser.
         command.env("PATH", "");
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command
@@ -245,14 +253,14 @@ async fn people_sign_in_with_their_browser_and_see_what_is_theirs() {
         }
     };
     browser.open(&address).await;
-    // This client of the provider asks for consent once more, and not for the name.
+    // For this OAuth client, the provider prompts for consent again, but not for the name.
     until(async || {
         browser.run("if (document.body.innerText.includes('Authorize')) document.forms[0].submit()").await;
-        browser.text().await.contains("Go on in the terminal")
+        browser.text().await.contains("return to the terminal")
     })
     .await;
     let said = login.wait_with_output().await.unwrap();
-    assert!(String::from_utf8_lossy(&said.stdout).contains("signed in as root, team platform"), "{said:?}");
+    assert!(String::from_utf8_lossy(&said.stdout).contains("Signed in as root, team platform"), "{said:?}");
     let me = gateway(&["me", "--output", "json"]).output().await.unwrap();
     let me: Value = serde_json::from_slice(&me.stdout).unwrap();
     assert_eq!((&me["user"], &me["role"]), (&json!("root"), &json!("gateway_admin")), "{me}");
@@ -262,6 +270,6 @@ async fn people_sign_in_with_their_browser_and_see_what_is_theirs() {
     let made = gateway(&["me", "new-key", "laptop"]).output().await.unwrap();
     assert!(String::from_utf8_lossy(&made.stdout).contains("key  tok_"), "{made:?}");
     browser.open(&console).await;
-    browser.read("Near their limit").await;
+    browser.read("Budgets and quotas near their limit").await;
     browser.close().await;
 }

@@ -1,4 +1,5 @@
-//! Quotas of which three nodes hold slices: admitted from memory while much is left, used to the last token, charged once.
+//! Tests quotas that are sliced across three nodes. Requests are admitted from memory while plenty remains, and the
+//! quota is used to the last token and charged once.
 
 use crate::cluster::{admissions, plenty};
 use crate::command::done;
@@ -9,10 +10,10 @@ use std::time::Duration;
 use support::clock;
 use support::{ChatReply, Cluster, GatewayClient, Reply};
 
-/// What a request reserves, and what it uses.
+/// The number of tokens that each request reserves and uses.
 const COST: u64 = 60;
 
-/// Three nodes, and a client of each with one key that has this quota.
+/// Starts three nodes, and returns a client for each node. The clients share one key with the given quota.
 async fn with_quota(tokens_per_day: u64) -> (Cluster, Vec<GatewayClient>) {
     let cluster = plenty().script(Reply::default().prompt_tokens(prompt_tokens("x"))).start().await.unwrap();
     let key = json!({"name": "daily", "tokens_per_day": tokens_per_day});
@@ -21,19 +22,20 @@ async fn with_quota(tokens_per_day: u64) -> (Cluster, Vec<GatewayClient>) {
     (cluster, clients)
 }
 
-/// Who finds the rest of the quota held by others does not wait long for it.
+/// Sends a request with a short timeout, so that it does not wait long when the rest of the quota is reserved
+/// elsewhere.
 async fn ask(client: &GatewayClient) -> anyhow::Result<ChatReply> {
     client.chat_with(&sized("m", "x", COST), &[("x-tokligence-timeout-ms", "200")]).await
 }
 
-/// Used and held tokens of the key, by the command line.
+/// Returns the key's used and reserved tokens, as the CLI shows them.
 async fn shown(cluster: &Cluster, node: usize) -> Value {
     let shown = done(&cluster.nodes[node], &["quota", "show", "key:daily"]).await;
     json!([shown["quotas"][0]["used"], shown["quotas"][0]["pending"]])
 }
 
 #[tokio::test]
-async fn a_key_with_a_days_quota_of_which_much_is_left_is_admitted_from_memory_and_its_books_are_true() {
+async fn a_key_with_ample_daily_quota_is_admitted_from_memory_and_counted_exactly() {
     const DAY: u64 = 50_000_000;
     let (cluster, clients) = with_quota(DAY).await;
     let (local, all, entries) = admissions(&cluster, &clients).await;
@@ -48,8 +50,9 @@ async fn a_key_with_a_days_quota_of_which_much_is_left_is_admitted_from_memory_a
         .await;
 }
 
-/// Has all nodes use a quota up, while `harm` strikes one of them in the middle and `heal` brings it back: gives the requests that
-/// reached the upstream, and those that the quota has room for.
+/// Exhausts a quota from all nodes, while `harm` disrupts one node halfway through and `heal` restores it.
+///
+/// Returns the number of requests that reached the upstream, and the number that the quota allows.
 async fn used_up(
     harm: impl AsyncFnOnce(&mut Cluster, usize),
     heal: impl AsyncFnOnce(&mut Cluster, usize),
@@ -60,7 +63,7 @@ async fn used_up(
     let struck = leader % 3 + 1;
     let senders = (0..12).map(|at| {
         let client = clients[at % 3].clone();
-        // Until the quota refuses, or the node is gone.
+        // Send requests until the quota is exhausted or the node is gone.
         tokio::spawn(async move { while ask(&client).await.is_ok_and(|reply| reply.status == 200) {} })
     });
     let senders: Vec<_> = senders.collect();
@@ -79,7 +82,7 @@ async fn used_up(
     heal(&mut cluster, struck).await;
     let key = clients[0].key().to_owned();
     let clients: Vec<_> = cluster.clients.iter().map(|client| client.with_key(&key)).collect();
-    // What the node had not used is there again, for all.
+    // The quota that the node had not used becomes available to all nodes again.
     until(async || {
         while ask(&clients[struck % 3]).await.unwrap().status == 200 {}
         shown(&cluster, struck - 1).await == json!([ROOM * COST, 0])
@@ -95,7 +98,7 @@ async fn used_up(
 }
 
 #[tokio::test]
-async fn a_quota_is_used_to_the_last_token_though_a_node_with_a_slice_of_it_is_stopped_past_its_lease() {
+async fn a_quota_is_fully_used_although_a_slice_holder_is_paused_past_its_lease() {
     let pause = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].pause().unwrap();
     let resume = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].resume().unwrap();
     let (passed, room) = used_up(pause, resume).await;
@@ -103,9 +106,9 @@ async fn a_quota_is_used_to_the_last_token_though_a_node_with_a_slice_of_it_is_s
 }
 
 #[tokio::test]
-async fn a_node_killed_with_a_slice_of_a_quota_is_charged_once_what_it_used() {
+async fn a_node_killed_while_holding_a_quota_slice_is_charged_once_for_its_usage() {
     let kill = async |cluster: &mut Cluster, node: usize| cluster.nodes[node - 1].kill9().await.unwrap();
     let (passed, room) = used_up(kill, async |cluster, node| cluster.restart(node).await.unwrap()).await;
-    // Requests that were in flight are charged though some of them did not arrive: four at the most.
+    // At most four in-flight requests are charged even though they did not reach the upstream.
     assert!((room - 4..=room).contains(&passed), "{passed} of {room}");
 }

@@ -1,5 +1,8 @@
-//! A busy month pressed together: three nodes serve hundreds of keys with sessions, keys come and go, snapshots are taken, nodes restart. What
-//! a node needs on its last days has to be what it needed on its first ones. `make month` has thirty days, the tests a few short ones.
+//! A soak test that compresses a busy month into a short run.
+//!
+//! Three nodes serve hundreds of keys with sessions while keys are created and revoked, snapshots are taken and nodes
+//! restart. A node's resource usage on the last days must match its usage on the first days. `make month` simulates 30
+//! days, and the normal test run a few short ones.
 
 use crate::rig::{GATEWAYD, report, sized};
 use serde_json::json;
@@ -11,18 +14,19 @@ use support::{Cluster, ClusterBuilder, GatewayClient, PostgresServer, RedisServe
 use tokio::task::JoinSet;
 
 const CALLERS: usize = 12;
-/// Keys that are made each day, and as many revoked.
+/// The number of keys that are created each day. The same number are revoked.
 const NEW_KEYS: usize = 10;
-/// Sessions of each key: those of its last seven days, which the ledger keeps, come again and again.
+/// The number of sessions per key. They represent the key's last seven days, which the ledger retains, and are reused
+/// repeatedly.
 const SESSIONS: usize = 20;
 
-/// What the nodes need at the end of a day, the most of the three.
+/// The resource usage at the end of a day, as the maximum across the three nodes.
 #[derive(Clone, Copy, Debug, Default)]
 struct Needs {
     memory_mb: u64,
     disk_mb: u64,
     files: u64,
-    /// Half of the answers come sooner.
+    /// The median response time.
     median_us: u64,
 }
 
@@ -45,7 +49,7 @@ fn needs(cluster: &Cluster, mut took_us: Vec<u64>) -> Needs {
     }
 }
 
-/// Asks again and again, with one of the present keys, until the day is over.
+/// Sends requests with one of the current keys until the day is over.
 async fn call(
     clients: Vec<GatewayClient>,
     keys: Arc<Mutex<Vec<String>>>,
@@ -64,17 +68,18 @@ async fn call(
         let answer = client.chat_with(&sized("m", "x", 40), &[("x-tokligence-session", &session)]).await;
         match answer {
             Ok(reply) if reply.status == 200 => took.lock().unwrap().push(clock::boot_us() - began),
-            // A key that was just revoked, or a node that restarts.
+            // The key was just revoked, or the node is restarting.
             _ => _ = failed.fetch_add(1, Ordering::Relaxed),
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_needs_stays_the_same_over_a_busy_month() {
+async fn node_resource_usage_stays_flat_over_a_busy_month() {
     let days: usize = std::env::var("DAYS").ok().and_then(|days| days.parse().ok()).unwrap_or(4);
     let lasts = Duration::from_secs(if days < 10 { 3 } else { 20 });
-    let (postgres, redis) = (PostgresServer::start().unwrap(), RedisServer::start().unwrap());
+    let postgres = PostgresServer::start().unwrap();
+    let redis = RedisServer::start().unwrap();
     let builder = ClusterBuilder::new(GATEWAYD, 3)
         .pool("m", |pool| pool.rps(100_000))
         .set("identity.database_url", postgres.create("gateway").unwrap())
@@ -92,10 +97,12 @@ async fn what_a_node_needs_stays_the_same_over_a_busy_month() {
     for number in 0..10 * NEW_KEYS {
         first.push(key(&cluster, format!("day 0 {number}")).await);
     }
-    let (keys, mut all) = (Arc::new(Mutex::new(first)), Vec::new());
+    let keys = Arc::new(Mutex::new(first));
+    let mut all = Vec::new();
     report("| day | requests | not served | memory | disk | files | median |");
     for day in 1..=days {
-        let (took, failed) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicU64::new(0)));
+        let took = Arc::new(Mutex::new(Vec::new()));
+        let failed = Arc::new(AtomicU64::new(0));
         let mut callers = JoinSet::new();
         for number in 0..CALLERS {
             callers.spawn(call(cluster.clients.clone(), keys.clone(), took.clone(), number, failed.clone()));
@@ -119,7 +126,7 @@ async fn what_a_node_needs_stays_the_same_over_a_busy_month() {
         report(&format!("| {day} | {served} | {failed} | {memory_mb} MB | {disk_mb} MB | {files} | {median_us} us |"));
         assert!(served > 0 && failed * 20 < served as u64, "{failed} of {served} were not served");
         all.push(now);
-        // Each node once in ten days.
+        // Each node restarts once every ten days.
         if day % 10 < 3 {
             cluster.restart(day % 10 + 1).await.unwrap();
             cluster.leader().await.unwrap();
@@ -127,18 +134,20 @@ async fn what_a_node_needs_stays_the_same_over_a_busy_month() {
     }
     let row = "SELECT pg_total_relation_size('usage_entries') / greatest(count(*), 1) FROM usage_entries";
     report(&format!("{} bytes of the database for each call", postgres.sql("gateway", row).unwrap()));
-    // The first days fill what is then kept full.
+    // The first days are a warm-up in which the retained state grows to its steady size.
     let part = days / 3;
     let most = |of: fn(&Needs) -> u64, days: &[Needs]| days.iter().map(of).max().unwrap_or(0);
-    let (early, late) = (&all[part..2 * part + 1], &all[days - part..]);
+    let early = &all[part..2 * part + 1];
+    let late = &all[days - part..];
     for (what, of, percent) in [
         ("memory", (|needs| needs.memory_mb) as fn(&Needs) -> u64, 120),
         ("disk", |needs| needs.disk_mb, 130),
         ("files", |needs| needs.files, 120),
-        // Beside other tests answers take what these leave.
+        // When other tests run at the same time, latency depends on the CPU that they leave.
         ("the median", |needs| needs.median_us, if days < 10 { 10_000 } else { 200 }),
     ] {
-        let (before, after) = (most(of, early), most(of, late));
+        let before = most(of, early);
+        let after = most(of, late);
         assert!(after * 100 <= before.max(10) * percent, "{what} grows from {before} to {after}");
     }
 }

@@ -1,4 +1,5 @@
-//! Starting and stopping `gatewayd`: what it prints, what it leaves behind, and what it says when it cannot start.
+//! Tests starting and stopping `gatewayd`: its output, the files that it leaves behind, and its errors when it cannot
+//! start.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -9,7 +10,7 @@ use support::GatewayBuilder;
 const GATEWAYD: &str = env!("CARGO_BIN_EXE_gatewayd");
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Runs `gatewayd` to its end, in a directory of its own and without the caller's configuration.
+/// Runs `gatewayd` to completion in `dir`, without the caller's configuration.
 fn gatewayd(dir: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(GATEWAYD);
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TOKLIGENCE_")) {
@@ -19,12 +20,12 @@ fn gatewayd(dir: &Path, args: &[&str]) -> Output {
 }
 
 fn http() -> reqwest::Client {
-    // Another test in the process may have been first; any provider will do.
+    // Another test in this process may have installed a crypto provider already. Any provider works.
     let _ = rustls::crypto::ring::default_provider().install_default();
     reqwest::Client::builder().no_proxy().build().unwrap()
 }
 
-/// Checks that a start is refused with exit code 2 and one sentence.
+/// Asserts that startup fails with exit code 2 and the one-sentence error message `sentence`.
 fn refused(dir: &Path, args: &[&str], sentence: &str) {
     let output = gatewayd(dir, args);
     let said = String::from_utf8_lossy(&output.stderr);
@@ -33,9 +34,10 @@ fn refused(dir: &Path, args: &[&str], sentence: &str) {
 }
 
 #[tokio::test]
-async fn dev_finds_the_same_state_at_its_second_start() {
+async fn dev_mode_keeps_its_state_across_restarts() {
     let mut gateway = GatewayBuilder::dev(GATEWAYD).start().await.unwrap();
-    let (key, admin_key) = (gateway.key().unwrap(), gateway.admin_key().unwrap());
+    let key = gateway.key().unwrap();
+    let admin_key = gateway.admin_key().unwrap();
     gateway.sigterm().unwrap();
     assert_eq!(gateway.wait_exit(PATIENCE).await.unwrap().code(), Some(0));
     assert!(!gateway.data_dir().join("ready.json").exists());
@@ -46,7 +48,7 @@ async fn dev_finds_the_same_state_at_its_second_start() {
 }
 
 #[tokio::test]
-async fn what_dev_prints_works_when_pasted() {
+async fn commands_printed_by_dev_mode_work_when_pasted() {
     let gateway = GatewayBuilder::dev(GATEWAYD).start().await.unwrap();
     let log = wait_for_lines(&gateway, "curl", 2).await;
     let lines: Vec<_> = log.lines().filter(|line| line.starts_with("curl")).collect();
@@ -79,7 +81,7 @@ async fn wait_for_lines(gateway: &support::GatewayProcess, start: &str, count: u
 }
 
 #[tokio::test]
-async fn a_second_process_on_the_same_data_is_refused() {
+async fn a_second_process_on_the_same_data_is_rejected() {
     let gateway = GatewayBuilder::dev(GATEWAYD).start().await.unwrap();
     let dir = gateway.data_dir().to_str().unwrap();
     let sentence = format!("the data directory {dir} is in use by another process");
@@ -87,64 +89,68 @@ async fn a_second_process_on_the_same_data_is_refused() {
 }
 
 #[test]
-fn a_taken_port_is_one_sentence() {
+fn a_port_in_use_gives_one_error_message() {
     let dir = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
-    refused(dir.path(), &["dev", "--listen", &address], &format!("http.listen: {address} is taken by another process"));
+    refused(
+        dir.path(),
+        &["dev", "--listen", &address],
+        &format!("http.listen: {address} is already in use by another process"),
+    );
 }
 
 #[test]
-fn a_data_directory_that_cannot_be_made_is_one_sentence() {
+fn an_uncreatable_data_directory_gives_one_error_message() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("file"), "").unwrap();
-    let sentence = "the data directory file/data cannot be made: Not a directory (os error 20)";
+    let sentence = "failed to create the data directory file/data: Not a directory (os error 20)";
     refused(dir.path(), &["dev", "--data-dir", "file/data"], sentence);
 }
 
 #[test]
 fn dev_mode_never_listens_beyond_loopback() {
     let dir = tempfile::tempdir().unwrap();
-    let sentence = "http.listen: dev mode listens on loopback only, not on 0.0.0.0:8081";
+    let sentence = "http.listen: dev mode can only listen on a loopback address, not on 0.0.0.0:8081; use `gatewayd serve` to accept remote connections";
     refused(dir.path(), &["dev", "--listen", "0.0.0.0:8081"], sentence);
 }
 
 #[test]
-fn a_broken_configuration_is_one_sentence_per_problem() {
+fn an_invalid_configuration_gives_one_message_per_problem() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("bad.toml"), "[http]\nlistn = \"x\"\n[scheduling]\npolicy = \"fair\"\n").unwrap();
     for args in [["dev", "--config", "bad.toml"].as_slice(), &["config", "check", "--config", "bad.toml"]] {
         let output = gatewayd(dir.path(), args);
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            said.contains("bad.toml: line 2: http.listn: unknown key; the nearest known one is `listen`"),
-            "{said}"
-        );
+        assert!(said.contains("bad.toml: line 2: http.listn: unknown key; did you mean `listen`?"), "{said}");
         assert!(said.contains("bad.toml: line 4: scheduling.policy: unknown variant `fair`"), "{said}");
         assert_eq!(output.status.code(), Some(2));
     }
 }
 
 #[test]
-fn the_default_file_is_printed_and_in_order_but_for_an_admin_key() {
+fn the_printed_default_config_is_valid_except_for_the_admin_key() {
     let dir = tempfile::tempdir().unwrap();
     let printed = gatewayd(dir.path(), &["config", "default"]);
     assert_eq!(printed.status.code(), Some(0));
     let text = String::from_utf8(printed.stdout).unwrap();
     std::fs::write(dir.path().join("all.toml"), &text).unwrap();
     let line = text.lines().position(|line| line.starts_with("admin_key")).unwrap() + 1;
-    let sentence = format!("all.toml: line {line}: identity.admin_key: must be set, best as env:NAME or file:PATH");
+    let sentence = format!(
+        "all.toml: line {line}: identity.admin_key: is required; we recommend setting it as env:NAME or file:PATH"
+    );
     refused(dir.path(), &["config", "check", "--config", "all.toml"], &sentence);
 }
 
 #[tokio::test]
-async fn a_machine_without_certificates_runs_all_that_calls_others() {
+async fn outbound_features_run_on_a_machine_without_ca_certificates() {
     let none = [("SSL_CERT_FILE", "/nonexistent"), ("SSL_CERT_DIR", "/nonexistent")];
     let hook = support::Hook::start(&[]).await.unwrap();
     let app = crate::rig::app().pool("m", |pool| pool);
     let app = app.set("traces.endpoint", hook.url()).set("quotas.alert_url", hook.url());
     let app = none.iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap();
-    let (endpoint, key) = (app.gateway.base_url(), app.gateway.admin_key().unwrap());
+    let endpoint = app.gateway.base_url();
+    let key = app.gateway.admin_key().unwrap();
     let listed = crate::command::command(&["pool", "list", "--endpoint", &endpoint, "--admin-key", &key]);
     let listed = { listed }.envs(none).output().await.unwrap();
     assert_eq!(listed.status.code(), Some(0), "{}", crate::command::said(&listed));

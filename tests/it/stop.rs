@@ -1,4 +1,4 @@
-//! Stopping `gatewayd`: the first signal lets running requests finish, the second does not.
+//! Tests stopping `gatewayd`: the first signal lets running requests finish, and the second does not.
 
 use crate::rig::{app, begin, replies, report, sized, waiting};
 use serde_json::Value;
@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A gateway in the middle of a request that its upstream holds back.
+/// A gateway with a request in flight that its upstream holds back.
 struct Busy {
     upstream: Upstream,
     gateway: GatewayProcess,
@@ -31,7 +31,7 @@ async fn busy() -> Busy {
     Busy { upstream, gateway, request, _dir: dir }
 }
 
-/// Asks for an end and waits until the node says that it takes no more requests.
+/// Sends SIGTERM and waits until the node reports that it accepts no more requests.
 async fn begin_to_stop(gateway: &GatewayProcess) {
     gateway.sigterm().unwrap();
     let gone = async {
@@ -43,7 +43,7 @@ async fn begin_to_stop(gateway: &GatewayProcess) {
 }
 
 #[tokio::test]
-async fn a_stopping_node_finishes_the_requests_that_run() {
+async fn a_stopping_node_finishes_running_requests() {
     let Busy { upstream, mut gateway, request, _dir } = busy().await;
     begin_to_stop(&gateway).await;
     upstream.open();
@@ -54,7 +54,7 @@ async fn a_stopping_node_finishes_the_requests_that_run() {
 }
 
 #[tokio::test]
-async fn a_second_signal_stops_at_once() {
+async fn a_second_signal_stops_immediately() {
     let Busy { upstream: _upstream, mut gateway, request, _dir } = busy().await;
     begin_to_stop(&gateway).await;
     gateway.sigterm().unwrap();
@@ -63,7 +63,7 @@ async fn a_second_signal_stops_at_once() {
 }
 
 #[tokio::test]
-async fn a_stopping_node_answers_those_that_wait_in_the_queue() {
+async fn a_stopping_node_responds_to_queued_requests() {
     let app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let pending: Vec<_> = (0..3).map(|i| begin(&app.client, sized("m", &format!("{i}"), 100), &[])).collect();
     waiting(&app.client, 2).await;
@@ -74,7 +74,8 @@ async fn a_stopping_node_answers_those_that_wait_in_the_queue() {
     assert_eq!(gateway.wait_exit(PATIENCE).await.unwrap().code(), Some(0));
 }
 
-/// Calls over a connection that is kept, until that fails. Whether the gateway had taken the request that failed.
+/// Sends requests over a keep-alive connection until one fails. Returns whether the gateway had accepted the failed
+/// request.
 async fn until_refused(client: GatewayClient) -> bool {
     loop {
         if let Err(error) = client.chat(&chat_body("loopback", "hello", 8)).await {
@@ -85,7 +86,7 @@ async fn until_refused(client: GatewayClient) -> bool {
 }
 
 #[tokio::test]
-async fn a_node_that_stops_under_load_answers_every_connection_that_it_took() {
+async fn a_node_stopping_under_load_responds_on_every_accepted_connection() {
     const CALLERS: usize = 32;
     // The default notice. Without one, a caller that pauses for 50 ms reuses a connection that the node is closing.
     let gateway = GatewayBuilder::dev(env!("CARGO_BIN_EXE_gatewayd")).env("TOKLIGENCE_HTTP__DRAIN_NOTICE_MS", "1000");
@@ -101,6 +102,6 @@ async fn a_node_that_stops_under_load_answers_every_connection_that_it_took() {
         broken += usize::from(caller.await.unwrap());
     }
     report(&format!("{broken} of {CALLERS} requests were broken off by a stop under load"));
-    // The kernel resets who connects in the very moment in which the listener closes.
+    // The kernel resets connections that arrive just as the listener closes.
     assert!(broken <= CALLERS / 8, "{broken}");
 }

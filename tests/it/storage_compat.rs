@@ -1,7 +1,8 @@
-//! What earlier builds stored, in `tests/golden/stored`, a folder for each format by its first commit: this build opens it and
-//! finds all of it.
+//! Tests that this build can open everything that earlier builds stored, without losing data.
 //!
-//! `RECORD=PATH_OF_GATEWAYD NAME=COMMIT` writes such a folder with that build. None is ever written anew.
+//! `tests/golden/stored` has one folder per storage format, named after the format's first commit.
+//! `RECORD=PATH_OF_GATEWAYD NAME=COMMIT` records such a folder with the given build. An existing folder is never
+//! recorded again.
 
 use crate::command::{GATEWAY, done, said};
 use crate::rig::{GATEWAYD, PATIENCE, until, usage_rows};
@@ -15,10 +16,10 @@ use support::{
 
 const ADMIN_KEY: &str = "adm_stored-0123456789abcdef0123456789abcdef";
 
-/// An upstream that is not called.
+/// The URL of an upstream that is never called.
 const NOBODY: &str = "http://127.0.0.1:9";
 
-/// What an administrator can see, by its path.
+/// The admin API paths of the state that an administrator can see.
 const SEEN: [&str; 11] = [
     "/keys?revoked=true",
     "/users",
@@ -33,7 +34,7 @@ const SEEN: [&str; 11] = [
     "/time-rules",
 ];
 
-/// What goes on with time, or is different on each day.
+/// The fields that change over time or differ from day to day.
 const MOVES: [&str; 14] = [
     "used",
     "used_before",
@@ -51,7 +52,9 @@ const MOVES: [&str; 14] = [
     "next_at",
 ];
 
-/// The node that wrote it, and that reads it: what was kept for hours then is still kept.
+/// Returns the configuration of both the node that writes the data and the node that reads it.
+///
+/// Retention periods are very long, so that data that normally expires after hours is still there.
 fn config(data: &Path, upstream: &str) -> Config {
     let loopback = |name: &str| Pool::new(name, "").set("dialect", "loopback").rps(10_000);
     Config::one_node(data, ADMIN_KEY)
@@ -80,7 +83,7 @@ async fn seen(client: &GatewayClient) -> Value {
     Value::Object(seen)
 }
 
-/// What was there then and is not there now, or is another value; what is new does not count.
+/// Appends to `lost` every value in `then` that is missing or different in `now`. New values are ignored.
 fn lost(then: &Value, now: &Value, at: &str, lost: &mut Vec<String>) {
     match (then, now) {
         (Value::Object(then), Value::Object(now)) => {
@@ -90,7 +93,7 @@ fn lost(then: &Value, now: &Value, at: &str, lost: &mut Vec<String>) {
         }
         (Value::Array(then), Value::Array(now)) if then.len() <= now.len() => {
             for (place, then) in then.iter().enumerate() {
-                // New ones may stand between those of then.
+                // Match by name, because new entries may appear between the old entries.
                 let named = now.iter().find(|now| then["name"].is_string() && now["name"] == then["name"]);
                 self::lost(then, named.unwrap_or(&now[place]), &format!("{at}[{place}]"), lost);
             }
@@ -100,7 +103,7 @@ fn lost(then: &Value, now: &Value, at: &str, lost: &mut Vec<String>) {
     }
 }
 
-/// Makes something of every kind.
+/// Creates an object of every type.
 async fn fill(node: &GatewayProcess) -> Value {
     for line in [
         "team create --name core --tokens-per-month 900000000 --budget-usd 500 --rpm 100000",
@@ -146,7 +149,7 @@ async fn serve(client: &GatewayClient, count: usize) {
     }
 }
 
-/// Calls whose rows have more in them: a session, a tag, hours, and something that the firewall found.
+/// Sends requests whose usage records have extra data: a session, a tag, hourly usage and a firewall match.
 async fn serve_more(admin: &GatewayClient, keys: &Value) {
     let texts = ["an agent's", "write to ann@example.com"];
     for (name, text) in ["agent", "hourly", "capped"].into_iter().flat_map(|name| texts.map(|text| (name, text))) {
@@ -157,7 +160,7 @@ async fn serve_more(admin: &GatewayClient, keys: &Value) {
     }
 }
 
-/// What a client may ask for again: an answer under a key, and a response.
+/// Creates the results that a client can request again: a response under an idempotency key, and a stored response.
 async fn again(client: &GatewayClient) -> Value {
     let once = client.chat_with(&chat_body("quick", "once", 20), &[("idempotency-key", "k-1")]).await.unwrap();
     assert_eq!(once.status, 200, "{}", once.json());
@@ -166,7 +169,7 @@ async fn again(client: &GatewayClient) -> Value {
     json!({"once": once.json(), "response": response})
 }
 
-/// A life that ends in the middle of requests, and one that ends in good order.
+/// Records the data of a node that is killed with requests in flight, then restarts and shuts down cleanly.
 async fn record(binary: &str, to: &Path) {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
@@ -204,9 +207,10 @@ async fn record(binary: &str, to: &Path) {
     support::stored::pack(&data, &to.join("data.tgz")).unwrap();
 }
 
-/// The same in PostgreSQL, and what Redis has of a key.
+/// Records the same data in PostgreSQL, along with a key's entry in Redis.
 async fn record_stores(binary: &str, to: &Path) {
-    let (postgres, redis) = (PostgresServer::start().unwrap(), RedisServer::start().unwrap());
+    let postgres = PostgresServer::start().unwrap();
+    let redis = RedisServer::start().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let stores = config(&data, NOBODY).set("identity.database_url", postgres.create("gateway").unwrap());
@@ -229,7 +233,7 @@ async fn record_stores(binary: &str, to: &Path) {
     std::fs::write(to.join("postgres.sql"), postgres.dump("gateway").unwrap()).unwrap();
 }
 
-/// What was there then, but for limits that a rule by time sets at this hour and did not set at that one.
+/// Returns the recorded state, except for limits that a time rule sets now but did not set at the time of recording.
 async fn at_this_hour(client: &GatewayClient, then: &Value) -> Value {
     let mut then = then["seen"].clone();
     let rules = client.admin(Method::GET, "/time-rules", None).await.unwrap().1;
@@ -261,7 +265,7 @@ fn then(stored: &Stored, name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_folder_that_an_earlier_build_wrote_is_opened_whole() {
+async fn a_data_directory_from_an_earlier_build_opens_without_loss() {
     if let (Ok(binary), Ok(name)) = (std::env::var("RECORD"), std::env::var("NAME")) {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/stored").join(name);
         record(&binary, &folder).await;
@@ -286,7 +290,8 @@ async fn a_backup_of_an_earlier_build_is_restored() {
     for stored in Stored::all().unwrap() {
         let then = then(&stored, "seen.json");
         let dir = tempfile::tempdir().unwrap();
-        let (data, file) = (dir.path().join("data"), dir.path().join("node.toml"));
+        let data = dir.path().join("data");
+        let file = dir.path().join("node.toml");
         let config = config(&data, NOBODY);
         std::fs::write(&file, config.to_toml()).unwrap();
         let backup = stored.path("ledger.backup");
@@ -294,7 +299,8 @@ async fn a_backup_of_an_earlier_build_is_restored() {
         let ran = tokio::process::Command::new(GATEWAY).args(restore).arg("--yes").output().await.unwrap();
         assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
         let (_node, client) = start(GATEWAYD, &data, config).await;
-        let (mut missing, then) = (Vec::new(), at_this_hour(&client, &then).await);
+        let mut missing = Vec::new();
+        let then = at_this_hour(&client, &then).await;
         for path in ["/pools", "/circuits"] {
             let now = client.admin(Method::GET, path, None).await.unwrap().1;
             lost(&then[path], &now, path, &mut missing);
@@ -304,14 +310,14 @@ async fn a_backup_of_an_earlier_build_is_restored() {
 }
 
 #[tokio::test]
-async fn a_postgres_of_an_earlier_build_is_migrated_whole() {
+async fn a_postgres_database_from_an_earlier_build_migrates_without_loss() {
     let server = PostgresServer::start().unwrap();
     for (number, stored) in Stored::all().unwrap().into_iter().enumerate() {
         let name = format!("stored{number}");
         let url = server.create(&name).unwrap();
         server.restore(&name, &stored.text("postgres.sql").unwrap()).unwrap();
         let mut then = then(&stored, "postgres.json");
-        // These are in the ledger, not in the database.
+        // This state is stored in the ledger, not in the database.
         for path in ["/pools", "/circuits", "/quotas", "/sessions", "/firewall", "/time-rules"] {
             then["seen"].as_object_mut().unwrap().remove(path);
         }

@@ -1,4 +1,4 @@
-//! Scenarios of the key stores: a real PostgreSQL and a real Redis that die, hang, come back empty or older.
+//! Tests the key stores with a real PostgreSQL and a real Redis that crash, hang, or restart with empty or older data.
 
 use crate::rig::{Lateness, PATIENCE, app, prompt_tokens, report, sized, until};
 use reqwest::Method;
@@ -6,7 +6,8 @@ use serde_json::json;
 use std::time::Duration;
 use support::{ChatReply, GatewayClient, PostgresServer, RedisServer, Reply, TestApp, TestAppBuilder, clock};
 
-/// Nothing waits longer for a store. What it takes beside that is measured while the stores are up.
+/// The maximum time that anything waits for a store. The rest of a request's latency is measured while the stores are
+/// up.
 const STORE_WAIT_MAX: Duration = Duration::from_millis(250);
 const HEALED_MAX: Duration = Duration::from_secs(5);
 
@@ -37,7 +38,7 @@ pub(crate) async fn ask(client: &GatewayClient) -> ChatReply {
     client.chat(&sized("m", "x", 30)).await.unwrap()
 }
 
-/// Lookups of a layer that gave a result.
+/// Returns the number of key lookups in `layer` that had the given `result`.
 pub(crate) async fn lookups(client: &GatewayClient, layer: &str, result: &str) -> f64 {
     let metrics = client.metrics().await.unwrap();
     metrics.get("tokligence_token_lookup_total", &[("layer", layer), ("result", result)]).unwrap()
@@ -54,7 +55,7 @@ async fn status(client: &GatewayClient, path: &str) -> u16 {
     client.send(client.request(Method::GET, path)).await.unwrap().status
 }
 
-/// A key that no layer of the gateway's memory has.
+/// Creates a key that is in none of the gateway's caches, and returns a client that uses it.
 pub(crate) async fn new_key(app: &TestApp, name: &str) -> GatewayClient {
     app.client.with_key(&app.client.create_key(&json!({ "name": name })).await.unwrap())
 }
@@ -87,7 +88,7 @@ async fn p2_layers_001_to_003_memory_then_redis_then_postgres_each_promoting_wha
     let mut app = stores.app().start().await.unwrap();
     let client = new_key(&app, "app").await;
     assert_eq!(ask(&client).await.status, 200);
-    // P2-LAYER-003: not in Redis, in Postgres, promoted to both.
+    // P2-LAYER-003: the key misses in Redis, hits in Postgres, and is promoted to both caches.
     assert_eq!((lookups(&client, "redis", "miss").await, lookups(&client, "sql", "hit").await), (1.0, 1.0));
     until(async || stores.redis.keys().unwrap() == 1).await;
     // P2-LAYER-001: hot lookups stay in memory.
@@ -96,14 +97,14 @@ async fn p2_layers_001_to_003_memory_then_redis_then_postgres_each_promoting_wha
     }
     assert_eq!(lookups(&client, "lru", "hit").await, 20.0);
     assert_eq!((lookups(&client, "redis", "hit").await, lookups(&client, "sql", "hit").await), (0.0, 1.0));
-    // P2-LAYER-002: a new process has nothing in memory, finds it in Redis, and keeps it.
+    // P2-LAYER-002: a new process has nothing in memory, finds the key in Redis, and caches it.
     app.restart().await.unwrap();
     let client = app.client.with_key(client.key());
     assert_eq!(ask(&client).await.status, 200);
     assert_eq!(ask(&client).await.status, 200);
     let found = (lookups(&client, "redis", "hit").await, lookups(&client, "sql", "hit").await);
     assert_eq!((found, lookups(&client, "lru", "hit").await), ((1.0, 0.0), 1.0));
-    // Redis comes back empty: Postgres answers, and Redis has it again.
+    // Redis restarts empty. Postgres serves the lookup, and the key is cached in Redis again.
     stores.redis.restart().unwrap();
     app.restart().await.unwrap();
     let client = app.client.with_key(client.key());
@@ -120,12 +121,13 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
     assert_eq!(ask(&stranger).await.status, 401, "a store that answers does not know it");
     stores.kill();
     let reply = ask(&stranger).await;
-    // The refusal of a moment ago may still be remembered.
+    // The rejection from a moment ago may still be cached.
     assert!([200, 401].contains(&reply.status));
     mode_is(&app.client, "identity_fail_open", 1.0).await;
     assert_eq!(status(&app.client, "/health/ready").await, 200);
 
-    let (before, mut passed) = (lookups(&app.client, "mode", "fail_open").await, 0);
+    let before = lookups(&app.client, "mode", "fail_open").await;
+    let mut passed = 0;
     for client in strangers(&app.client, 100) {
         let reply = client.chat(&sized("m", "x", 500)).await.unwrap();
         match reply.status {
@@ -139,7 +141,7 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
         }
     }
     assert!(passed >= 10, "{passed}");
-    // P2-LAYER-004: counted once for each request.
+    // P2-LAYER-004: the lookup is counted once per request.
     assert_eq!(lookups(&app.client, "mode", "fail_open").await - before, 100.0);
     for call in app.upstream.calls() {
         assert!(call.json()["max_tokens"].as_u64().unwrap() + prompt_tokens("x") <= 100, "{}", call.json());
@@ -147,8 +149,8 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
     let large = sized("m", &"x".repeat(200), 400);
     let refused = retried(|| async { strangers(&app.client, 101)[100].chat(&large).await.unwrap() }).await;
     assert_eq!((refused.status, refused.error_code().as_str()), (400, "request_exceeds_limit"));
-    assert!(app.gateway.log().contains("strict allowance"));
-    // A day has 1000 tokens, ten requests of 100 each; the upstream uses all of what it may.
+    assert!(app.gateway.log().contains("under the fail-open limits"));
+    // The daily allowance is 1,000 tokens, or ten requests of 100 each. The upstream uses the full output limit.
     app.upstream.set(Reply::default().prompt_tokens(prompt_tokens("x")));
     let one = &strangers(&app.client, 102)[101];
     let mut served = 0;
@@ -163,7 +165,7 @@ async fn p0_deg_001_and_p2_fail_001_unknown_keys_are_served_within_a_strict_allo
     }
 }
 
-/// Asks again while the client's address is over its ten requests a second.
+/// Retries a request while the client's address exceeds its limit of ten requests per second.
 async fn retried<F: Future<Output = ChatReply>>(ask: impl Fn() -> F) -> ChatReply {
     loop {
         let reply = ask().await;
@@ -177,7 +179,7 @@ async fn retried<F: Future<Output = ChatReply>>(ask: impl Fn() -> F) -> ChatRepl
 }
 
 #[tokio::test]
-async fn p0_deg_002_and_p2_fail_002_without_any_store_unknown_keys_are_503_and_nothing_known_is_not_ready() {
+async fn p0_deg_002_and_p2_fail_002_without_stores_unknown_keys_get_503_and_empty_is_unready() {
     let mut stores = Stores::start();
     let mut app = stores.app().start().await.unwrap();
     assert_eq!(ask(&app.client).await.status, 200);
@@ -191,7 +193,7 @@ async fn p0_deg_002_and_p2_fail_002_without_any_store_unknown_keys_are_503_and_n
     mode_is(&app.client, "identity_fail_closed", 1.0).await;
     assert_eq!(ask(&app.client).await.status, 200, "a known key goes on");
     assert_eq!(status(&app.client, "/health/ready").await, 200);
-    // Nothing in memory and no snapshot: no key can be served.
+    // With nothing in memory and no snapshot, no key can be served.
     app.gateway.kill9().await.unwrap();
     std::fs::remove_file(app.gateway.data_dir().join("keys.snapshot")).unwrap();
     app.restart().await.unwrap();
@@ -203,20 +205,21 @@ async fn p0_deg_002_and_p2_fail_002_without_any_store_unknown_keys_are_503_and_n
 }
 
 #[tokio::test]
-async fn p1_snap_001_and_002_the_snapshot_serves_what_it_has_with_a_warning_and_not_what_came_after() {
+async fn p1_snap_001_and_002_the_snapshot_serves_its_keys_with_a_warning_but_no_newer_ones() {
     let mut stores = Stores::start();
     let mut app = stores.app().start().await.unwrap();
     let old = new_key(&app, "old").await;
     app.restart().await.unwrap();
     refreshed(&app, 2.0).await;
-    // The next refresh is minutes away.
+    // The next snapshot refresh is minutes away.
     let new = new_key(&app, "new").await;
     stores.kill();
     app.restart().await.unwrap();
-    let (old, new) = (app.client.with_key(old.key()), app.client.with_key(new.key()));
+    let old = app.client.with_key(old.key());
+    let new = app.client.with_key(new.key());
     let served = ask(&old).await;
     assert_eq!((served.status, served.header("x-tokligence-degraded")), (200, "identity_snapshot"));
-    assert!(app.gateway.log().contains("served from the snapshot"));
+    assert!(app.gateway.log().contains("authenticated a key from the local snapshot"));
     assert_eq!(lookups(&old, "snapshot", "hit").await, 1.0);
     assert_eq!(ask(&new).await.status, 503);
     stores.postgres.restart().unwrap();
@@ -226,7 +229,7 @@ async fn p1_snap_001_and_002_the_snapshot_serves_what_it_has_with_a_warning_and_
     assert!(!snapshot.windows(20).any(|window| window == &new.key().as_bytes()[12..32]));
 }
 
-/// Waits until a snapshot has so many keys. A restart of the gateway takes one at once.
+/// Waits until the snapshot contains `keys` keys. Restarting the gateway takes a snapshot immediately.
 async fn refreshed(app: &TestApp, keys: f64) {
     let size = |metrics: &support::Metrics| metrics.get("tokligence_snapshot_cache_size", &[]);
     if size(&app.client.metrics().await.unwrap()) != Some(keys) {
@@ -235,14 +238,16 @@ async fn refreshed(app: &TestApp, keys: f64) {
 }
 
 #[tokio::test]
-async fn stores_that_die_or_hang_cost_no_known_key_anything_and_heal_by_themselves() {
+async fn store_crashes_and_hangs_do_not_affect_known_keys_and_recover_automatically() {
     let mut stores = Stores::start();
     let app = stores.app().set("identity.cache_ttl_ms", 50).start().await.unwrap();
     let limited = app.client.create_key(&json!({ "name": "limited", "tokens_per_day": 3_000 })).await.unwrap();
     let limited = app.client.with_key(&limited);
     assert_eq!(ask(&limited).await.status, 200);
     let load = Lateness::watch();
-    let (mut slowest, mut usual, mut spent) = (Duration::ZERO, Duration::ZERO, 30);
+    let mut slowest = Duration::ZERO;
+    let mut usual = Duration::ZERO;
+    let mut spent = 30;
     for _ in 0..16 {
         let reply = ask(&limited).await;
         assert_eq!(reply.status, 200);
@@ -250,9 +255,11 @@ async fn stores_that_die_or_hang_cost_no_known_key_anything_and_heal_by_themselv
         spent += 30;
         tokio::time::sleep(Duration::from_millis(60)).await;
     }
-    let (mut slowest_admin, mut slowest_to_heal) = (Duration::ZERO, Duration::ZERO);
+    let mut slowest_admin = Duration::ZERO;
+    let mut slowest_to_heal = Duration::ZERO;
     for what in ["kill postgres", "kill redis", "kill both", "pause postgres", "pause redis", "pause both"] {
-        let (postgres, redis) = (!what.ends_with("redis"), !what.ends_with("postgres"));
+        let postgres = !what.ends_with("redis");
+        let redis = !what.ends_with("postgres");
         let kill = what.starts_with("kill");
         match (postgres, kill) {
             (true, true) => stores.postgres.kill().unwrap(),
@@ -265,7 +272,7 @@ async fn stores_that_die_or_hang_cost_no_known_key_anything_and_heal_by_themselv
             (false, _) => {}
         }
         if postgres {
-            // Who lists keys needs the database, and is told at once that it does not answer.
+            // Listing keys requires the database, so the request fails immediately while the database is unavailable.
             let asked_us = clock::boot_us();
             assert_eq!(app.client.admin(Method::GET, "/keys", None).await.unwrap().0, 503, "{what}");
             slowest_admin = slowest_admin.max(clock::since(asked_us));
@@ -298,7 +305,8 @@ async fn stores_that_die_or_hang_cost_no_known_key_anything_and_heal_by_themselv
         assert_eq!(ask(&fresh).await.status, 200, "{what}");
     }
     let waited = app.client.metrics().await.unwrap().get("tokligence_key_store_wait_ms_max", &[]).unwrap();
-    let (waited, late) = (Duration::from_secs_f64(waited / 1_000.0), load.worst());
+    let waited = Duration::from_secs_f64(waited / 1_000.0);
+    let late = load.worst();
     report(&format!(
         "stores that die or hang: the longest wait of a request for them {waited:?}; the slowest request {slowest:?} ({usual:?} \
          while they are up), of an admin {slowest_admin:?}; healed in {slowest_to_heal:?}; timers were {late:?} late"
@@ -312,7 +320,7 @@ async fn stores_that_die_or_hang_cost_no_known_key_anything_and_heal_by_themselv
     assert_eq!(ask(stranger).await.status, 401);
 }
 
-/// A key made as soon as the stores take one again, which proves that they answer.
+/// Creates a key as soon as the stores accept one again, which proves that they have recovered.
 async fn healed(app: &TestApp, what: &str) -> GatewayClient {
     let name = what.replace(' ', "-");
     let made = async {
@@ -326,7 +334,7 @@ async fn healed(app: &TestApp, what: &str) -> GatewayClient {
     tokio::time::timeout(PATIENCE, made).await.unwrap()
 }
 
-/// Waits until a key is served again.
+/// Waits until the client's key is served again.
 async fn heals(client: &GatewayClient) {
     let began_us = clock::boot_us();
     while ask(client).await.status != 200 {
@@ -336,7 +344,7 @@ async fn heals(client: &GatewayClient) {
 }
 
 #[tokio::test]
-async fn after_an_older_dump_keys_made_since_are_401_and_revoked_ones_stay_revoked() {
+async fn after_restoring_an_older_dump_newer_keys_get_401_and_revocations_persist() {
     let stores = Stores::start();
     let app = stores.app().set("identity.cache_ttl_ms", 100).start().await.unwrap();
     let revoked = new_key(&app, "revoked").await;
@@ -360,12 +368,13 @@ async fn after_an_older_dump_keys_made_since_are_401_and_revoked_ones_stay_revok
 }
 
 #[tokio::test]
-async fn a_gateway_starts_without_its_postgres_and_serves_what_it_knows() {
+async fn a_gateway_starts_without_postgres_and_serves_known_keys() {
     let mut stores = Stores::start();
     let mut app = stores.app().start().await.unwrap();
     app.restart().await.unwrap();
     refreshed(&app, 1.0).await;
-    let (mut gateway, key) = (app.gateway, app.client.key().to_owned());
+    let mut gateway = app.gateway;
+    let key = app.client.key().to_owned();
     stores.kill();
     gateway.restart().await.unwrap();
     let client = GatewayClient::new(&gateway.base_url(), &key, &gateway.admin_key().unwrap());
@@ -373,7 +382,7 @@ async fn a_gateway_starts_without_its_postgres_and_serves_what_it_knows() {
 }
 
 #[tokio::test]
-async fn a_node_that_knows_keys_starts_while_its_database_can_only_be_read() {
+async fn a_node_with_known_keys_starts_while_its_database_is_read_only() {
     let server = support::PostgresServer::start().unwrap();
     let url = server.create("gateway").unwrap();
     let app = crate::rig::app().pool("m", |pool| pool).set("identity.database_url", url);
@@ -387,7 +396,7 @@ async fn a_node_that_knows_keys_starts_while_its_database_can_only_be_read() {
 }
 
 #[tokio::test]
-async fn a_node_that_knows_keys_starts_while_its_password_for_the_database_is_wrong() {
+async fn a_node_with_known_keys_starts_with_a_wrong_database_password() {
     let server = support::PostgresServer::start().unwrap();
     server.create("gateway").unwrap();
     let url = server.own("gateway", "app", "first-password").unwrap();

@@ -1,4 +1,5 @@
-//! A client whose upstream is silent hears of the gateway meanwhile, and gets the answer, a retry's answer, or an error.
+//! Tests that a client receives keepalive pings while the upstream is silent, followed by the response, the response of
+//! a retry, or an error.
 
 use crate::rig::{PATIENCE, app};
 use reqwest::{Method, Response};
@@ -12,7 +13,7 @@ const DIALECTS: [(&str, &str); 4] = [
     ("gemini", "\n"),
 ];
 
-/// A gateway that lets no client wait for long, in front of these upstreams.
+/// Starts a gateway with a short ping interval in front of the given upstreams.
 async fn start(upstreams: &[&Upstream]) -> TestApp {
     let targets: Vec<toml::Value> = upstreams.iter().map(|upstream| target(upstream)).collect();
     let builder = app().pool("m", |pool| pool.set("targets", targets));
@@ -25,7 +26,7 @@ fn target(upstream: &Upstream) -> toml::Value {
     toml::Value::Table(fields.into_iter().map(|(name, value)| (name.to_owned(), value.into())).collect())
 }
 
-/// Gets the head of a streamed answer.
+/// Sends a streaming request and returns as soon as the response headers arrive.
 async fn open(app: &TestApp, client: &str) -> Response {
     let user = json!([{"role": "user", "content": "hello"}]);
     let (path, body): (&str, Value) = match client {
@@ -41,7 +42,7 @@ async fn open(app: &TestApp, client: &str) -> Response {
     tokio::time::timeout(PATIENCE, sent).await.expect("a head comes before the upstream answers").unwrap()
 }
 
-/// Reads the first piece, which must be a ping, and has the upstreams go on; gives the rest.
+/// Reads the first chunk, which must be a ping. Then releases the upstreams and returns the rest of the stream.
 async fn rest(mut response: Response, ping: &str, upstreams: &[&Upstream]) -> String {
     assert_eq!(response.status(), 200);
     assert!(response.headers()["content-type"].to_str().unwrap().starts_with("text/event-stream"));
@@ -53,7 +54,7 @@ async fn rest(mut response: Response, ping: &str, upstreams: &[&Upstream]) -> St
 }
 
 #[tokio::test]
-async fn a_client_hears_of_the_gateway_before_a_silent_upstream_answers() {
+async fn a_client_receives_keepalives_before_a_slow_upstream_responds() {
     let upstream = Upstream::start().await;
     upstream.set(Reply::tokens(2).held());
     let app = start(&[&upstream]).await;
@@ -64,9 +65,10 @@ async fn a_client_hears_of_the_gateway_before_a_silent_upstream_answers() {
 }
 
 #[tokio::test]
-async fn a_call_that_fails_after_the_head_is_made_again_elsewhere() {
-    let (one, other) = (Upstream::start().await, Upstream::start().await);
-    // Whichever is asked first fails.
+async fn a_failure_after_the_headers_are_sent_is_retried_on_another_target() {
+    let one = Upstream::start().await;
+    let other = Upstream::start().await;
+    // Whichever upstream is tried first fails.
     let app = start(&[&one, &other]).await;
     for (client, ping) in DIALECTS {
         for failing in [&one, &other] {
@@ -82,7 +84,7 @@ async fn a_call_that_fails_after_the_head_is_made_again_elsewhere() {
 }
 
 #[tokio::test]
-async fn a_failure_after_the_head_is_told_in_the_clients_dialect() {
+async fn a_failure_after_the_headers_are_sent_is_reported_in_the_client_dialect() {
     let upstream = Upstream::start().await;
     upstream.set(Reply::status(503).held());
     let app = start(&[&upstream]).await;

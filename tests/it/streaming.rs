@@ -1,5 +1,7 @@
-//! Streams, passed on and translated: each event goes on at once, in constant memory, and no faster than it is read; a client
-//! that goes closes its upstream.
+//! Tests passthrough and translated streams.
+//!
+//! Each event is forwarded immediately, in constant memory, and no faster than the client reads. A client that
+//! disconnects closes its upstream request.
 
 use crate::rig::{PATIENCE, app, report};
 use reqwest::{Method, Response};
@@ -8,7 +10,7 @@ use std::time::Duration;
 use support::clock::boot_us;
 use support::{Act, Reply, Script, TestApp};
 
-/// Pairs of client and upstream: one that passes, and translations of each kind.
+/// Pairs of client and upstream API formats: one passthrough, and translations for each format.
 const PAIRS: [(&str, &str); 5] = [
     ("openai", "openai"),
     ("openai", "anthropic"),
@@ -56,7 +58,7 @@ async fn open(app: &TestApp, client: &str, upstream: &str, tokens: u64) -> Respo
     app.client.request(Method::POST, &path).json(&body).send().await.unwrap().error_for_status().unwrap()
 }
 
-/// Reads until so many words came.
+/// Reads until `count` words have arrived. Returns false if the stream ends first.
 async fn words(response: &mut Response, count: usize) -> bool {
     let mut text = String::new();
     while text.matches("\"word ").count() < count {
@@ -69,7 +71,7 @@ async fn words(response: &mut Response, count: usize) -> bool {
 }
 
 #[tokio::test]
-async fn an_event_goes_on_while_the_next_one_is_not_there_yet() {
+async fn an_event_is_forwarded_before_the_next_one_arrives() {
     let app = start(Reply { act: Act::HangAfter { chunks: 1 }, ..Reply::tokens(9) }).await;
     for (client, upstream) in PAIRS {
         let mut response = open(&app, client, upstream, 50).await;
@@ -79,10 +81,10 @@ async fn an_event_goes_on_while_the_next_one_is_not_there_yet() {
 }
 
 #[tokio::test]
-async fn events_go_on_without_steps_of_nagle() {
+async fn events_are_forwarded_without_nagle_delays() {
     let app = start(Reply::tokens(30).chunk_delay(Duration::from_millis(10))).await;
     for (client, upstream) in PAIRS {
-        // 30 steps of 40 ms would take four times as long as the upstream takes.
+        // With Nagle's algorithm, 30 delays of 40 ms would take four times as long as the upstream does.
         let mut least = u64::MAX;
         for _ in 0..TRIES {
             let began = boot_us();
@@ -98,7 +100,7 @@ async fn events_go_on_without_steps_of_nagle() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_closes_its_upstream_at_once() {
+async fn a_client_disconnect_closes_the_upstream_immediately() {
     let app = start(Reply::tokens(10_000).chunk_delay(Duration::from_millis(5))).await;
     for (client, upstream) in PAIRS {
         let mut least = u64::MAX;
@@ -120,8 +122,8 @@ async fn a_client_that_goes_closes_its_upstream_at_once() {
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_read_stops_the_upstream() {
-    // Far more than sockets hold: some 60 MB.
+async fn a_client_that_does_not_read_applies_backpressure_to_the_upstream() {
+    // The response is about 60 MB, far more than the socket buffers can hold.
     let app = start(Reply::tokens(400_000)).await;
     for (client, upstream) in PAIRS {
         app.upstream.clear();
@@ -149,7 +151,7 @@ async fn a_long_stream_needs_no_more_memory_than_a_short_one() {
         }
         let grown = after[1].saturating_sub(after[0]);
         report(&format!("{client} {upstream}: {grown} kB"));
-        // The end of a response repeats its text: 500 kB, a few times over. The events are 15 MB and more.
+        // The end of a response repeats its 500 kB of text a few times. The events total 15 MB or more.
         assert!(grown < 12_000, "{client} {upstream}: {grown} kB");
     }
 }

@@ -1,4 +1,5 @@
-//! Suppliers of the marketplace, at the edges: whom it tries itself, whose answers are broken off, and who serves where none may be asked.
+//! Tests edge cases of marketplace suppliers: trials by the marketplace itself, interrupted responses, and which target
+//! serves when no supplier may be called.
 
 use crate::command::done;
 use crate::market::{Seller, asks, buyers, market, served, settled};
@@ -8,7 +9,7 @@ use std::time::Duration;
 use support::{MarketplaceProcess, Recorder, Reply};
 
 #[tokio::test]
-async fn a_supplier_is_tried_and_compared_with_the_reference_that_it_named() {
+async fn a_supplier_is_tested_against_its_declared_reference() {
     let market = market().await;
     let standard = Seller::beside(&market, "standard", 4.0, 8, "").await;
     let reference = standard.gateway.base_url();
@@ -27,7 +28,8 @@ async fn a_supplier_is_tried_and_compared_with_the_reference_that_it_named() {
     market.ask("POST", "/admin/credit", None, credit).await.unwrap();
     let is_compared = async |seller: &Seller| trials(seller).await["compared"].as_u64().is_some_and(|count| count >= 5);
     until(async || is_compared(&honest).await && is_compared(&greedy).await).await;
-    let (honest_ones, greedy_ones) = (trials(&honest).await, trials(&greedy).await);
+    let honest_ones = trials(&honest).await;
+    let greedy_ones = trials(&greedy).await;
     let count = |trials: &Value, field: &str| trials[field].as_u64().unwrap();
     assert_eq!(honest_ones["reference"], reference.as_str());
     assert_eq!(count(&honest_ones, "same_tool_calls"), count(&honest_ones, "compared"), "{honest_ones}");
@@ -36,14 +38,14 @@ async fn a_supplier_is_tried_and_compared_with_the_reference_that_it_named() {
     assert_eq!(count(&greedy_ones, "prompt_tokens") * 2, count(&greedy_ones, "reference_prompt_tokens") * 3);
     assert_eq!(of(&market, &honest).await["health"]["success_rate"], 1.0, "five trials count until buyers say more");
 
-    // They are paid for as anybody's.
+    // Trials are paid for like any other request.
     let paid = async || market.ask("GET", "/admin/books", None, Value::Null).await.unwrap();
     until(async || paid().await["commission_nano_usd"].as_u64().unwrap() > 0).await;
     let books = paid().await;
     assert_eq!((&books["sum_nano_usd"], &books["wrong_accounts"]), (&json!(0), &json!([])), "{books}");
 }
 
-/// What the marketplace shows of a seller's offer.
+/// Returns a seller's offer as the marketplace lists it.
 async fn of(market: &MarketplaceProcess, seller: &Seller) -> Value {
     let services = market.ask("GET", "/services", None, Value::Null).await.unwrap()["services"].clone();
     let endpoint = seller.gateway.base_url();
@@ -51,7 +53,7 @@ async fn of(market: &MarketplaceProcess, seller: &Seller) -> Value {
 }
 
 #[tokio::test]
-async fn an_answer_that_its_reader_broke_off_is_paid_for_as_far_as_it_was_read() {
+async fn a_response_interrupted_by_the_client_is_paid_for_as_far_as_it_was_read() {
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::beside(&market, "seller", 8.0, 8, "").await;
@@ -79,9 +81,9 @@ async fn an_answer_that_its_reader_broke_off_is_paid_for_as_far_as_it_was_read()
     }
 }
 
-/// P3-RATE-001 refuses what only suppliers have; a model's own targets go on.
+/// P3-RATE-001 rejects requests for models that only suppliers serve. A model's own targets keep serving.
 #[tokio::test]
-async fn what_else_serves_a_model_does_so_once_no_supplier_may_be_asked_today() {
+async fn other_targets_serve_a_model_once_the_daily_supplier_limit_is_reached() {
     let market = market().await;
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let seller = Seller::beside(&market, "seller", 8.0, 8, "").await;

@@ -1,4 +1,5 @@
-//! Keys of providers that are replaced while they serve: tried first, on all nodes at once, the one before behind them.
+//! Tests rotating provider API keys under traffic. A new key is tested first and applied on all nodes together, with
+//! the previous key as a fallback.
 
 use crate::command::{command, done, gateway, said};
 use crate::rig::{GATEWAYD, PATIENCE, app, until};
@@ -16,7 +17,7 @@ const ONE: &str = "sk-provider-one-0123456789";
 const TWO: &str = "sk-provider-two-0123456789";
 const BAD: &str = "sk-provider-bad-0123456789";
 
-/// A provider that answers holders of good keys only, and remembers with which keys it was asked to chat.
+/// A fake provider that accepts only valid keys, and records the key of each chat request.
 struct Provider {
     url: String,
     good: Arc<Mutex<BTreeSet<&'static str>>>,
@@ -29,7 +30,8 @@ impl Provider {
         let url = format!("http://{}/v1", listener.local_addr().unwrap());
         let good = Arc::new(Mutex::new(good.iter().copied().collect::<BTreeSet<_>>()));
         let seen = Arc::new(Mutex::new(Vec::new()));
-        let (keys, notes) = (good.clone(), seen.clone());
+        let keys = good.clone();
+        let notes = seen.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(answer(stream, keys.clone(), notes.clone()));
@@ -42,16 +44,18 @@ impl Provider {
         *self.good.lock().unwrap() = keys.iter().copied().collect();
     }
 
-    /// The keys of the calls since the last look.
+    /// Returns the keys of the requests received since the last call.
     fn asked_with(&self) -> Vec<String> {
         std::mem::take(&mut *self.seen.lock().unwrap())
     }
 }
 
-/// Answers one request, and closes.
+/// Responds to one request and closes the connection.
 async fn answer(stream: TcpStream, good: Arc<Mutex<BTreeSet<&'static str>>>, seen: Arc<Mutex<Vec<String>>>) {
     let mut stream = BufStream::new(stream);
-    let (mut first, mut key, mut length) = (String::new(), String::new(), 0);
+    let mut first = String::new();
+    let mut key = String::new();
+    let mut length = 0;
     stream.read_line(&mut first).await.unwrap();
     loop {
         let mut line = String::new();
@@ -88,9 +92,10 @@ async fn status(client: &GatewayClient) -> u16 {
     client.chat(&chat_body("m", "hello", 20)).await.unwrap().status
 }
 
-/// `gateway target key set` with a key at its input.
+/// Runs `gateway target key set` with `key` on its standard input.
 async fn set(node: &GatewayProcess, key: &str, args: &[&str]) -> Output {
-    let (endpoint, admin_key) = (node.base_url(), node.admin_key().unwrap());
+    let endpoint = node.base_url();
+    let admin_key = node.admin_key().unwrap();
     let args = [&["target", "key", "set", "m", "--endpoint", &endpoint, "--admin-key", &admin_key], args].concat();
     let mut running =
         command(&args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -98,14 +103,14 @@ async fn set(node: &GatewayProcess, key: &str, args: &[&str]) -> Output {
     tokio::time::timeout(PATIENCE, running.wait_with_output()).await.unwrap().unwrap()
 }
 
-/// The nodes that call `m` with the key that was set.
+/// Returns the IDs of the nodes that call `m` with the key that was set.
 fn nodes(keys: &Value) -> Vec<u64> {
     let nodes = keys["target_keys"][0]["nodes"].as_array().unwrap();
     nodes.iter().filter(|node| node["has_it"] == true).map(|node| node["id"].as_u64().unwrap()).collect()
 }
 
 #[tokio::test]
-async fn a_new_key_is_tried_and_then_on_all_nodes_at_once_and_on_those_that_come_back() {
+async fn a_new_key_is_tested_then_applied_on_all_nodes_including_returning_ones() {
     let provider = Provider::start(&[ONE, TWO]).await;
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3)
         .pool("m", |pool| pool.set("api_key", ONE))
@@ -122,7 +127,7 @@ async fn a_new_key_is_tried_and_then_on_all_nodes_at_once_and_on_those_that_come
     let refused = set(&cluster.nodes[0], BAD, &[]).await;
     assert_eq!(refused.status.code(), Some(1), "{}", said(&refused));
     assert!(
-        said(&refused).contains("the provider refuses it with status 401; nothing was changed"),
+        said(&refused).contains("rejected the API key for target \"m\" with status 401. No changes were saved."),
         "{}",
         said(&refused)
     );
@@ -138,7 +143,7 @@ async fn a_new_key_is_tried_and_then_on_all_nodes_at_once_and_on_those_that_come
     }
     assert_eq!(provider.asked_with(), [TWO; 2]);
 
-    // One comes back, and one has it from its own disk.
+    // Node 3 gets the key when it rejoins, and node 2 reloads the key from its own disk.
     cluster.restart(3).await.unwrap();
     cluster.restart(2).await.unwrap();
     for client in &cluster.clients[1..] {
@@ -176,7 +181,7 @@ async fn nobody_tells_a_key(client: &GatewayClient, nodes: &[GatewayProcess]) {
 }
 
 #[tokio::test]
-async fn the_key_before_serves_where_the_provider_refuses_the_new_one() {
+async fn the_previous_key_is_used_when_the_provider_rejects_the_new_one() {
     let provider = Provider::start(&[ONE, TWO]).await;
     let url = provider.url.clone();
     let mut app = app().pool("m", move |pool| pool.set("base_url", url).set("api_key", ONE)).start().await.unwrap();
@@ -185,12 +190,12 @@ async fn the_key_before_serves_where_the_provider_refuses_the_new_one() {
     assert_eq!(status(&app.client).await, 200);
     assert_eq!(provider.asked_with(), [TWO, ONE]);
     let log = app.gateway.log();
-    assert!(log.contains("requests go on with the one before"), "{log}");
+    assert!(log.contains("using the previous key"), "{log}");
     provider.takes(&[]);
     let refused = app.client.chat(&chat_body("m", "hello", 20)).await.unwrap();
     assert_eq!((refused.status, refused.error_code().as_str()), (502, "upstream_key_refused"));
 
-    // Once its hour is over it is nowhere.
+    // Once its hour has passed, the previous key is no longer stored anywhere.
     let file = app.gateway.data_dir().join("target-keys.json");
     app.gateway.kill9().await.unwrap();
     let text = std::fs::read_to_string(&file).unwrap();
@@ -207,7 +212,7 @@ async fn the_key_before_serves_where_the_provider_refuses_the_new_one() {
 }
 
 #[tokio::test]
-async fn a_good_key_closes_the_circuit_and_a_new_one_in_the_configuration_counts_again() {
+async fn a_valid_key_closes_the_circuit_and_a_newly_configured_key_takes_effect() {
     let provider = Provider::start(&[TWO]).await;
     let url = provider.url.clone();
     let app = app().pool("m", move |pool| pool.set("base_url", url).set("api_key", ONE));
@@ -219,7 +224,7 @@ async fn a_good_key_closes_the_circuit_and_a_new_one_in_the_configuration_counts
     assert_eq!(set(&app.gateway, TWO, &[]).await.status.code(), Some(0));
     assert_eq!(status(&app.client).await, 200);
 
-    // A restart changes nothing; a new key in the file does.
+    // A restart keeps the key that was set, but a new key in the configuration file replaces it.
     app.restart().await.unwrap();
     assert_eq!(status(&app.client).await, 200);
     provider.takes(&[BAD]);
@@ -230,15 +235,15 @@ async fn a_good_key_closes_the_circuit_and_a_new_one_in_the_configuration_counts
     assert_eq!(status(&app.client).await, 200);
     assert_eq!(provider.asked_with(), [BAD]);
     let listed = gateway(&app.gateway, &["target", "key", "list"]).await;
-    assert!(said(&listed).contains("its configuration has a new key since"), "{}", said(&listed));
+    assert!(said(&listed).contains("uses a newer key from its configuration file"), "{}", said(&listed));
 }
 
 #[tokio::test]
-async fn a_key_that_cannot_be_tested_is_taken_where_that_is_wanted() {
+async fn an_untestable_key_is_accepted_when_requested() {
     let app = app().pool("m", |pool| pool.set("base_url", "http://127.0.0.1:9/v1")).start().await.unwrap();
     let refused = set(&app.gateway, TWO, &[]).await;
     assert_eq!(refused.status.code(), Some(1));
-    assert!(said(&refused).contains("the provider cannot be reached"), "{}", said(&refused));
+    assert!(said(&refused).contains("the provider is unreachable"), "{}", said(&refused));
     let taken = set(&app.gateway, TWO, &["--untested"]).await;
-    assert!(taken.status.success() && said(&taken).contains("nobody asked the provider"), "{}", said(&taken));
+    assert!(taken.status.success() && said(&taken).contains("the test was skipped on request"), "{}", said(&taken));
 }

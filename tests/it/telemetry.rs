@@ -1,4 +1,4 @@
-//! What the makers of the gateway are told: nothing, unless an operator has agreed.
+//! Tests that no telemetry is sent to the gateway's developers unless an operator has opted in.
 
 use crate::command::{gateway, said};
 use crate::rig::{GATEWAYD, app, sized};
@@ -7,21 +7,21 @@ use std::time::Duration;
 use support::{ClusterBuilder, Hook};
 
 #[tokio::test]
-async fn p3_priv_001_with_defaults_or_without_consent_not_one_call_leaves() {
+async fn p3_priv_001_no_telemetry_is_sent_by_default_or_without_consent() {
     let hook = Hook::start(&[200]).await.unwrap();
     for (enabled, consent) in [(false, "1"), (true, ""), (true, "0")] {
         let app = app().pool("m", |pool| pool).set("telemetry.base_url", hook.url()).set("telemetry.enabled", enabled);
         let app = app.set("telemetry.consent", consent).start().await.unwrap();
         assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
         let shown = gateway(&app.gateway, &["telemetry", "show"]).await;
-        assert!(said(&shown).starts_with("Nothing is sent: "), "{}", said(&shown));
+        assert!(said(&shown).starts_with("Telemetry is off: "), "{}", said(&shown));
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
     assert_eq!(hook.calls().len(), 0);
 }
 
 #[tokio::test]
-async fn a_cluster_that_agreed_sends_one_report_which_is_what_is_shown() {
+async fn an_opted_in_cluster_sends_one_report_that_matches_the_preview() {
     let hook = Hook::start(&[200]).await.unwrap();
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("telemetry.enabled", true);
     let mut cluster =
@@ -38,7 +38,7 @@ async fn a_cluster_that_agreed_sends_one_report_which_is_what_is_shown() {
     assert_eq!(sent["nodes"], 3);
     let headers: Vec<&String> = calls[0].headers.keys().collect();
     assert_eq!(headers, ["accept", "content-length", "content-type", "host"], "and nothing says who sends");
-    // Another leader looks five seconds after it has taken over, and finds that it was sent.
+    // A new leader checks five seconds after its election, and finds that the report was already sent.
     let first = cluster.leader().await.unwrap();
     cluster.nodes[first - 1].kill9().await.unwrap();
     cluster.leader().await.unwrap();

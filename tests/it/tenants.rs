@@ -1,4 +1,4 @@
-//! Scenarios of what a key may use: its tokens per day, its requests per second, its permits. Tenants never wait.
+//! Tests per-key limits: tokens per day, requests per second and concurrency. Requests never queue for these limits.
 
 use crate::rig::{app, begin, client_with, idle, prompt_tokens, replies, row_of, sized, usage_rows};
 use serde_json::json;
@@ -15,7 +15,7 @@ fn assert_out_of_quota(reply: &ChatReply) {
 }
 
 #[tokio::test]
-async fn p0_tok_002_a_request_beyond_the_days_quota_is_refused_and_spends_nothing() {
+async fn p0_tok_002_a_request_over_the_daily_quota_is_rejected_and_spends_nothing() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
     let app = app.start().await.unwrap();
     let client = client_with(&app, json!({"name": "daily", "tokens_per_day": 1_000})).await;
@@ -27,21 +27,21 @@ async fn p0_tok_002_a_request_beyond_the_days_quota_is_refused_and_spends_nothin
     assert_out_of_quota(&client.chat(&sized("m", "x", 21)).await.unwrap());
     assert_eq!(app.upstream.stats().requests, 2);
 
-    // Nothing was spent by the refusals: the 20 are all there.
+    // The rejected requests spent nothing, so all 20 tokens remain.
     let last = client.chat(&sized("m", "x", 20)).await.unwrap();
     assert_eq!((last.status, last.header("x-tokligence-quota-remaining")), (200, "0"));
     let rows = usage_rows(&app.client, 3).await;
     let charged: u64 = rows.iter().map(|row| row["charged_tokens"].as_u64().unwrap()).sum();
     assert_eq!((rows.len(), charged), (3, 1_000));
-    // Another key is another day.
+    // Another key has a separate daily quota.
     assert_eq!(app.client.chat(&sized("m", "x", 30)).await.unwrap().status, 200);
 }
 
 #[tokio::test]
-async fn a_days_quota_gets_back_what_was_reserved_and_not_used() {
+async fn unused_reservations_are_refunded_to_the_daily_quota() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(3).prompt_tokens(7)).start().await.unwrap();
     let client = client_with(&app, json!({"name": "daily", "tokens_per_day": 1_000})).await;
-    // Each reserves 900 and uses 10, so that all pass, one after the other.
+    // Each request reserves 900 tokens but uses only 10, so all are admitted when sent one after another.
     for _ in 0..10 {
         let reply = client.chat(&sized("m", "x", 900)).await.unwrap();
         assert_eq!(reply.status, 200, "{}", reply.json());
@@ -52,10 +52,10 @@ async fn a_days_quota_gets_back_what_was_reserved_and_not_used() {
 }
 
 #[tokio::test]
-async fn p1_prot_002_a_key_of_10_rps_passes_its_burst_and_rate_and_the_rest_is_refused_at_once() {
+async fn p1_prot_002_a_10_rps_key_gets_its_burst_and_rate_and_the_excess_is_rejected() {
     let app = app().pool("m", |pool| pool.concurrent(100)).start().await.unwrap();
     let limited = client_with(&app, json!({"name": "ten", "rps": 10, "burst_requests": 10})).await;
-    // Connections and the other key are ready before the clock runs.
+    // Warm up the connections and the other key before timing starts.
     assert_eq!(app.client.chat(&sized("m", "warm", 100)).await.unwrap().status, 200);
     app.upstream.clear();
     let started = tokio::time::Instant::now();
@@ -71,13 +71,13 @@ async fn p1_prot_002_a_key_of_10_rps_passes_its_burst_and_rate_and_the_rest_is_r
         assert_eq!((reply.status, reply.error_code().as_str()), (429, "rate_limit_exceeded"), "{}", reply.json());
         assert_eq!((reply.queue_wait_ms(), reply.header("x-tokligence-queue-position")), (0.0, ""));
         assert!(reply.took() < Duration::from_millis(500), "{:?}", reply.took());
-        // A slot of ten each second is never more than 100 ms away.
+        // At ten requests per second, the next slot is never more than 100 ms away.
         assert!((1..=100).contains(&reply.header("retry-after-ms").parse::<u64>().unwrap()));
     }
     assert_eq!(app.upstream.stats().requests, passed.len() as u64);
     let metrics = app.client.metrics().await.unwrap();
     assert_eq!(metrics.sum("tokligence_admissions_total", &[("path", "queued")]), 0.0);
-    // Every other scope is untouched.
+    // No other scope is affected.
     let other = client_with(&app, json!({"name": "other", "rps": 10, "burst_requests": 10})).await;
     let ten = (0..10).map(|i| begin(&other, sized("m", &format!("other {i}"), 100), &[])).collect();
     assert!(crate::rig::replies(ten).await.iter().all(|reply| reply.status == 200));
@@ -85,7 +85,7 @@ async fn p1_prot_002_a_key_of_10_rps_passes_its_burst_and_rate_and_the_rest_is_r
 }
 
 #[tokio::test]
-async fn a_keys_own_permits_are_refused_at_once_and_come_back() {
+async fn a_keys_concurrency_limit_rejects_immediately_and_its_permits_are_released() {
     let app = app().pool("m", |pool| pool.concurrent(100)).script(Reply::tokens(1).held()).start().await.unwrap();
     let client = client_with(&app, json!({"name": "two", "concurrency": 2})).await;
     let two: Vec<_> = (0..2).map(|i| begin(&client, sized("m", &format!("{i}"), 100), &[])).collect();
@@ -104,7 +104,7 @@ async fn a_keys_own_permits_are_refused_at_once_and_come_back() {
 }
 
 #[tokio::test]
-async fn a_refusal_by_one_limit_spends_nothing_of_the_others() {
+async fn a_rejection_by_one_limit_consumes_nothing_from_the_others() {
     let app = app().pool("m", |pool| pool.tokens_per_sec(10).burst_tokens(1_000)).start().await.unwrap();
     let client = client_with(&app, json!({"name": "both", "rpm": 1, "burst_requests": 1, "tokens_per_day": 500})).await;
     assert_eq!(client.chat(&sized("m", "x", 100)).await.unwrap().status, 200);
@@ -112,14 +112,15 @@ async fn a_refusal_by_one_limit_spends_nothing_of_the_others() {
         let refused = client.chat(&sized("m", "x", 400)).await.unwrap();
         assert_eq!((refused.status, refused.error_code().as_str()), (429, "rate_limit_exceeded"));
     }
-    // 20 x 400 tokens would have emptied the pool, and this would wait for 85 s; but 900 of its 1000 are there still.
+    // Charging 20 x 400 tokens would have emptied the pool, and this request would wait 85 s. Instead, 900 of the 1,000
+    // tokens remain.
     let other = app.client.chat(&sized("m", "x", 850)).await.unwrap();
     assert_eq!(other.status, 200, "{}", other.json());
     assert!(other.queue_wait_ms() < 5_000.0, "{} ms", other.queue_wait_ms());
 }
 
 #[tokio::test]
-async fn a_revoked_key_is_refused_from_then_on_and_its_running_request_ends_well() {
+async fn a_revoked_key_is_rejected_but_its_running_request_completes() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(1).held()).start().await.unwrap();
     let client = client_with(&app, json!({"name": "short-lived"})).await;
     let running = begin(&client, sized("m", "running", 100), &[]);
@@ -134,9 +135,9 @@ async fn a_revoked_key_is_refused_from_then_on_and_its_running_request_ends_well
 }
 
 #[tokio::test]
-async fn of_200_parallel_calls_at_two_cents_a_budget_of_a_dollar_pays_for_50() {
+async fn a_one_dollar_budget_admits_50_of_200_parallel_two_cent_requests() {
     let app = app().pool("m", |pool| pool).script(Reply::default().prompt_tokens(prompt_tokens("x")));
-    // A hundred tokens are two cents.
+    // 100 tokens cost two cents.
     let price = 200_000_000;
     let app = app.set("prices.m.input_nano_usd_per_1k", price).set("prices.m.output_nano_usd_per_1k", price);
     let app = app.start().await.unwrap();

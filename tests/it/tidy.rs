@@ -1,66 +1,66 @@
-//! The house rules that a compiler does not check: layers, file sizes, module docs, clocks, paths.
+//! Checks the repository rules that the compiler does not: layering, file sizes, module docs, clocks and paths.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
-/// Lines of a file, its own tests aside, above which it must be split.
+/// The maximum number of lines in a file, excluding its inline tests. A longer file must be split.
 const LINES_MAX: usize = 600;
 
-/// Which of our crates each crate may build on.
+/// The workspace crates that each crate may depend on.
 const LAYERS: [(&str, &[&str]); 22] = [
     ("base", &[]),
     ("jobs", &["base"]),
     ("ledger", &[]),
     ("tokenizer", &[]),
-    ("escapes", &[]),
-    ("dialects", &["escapes", "tokenizer"]),
+    ("json_string", &[]),
+    ("dialects", &["json_string", "tokenizer"]),
     ("firewall", &[]),
     ("proto", &["ledger"]),
     ("raft", &["base", "jobs", "ledger", "proto"]),
-    ("trade", &[]),
+    ("market_protocol", &[]),
     ("net", &[]),
-    ("store", &["base", "dialects", "jobs", "ledger", "trade"]),
+    ("store", &["base", "dialects", "jobs", "ledger", "market_protocol"]),
     ("replay", &["ledger", "store"]),
-    ("engine", &["base", "dialects", "firewall", "jobs", "ledger", "net", "raft", "store", "trade"]),
+    ("engine", &["base", "dialects", "firewall", "jobs", "ledger", "net", "raft", "store", "market_protocol"]),
     ("api", &["base", "dialects", "engine", "firewall", "jobs", "ledger", "net", "proto", "raft", "store"]),
     ("batches", &["api", "base", "dialects", "engine", "jobs", "ledger", "raft", "store"]),
-    ("operator", &["base", "dialects", "engine", "firewall", "jobs", "ledger", "raft", "replay", "store"]),
+    ("admin", &["base", "dialects", "engine", "firewall", "jobs", "ledger", "net", "raft", "replay", "store"]),
     ("console", &["base", "store"]),
-    ("node", &["api", "base", "batches", "console", "engine", "jobs", "net", "operator", "raft", "store"]),
-    ("marketplace", &["base", "jobs", "net", "store", "trade"]),
-    ("tests/support", &[]),
+    ("node", &["api", "base", "batches", "console", "engine", "jobs", "net", "admin", "raft", "store"]),
+    ("marketplace", &["base", "jobs", "net", "store", "market_protocol"]),
+    ("support", &[]),
     ("jepsen", &[]),
 ];
 
-/// Which of our crates may use what comes from outside; anything else is free.
+/// The workspace crates that may use each of these external dependencies. Other dependencies are unrestricted.
 const OUTSIDE: [(&str, &[&str]); 12] = [
-    ("axum", &["api", "batches", "console", "engine", "marketplace", "operator", "tests/support"]),
-    ("reqwest", &["api", "engine", "net", "node", "operator", "store", "tests/support", "jepsen"]),
-    ("sqlx", &["api", "batches", "engine", "marketplace", "operator", "store"]),
+    ("axum", &["api", "batches", "console", "engine", "marketplace", "admin", "support"]),
+    ("reqwest", &["api", "engine", "net", "node", "admin", "store", "support", "jepsen"]),
+    ("sqlx", &["api", "batches", "engine", "marketplace", "admin", "store"]),
     ("redis", &["store"]),
     ("openraft", &["raft"]),
     ("sled", &["raft"]),
     ("tonic", &["proto", "raft"]),
     ("prost", &["proto"]),
     ("prometheus", &["engine", "raft", "store"]),
-    ("clap", &["node", "marketplace", "tests/support", "jepsen"]),
-    ("anyhow", &["node", "marketplace", "tests/support", "jepsen"]),
+    ("clap", &["node", "marketplace", "support", "jepsen"]),
+    ("anyhow", &["node", "marketplace", "support", "jepsen"]),
     ("tracing-subscriber", &["node", "marketplace"]),
 ];
 
-/// Written by `make proto`.
+/// The folder that `make proto` generates.
 const GENERATED: &str = "proto/src/messages/";
 
-/// The ledger is pure; this list is the proof.
+/// The only dependencies that the ledger may have. This list proves that the ledger is pure.
 const LEDGER_USES: [&str; 2] = ["serde", "thiserror"];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Every text file of the repository with its path from the root.
+/// Returns the root-relative path and the text of every repository file whose name has one of the `endings`.
 pub(crate) fn files(endings: &[&str]) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut folders = vec![root()];
@@ -96,20 +96,31 @@ fn dependencies(manifest: &Table, section: &str) -> BTreeSet<String> {
     table.into_iter().flat_map(|table| table.keys().cloned()).collect()
 }
 
-#[test]
-fn every_crate_stands_in_a_layer() {
+/// Returns the manifest of a workspace crate, given its name in [`LAYERS`].
+fn crate_manifest(name: &str) -> Table {
     let workspace = manifest("");
-    let members: BTreeSet<_> =
-        workspace["workspace"]["members"].as_array().unwrap().iter().map(|member| member.as_str().unwrap()).collect();
-    assert_eq!(members, LAYERS.iter().map(|(name, _)| *name).collect());
+    let dependency = workspace["workspace"]["dependencies"].get(name);
+    let fallback = if name == "marketplace" { "services/marketplace" } else { name };
+    manifest(dependency.map_or(fallback, |dependency| dependency["path"].as_str().unwrap()))
 }
 
 #[test]
-fn a_crate_builds_only_on_the_layers_below_it() {
+fn every_crate_belongs_to_a_layer() {
+    let workspace = manifest("");
+    let excluded = workspace["workspace"]["exclude"].as_array().unwrap();
+    let is_member = |path: &str| !excluded.iter().any(|folder| path.starts_with(folder.as_str().unwrap()));
+    let package = |manifest: &Table| manifest["package"]["name"].as_str().unwrap().to_owned();
+    let members = files(&["Cargo.toml"]).into_iter().filter(|(path, _)| path != "Cargo.toml" && is_member(path));
+    let members: BTreeSet<_> = members.map(|(_, text)| package(&text.parse().unwrap())).collect();
+    assert_eq!(members, LAYERS.iter().map(|(name, _)| package(&crate_manifest(name))).collect());
+}
+
+#[test]
+fn a_crate_depends_only_on_lower_layers() {
     let ours: BTreeSet<_> = LAYERS.iter().map(|(name, _)| *name).collect();
     let mut problems = Vec::new();
     for (folder, below) in LAYERS {
-        for dependency in dependencies(&manifest(folder), "dependencies") {
+        for dependency in dependencies(&crate_manifest(folder), "dependencies") {
             if ours.contains(dependency.as_str()) && !below.contains(&dependency.as_str()) {
                 problems.push(format!("{folder} must not build on {dependency}"));
             }
@@ -119,10 +130,10 @@ fn a_crate_builds_only_on_the_layers_below_it() {
 }
 
 #[test]
-fn what_comes_from_outside_stays_in_its_crates() {
+fn external_dependencies_stay_in_their_designated_crates() {
     let mut problems = Vec::new();
     for (folder, _) in LAYERS {
-        let manifest = manifest(folder);
+        let manifest = crate_manifest(folder);
         for dependency in dependencies(&manifest, "dependencies") {
             let allowed = OUTSIDE.iter().find(|(name, _)| *name == dependency).map(|(_, allowed)| *allowed);
             if allowed.is_some_and(|allowed| !allowed.contains(&folder)) {
@@ -130,7 +141,7 @@ fn what_comes_from_outside_stays_in_its_crates() {
             }
         }
     }
-    let ledger = dependencies(&manifest("ledger"), "dependencies");
+    let ledger = dependencies(&crate_manifest("ledger"), "dependencies");
     if ledger.iter().any(|dependency| !LEDGER_USES.contains(&dependency.as_str())) {
         problems.push(format!("the ledger is pure and uses {LEDGER_USES:?} only, not {ledger:?}"));
     }
@@ -158,7 +169,7 @@ pub(crate) fn is_test(path: &str) -> bool {
 }
 
 #[test]
-fn every_file_says_what_it_is() {
+fn every_file_has_a_module_doc() {
     let silent = files(&[".rs"]).into_iter().filter(|(_, text)| !text.starts_with("//! "));
     let problems: Vec<_> = silent.map(|(path, _)| format!("{path} must begin with `//! ` and what it is")).collect();
     check(&problems);
@@ -166,20 +177,21 @@ fn every_file_says_what_it_is() {
 
 #[test]
 fn clocks_are_read_in_one_place() {
-    // Timers are tokio's, and so are the deadlines that they wait for.
+    // Timers come from tokio, so their deadlines may use tokio's `Instant`.
     let std_instant =
         ["use std::time::Instant", "std::time::{Instant", "Duration, Instant}", "std::time::Instant::now"];
     let reads = ["SystemTime::now", "clock_gettime(", "::now_utc(", "UtcDateTime::now(", "::now_local("];
     let mut problems = Vec::new();
     for (path, text) in files(&[".rs"]) {
-        // The harness imports nothing of ours, hence reads the clock by itself, in one place too.
-        if path == "base/src/clock.rs" || path == "jepsen/src/clock.rs" || path.starts_with("tests/") {
+        // The harness imports no workspace crate, so it reads the clock itself, also in a single place.
+        if path == "crates/platform/base/src/clock.rs" || path == "jepsen/src/clock.rs" || path.starts_with("tests/") {
             continue;
         }
         for (number, line) in text.lines().enumerate() {
             let of_std = std_instant.iter().any(|read| line.contains(read)) && !line.contains("tokio::time");
             if of_std || reads.iter().any(|read| line.contains(read)) {
-                problems.push(format!("{path}:{}: reads a clock; only base/src/clock.rs does", number + 1));
+                problems
+                    .push(format!("{path}:{}: reads a clock; only crates/platform/base/src/clock.rs does", number + 1));
             }
         }
     }
@@ -187,13 +199,13 @@ fn clocks_are_read_in_one_place() {
 }
 
 #[test]
-fn what_is_shipped_cannot_be_broken_on_purpose() {
+fn release_builds_contain_no_fault_injection() {
     let mark = concat!("GATEWAYD_", "SABOTAGE");
     let program = fs::read(crate::rig::GATEWAYD).unwrap();
     assert!(program.windows(9).any(|bytes| bytes == b"gatewayd:"), "the program does not hold what it prints");
     assert!(!program.windows(mark.len()).any(|bytes| bytes == mark.as_bytes()), "this is a test build");
     let by_default = LAYERS.iter().filter(|(folder, _)| {
-        let features = manifest(folder).get("features").and_then(Value::as_table).cloned().unwrap_or_default();
+        let features = crate_manifest(folder).get("features").and_then(Value::as_table).cloned().unwrap_or_default();
         features.contains_key("default")
     });
     check(&by_default.map(|(folder, _)| format!("{folder} has default features")).collect::<Vec<_>>());
@@ -207,7 +219,7 @@ fn no_test_is_ignored() {
 }
 
 #[test]
-fn nothing_names_a_place_on_somebodys_machine() {
+fn no_file_contains_a_machine_specific_path() {
     let places = [concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/Us", "ers/"), concat!("/wo", "rk/")];
     let mut problems = Vec::new();
     for (path, text) in files(&[".rs", ".toml", ".md", ".sh", ".sql", ".in", ".awk", "Makefile", "run"]) {
@@ -220,9 +232,10 @@ fn nothing_names_a_place_on_somebodys_machine() {
     check(&problems);
 }
 
-/// Every line of the log says in `target` where it is from. A field of that name would stand beside it, which many readers refuse.
+/// Every log line has its origin in `target`. A field of the same name would be a duplicate key, which many parsers
+/// reject.
 #[test]
-fn no_line_of_the_log_has_target_twice() {
+fn no_log_line_has_a_duplicate_target_field() {
     let mut problems = Vec::new();
     for (name, text) in files(&[".rs"]).into_iter().filter(|(name, _)| !name.starts_with("tests/")) {
         for call in text.split("tracing::").skip(1) {

@@ -1,4 +1,5 @@
-//! Rules by time on real nodes: limits, weights and priorities of the hour, over a cluster, a restart, and what was set by hand.
+//! Tests time rules on real nodes: scheduled limits, weights and priorities, across a cluster, a restart and manual
+//! overrides.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{GATEWAYD, app, sized, until};
@@ -9,13 +10,13 @@ use support::{Cluster, ClusterBuilder, GatewayClient, GatewayProcess, WallClock,
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// The time of the day in UTC, so many hours from now.
+/// Returns the UTC time of day that is `hours` from now.
 fn in_hours(hours: u64) -> String {
     let minutes = clock::wall_us() / 60_000_000 + 60 * hours;
     format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60)
 }
 
-/// Requests a minute of the pool `m`, as a node has them.
+/// Returns the requests-per-minute limit of the pool `m`, as a node sees it.
 async fn rpm(client: &GatewayClient) -> u64 {
     let (_, pools) = client.admin(Method::GET, "/pools?stale=true", None).await.unwrap();
     pools["pools"].as_array().unwrap().iter().find(|pool| pool["model"] == "m").unwrap()["limits"]["rpm"]
@@ -28,7 +29,7 @@ async fn status(client: &GatewayClient) -> u16 {
 }
 
 #[tokio::test]
-async fn a_rule_of_the_file_changes_limits_for_its_hours_also_over_a_restart() {
+async fn a_configured_schedule_changes_limits_during_its_hours_and_across_a_restart() {
     let wall = WallClock::new().unwrap();
     let set = toml::toml! {
         lines = [
@@ -65,7 +66,7 @@ async fn a_rule_of_the_file_changes_limits_for_its_hours_also_over_a_restart() {
     until(async || status(&app.client).await == 429).await;
     let pool = &done(&app.gateway, &["pool", "list"]).await["pools"][0];
     assert_eq!((&pool["set_by"], &pool["in_file"]), (&json!({"requests": "time rule night"}), &Value::Null));
-    // It starts in the middle of the night, and again when that is over.
+    // The node restarts in the middle of the night, and again after the night is over.
     app.restart().await.unwrap();
     until(async || share(&app).await == json!(75.0)).await;
     assert_eq!((rpm(&app.client).await, status(&app.client).await), (600, 429));
@@ -77,13 +78,14 @@ async fn a_rule_of_the_file_changes_limits_for_its_hours_also_over_a_restart() {
 }
 
 #[tokio::test]
-async fn what_is_set_by_hand_holds_until_the_next_edge_or_is_kept() {
+async fn a_manual_override_lasts_until_the_next_transition_unless_kept() {
     let wall = WallClock::new().unwrap();
     let app = app().pool("m", |pool| pool.set("max_rpm", 60));
     let app = wall.env().iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap();
     let node = &app.gateway;
     let set = |from: u64, to: u64, rpm: &'static str| async move {
-        let (from, to) = (in_hours(from), in_hours(to));
+        let from = in_hours(from);
+        let to = in_hours(to);
         done(node, &["time-rule", "set", "now", "--from", &from, "--to", &to, "--set", rpm]).await
     };
     let rule = set(0, 2, "m.max_rpm=600").await;
@@ -98,22 +100,22 @@ async fn what_is_set_by_hand_holds_until_the_next_edge_or_is_kept() {
     until(async || done(node, &["time-rule", "list"]).await[0]["in_force"] == true).await;
     assert_eq!((rpm(&app.client).await, from().await), (200, json!("command, kept")));
 
-    // A key's limit that is set by hand holds at once, too.
+    // A key limit that is set manually also applies immediately.
     done(node, &["time-rule", "set", "now", "--set", "key:test.rpm=1", "--set", "key:test.burst_requests=1"]).await;
     until(async || status(&app.client).await == 429).await;
     done(node, &["key", "update", "test", "--rpm", "6000"]).await;
     for _ in 0..5 {
-        // The rule would let one pass in a minute.
+        // The rule would admit only one request per minute.
         until(async || status(&app.client).await == 200).await;
     }
     let audit = app.client.admin(Method::GET, "/audit", None).await.unwrap().1;
     assert!(audit["events"].as_array().unwrap().iter().any(|event| event["action"] == "time_rule.set"), "{audit}");
 
     for (args, code, says) in [
-        (&["time-rule", "set", "now", "--set", "n.max_rpm=5"][..], 1, "no pool of the configuration is called `n`"),
-        (&["time-rule", "set", "now", "--set", "key:nobody.rpm=5"], 1, "there is no key `nobody`: make it first"),
-        (&["time-rule", "set", "new", "--set", "m.max_rpm=5"], 1, "from: "),
-        (&["time-rule", "remove", "old"], 1, "rule by time not found"),
+        (&["time-rule", "set", "now", "--set", "n.max_rpm=5"][..], 1, "model \"n\" is not configured"),
+        (&["time-rule", "set", "now", "--set", "key:nobody.rpm=5"], 1, "There is no key named \"nobody\". Create it"),
+        (&["time-rule", "set", "new", "--set", "m.max_rpm=5"], 1, "`from`"),
+        (&["time-rule", "remove", "old"], 1, "Schedule \"old\" was not found"),
     ] {
         let ran = gateway(node, args).await;
         assert_eq!(ran.status.code(), Some(code), "{args:?}: {}", said(&ran));
@@ -133,14 +135,15 @@ async fn three(clocks: [&WallClock; 3]) -> Cluster {
     cluster
 }
 
-/// What a node's own log says that the pool had at an index.
+/// Returns the pool's requests-per-minute limit at `index`, according to the node's own log.
 async fn rpm_at(node: &GatewayProcess, index: u64) -> Value {
     done(node, &["events", "at", &index.to_string()]).await["pools"][0]["limits"]["rpm"].clone()
 }
 
 #[tokio::test]
-async fn three_nodes_change_at_one_index_once_two_clocks_show_it_also_after_a_time_without_a_leader() {
-    let (wall, wrong) = (WallClock::new().unwrap(), WallClock::new().unwrap());
+async fn three_nodes_switch_at_one_index_when_two_clocks_agree_even_after_leader_loss() {
+    let wall = WallClock::new().unwrap();
+    let wrong = WallClock::new().unwrap();
     let mut cluster = three([&wall, &wall, &wrong]).await;
     let night = ["time-rule", "set", "night", "--from", &in_hours(2), "--to", &in_hours(4), "--set", "m.max_rpm=600"];
     done(&cluster.nodes[0], &night).await;
@@ -173,7 +176,7 @@ async fn three_nodes_change_at_one_index_once_two_clocks_show_it_also_after_a_ti
     }
     assert!(edges.len() == 3 && edges.iter().all(|index| *index == edges[0]), "{edges:?}");
 
-    // The night ends while nobody leads.
+    // The night ends while the cluster has no leader.
     for node in &mut cluster.nodes[1..] {
         node.kill9().await.unwrap();
     }

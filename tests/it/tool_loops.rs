@@ -1,4 +1,5 @@
-//! A model that makes the same call again and again: told in a header, then refused, where that is turned on.
+//! Tests the detection of a model that repeats the same tool call. When detection is enabled, the loop is first
+//! reported in a header and then rejected.
 
 use crate::rig::app;
 use reqwest::Method;
@@ -23,7 +24,7 @@ async fn calls(app: &TestApp, model: &str, times: usize) -> ChatReply {
 }
 
 #[tokio::test]
-async fn a_call_made_three_times_is_warned_of_and_one_made_five_times_refused() {
+async fn a_tool_call_gets_a_warning_the_third_time_and_is_rejected_the_fifth_time() {
     let app = start(true).await;
     for model in ["m", "a"] {
         for (times, status, header) in [(2, 200, ""), (3, 200, "3"), (4, 200, "4"), (5, 400, "")] {
@@ -39,7 +40,7 @@ async fn a_call_made_three_times_is_warned_of_and_one_made_five_times_refused() 
 }
 
 #[tokio::test]
-async fn nobody_looks_for_loops_unless_told_to() {
+async fn loop_detection_is_off_by_default() {
     let app = start(false).await;
     let reply = calls(&app, "m", 9).await;
     assert_eq!((reply.status, reply.header("x-tokligence-tool-loop")), (200, ""));

@@ -1,12 +1,12 @@
-//! A replay of traffic that wants far more than the limits allow: they hold over every interval, nothing is lost, and
-//! the more urgent go first.
+//! Replays traffic that far exceeds the limits. The limits must hold over every interval, no request may be lost, and
+//! higher priorities must go first.
 
 use crate::rig::{PATIENCE, Pending, app, begin, idle, replies, report};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
-use support::curve::{Curve, Event};
+use support::arrival_curve::{Curve, Event};
 use support::{Call, ChatReply, Pool, Reply, TestApp, clock};
 
 const REQUESTS: u64 = 300;
@@ -17,11 +17,13 @@ const RPS: u64 = 48;
 const BURST_REQUESTS: u64 = 20;
 const PERMITS: u64 = 6;
 
-/// What [`support::clock`] and the wall may disagree by in one test, and the rounding of a header.
+/// The allowance for drift between [`support::clock`] and the wall clock during one test, plus the rounding of a
+/// header.
 const CLOCK_ERROR_US: u64 = 2_000;
 
-/// How long the more urgent of two requests may be passed: the leader decides in batches, and a loaded machine is slow
-/// to tell both of its word.
+/// The longest tolerated priority inversion between two requests.
+///
+/// The leader decides in batches, and a loaded machine is slow to deliver the decision to both requests.
 const INVERSION_US_MAX: i64 = 100_000;
 
 /// One request of the trace.
@@ -31,7 +33,7 @@ struct Arrival {
     output_tokens: u64,
 }
 
-/// A trace in the format of the Azure LLM inference traces, three seconds long: always the same.
+/// Generates a deterministic three-second trace in the format of the Azure LLM inference traces.
 fn trace() -> String {
     let mut state = 20_231_116_u64;
     let mut below = |bound: u64| {
@@ -41,7 +43,8 @@ fn trace() -> String {
     let mut text = "TIMESTAMP,ContextTokens,GeneratedTokens\n".to_owned();
     for i in 0..REQUESTS {
         let at_ms = 46_680 + i * 3_000 / REQUESTS + below(10);
-        let (prompt, output) = (20 + below(200), 10 + below(90));
+        let prompt = 20 + below(200);
+        let output = 10 + below(90);
         text += &format!("2023-11-16 18:15:{:02}.{:03}0000,{prompt},{output}\n", at_ms / 1_000, at_ms % 1_000);
     }
     text
@@ -61,7 +64,7 @@ fn parse(text: &str) -> Vec<Arrival> {
     text.lines().skip(1).map(arrival).collect()
 }
 
-/// One pool of all three limits, strict, without aging, each answer 50 ms long.
+/// Starts a gateway with one pool that has all three limits, strict priorities and no aging. Each response takes 50 ms.
 async fn limited() -> TestApp {
     let pool = |pool: Pool| {
         let pool = pool.tokens_per_sec(TOKENS_PER_SEC as u32).burst_tokens(BURST_TOKENS as u32);
@@ -72,7 +75,7 @@ async fn limited() -> TestApp {
     app.script(Reply::default().spread(Duration::from_millis(50), 10)).start().await.unwrap()
 }
 
-/// Sends each request when it is due. What it reserves is twice of what it will use, and more.
+/// Sends each request at its scheduled time. A request reserves its input and twice the output that it will use.
 async fn replay(app: &TestApp, trace: &[Arrival]) -> Vec<Pending> {
     let began = tokio::time::Instant::now();
     let mut pending = Vec::new();
@@ -90,7 +93,7 @@ async fn replay(app: &TestApp, trace: &[Arrival]) -> Vec<Pending> {
     pending
 }
 
-/// Checks that no interval of arrivals at the upstream held more than the limits allow.
+/// Asserts that arrivals at the upstream did not exceed the limits in any interval.
 fn assert_limits_held(app: &TestApp, slack: Duration) {
     let calls = app.upstream.calls();
     let used = |call: &Call| call.prompt_tokens.zip(call.completion_tokens).map(|(p, c)| (p + c).unsigned_abs());
@@ -99,12 +102,12 @@ fn assert_limits_held(app: &TestApp, slack: Duration) {
     Curve::per_sec(TOKENS_PER_SEC, BURST_TOKENS).slack(slack).check(&tokens).unwrap();
     Curve::per_sec(RPS, BURST_REQUESTS).slack(slack).check(&requests).unwrap();
     assert!(app.upstream.stats().peak_in_flight <= PERMITS, "{:?}", app.upstream.stats());
-    // The limits were what held it back: without any, all would have come in three seconds.
+    // The limits must have slowed the traffic. Without them, all requests would have arrived within three seconds.
     let span = calls.last().unwrap().arrived_us - calls[0].arrived_us;
     assert!(span > 4_000_000, "{span} us");
 }
 
-/// A request as its reply tells of it. Units: microseconds of the boot clock.
+/// The timing of a request, as reported by its response. Times are microseconds on the boot clock.
 struct Served {
     priority: usize,
     came_us: i64,
@@ -122,7 +125,8 @@ fn served(replies: &[ChatReply]) -> Vec<Served> {
     replies.iter().enumerate().map(one).collect()
 }
 
-/// The longest that a request waited on after a less urgent one was admitted that it had waited beside.
+/// Returns the longest time that a request kept waiting after a lower-priority request, queued at the same time, was
+/// admitted.
 fn worst_inversion_us(served: &[Served]) -> i64 {
     let mut worst = 0;
     for passed in served {
@@ -162,10 +166,11 @@ async fn a_replayed_trace_keeps_every_limit_loses_nothing_and_serves_the_urgent_
 }
 
 #[tokio::test]
-async fn gateway_bench_replays_a_trace_and_every_request_is_answered() {
+async fn gateway_bench_replays_a_trace_and_every_request_gets_a_response() {
     let app = limited().await;
     let dir = tempfile::tempdir().unwrap();
-    let (file, csv) = (dir.path().join("trace.csv"), dir.path().join("out.csv"));
+    let file = dir.path().join("trace.csv");
+    let csv = dir.path().join("out.csv");
     std::fs::write(&file, trace()).unwrap();
     let summary = bench(&app, &["--trace", path(&file), "--token-text", "a", "--csv", path(&csv)]).await;
     assert_eq!((&summary["requests"], &summary["ok"]), (&json!(REQUESTS), &json!(REQUESTS)), "{summary}");
@@ -180,7 +185,7 @@ fn path(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// Runs `gateway bench` and gives its summary.
+/// Runs `gateway bench` and returns its summary.
 async fn bench(app: &TestApp, args: &[&str]) -> Value {
     let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_gateway"));
     command.args(["--endpoint", &app.gateway.base_url(), "--output", "json", "bench", "--quiet", "--model", "m"]);

@@ -1,4 +1,5 @@
-//! Traces: what a collector gets of a request, what goes on to the upstream, and that nobody waits for a collector that is gone.
+//! Tests tracing: the spans that a collector receives, what is propagated to the upstream, and that an unavailable
+//! collector delays nothing.
 
 use crate::rig::{PATIENCE, app, sized};
 use serde_json::{Value, json};
@@ -6,7 +7,7 @@ use support::{Hook, Reply};
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
-/// Every span that came, by its name.
+/// Waits until the collector has received `count` spans, and returns all of them.
 pub(crate) async fn spans(hook: &Hook, count: usize) -> Vec<Value> {
     let read = async {
         loop {
@@ -24,7 +25,7 @@ pub(crate) async fn spans(hook: &Hook, count: usize) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn a_request_is_one_span_with_its_queue_its_call_and_its_stream_below_it() {
+async fn a_request_is_one_span_with_queue_call_and_stream_child_spans() {
     let hook = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).set("traces.endpoint", hook.url()).script(Reply::tokens(7));
     let app = app.start().await.unwrap();
@@ -34,7 +35,8 @@ async fn a_request_is_one_span_with_its_queue_its_call_and_its_stream_below_it()
     assert_eq!(app.client.chat_with(&body, &[("traceparent", &header)]).await.unwrap().status, 200);
     let all = spans(&hook, 4).await;
     let of = |name: &str| all.iter().find(|span| span["name"] == name).unwrap_or_else(|| panic!("{name}: {all:?}"));
-    let (request, call) = (of("request m"), of("chat m"));
+    let request = of("request m");
+    let call = of("chat m");
     assert_eq!(request["parentSpanId"], "00f067aa0ba902b7");
     assert_eq!([&of("queue")["parentSpanId"], &call["parentSpanId"]], [&request["spanId"]; 2]);
     assert_eq!(of("stream")["parentSpanId"], call["spanId"]);
@@ -47,7 +49,7 @@ async fn a_request_is_one_span_with_its_queue_its_call_and_its_stream_below_it()
 }
 
 #[tokio::test]
-async fn what_was_said_is_told_where_that_is_asked_for() {
+async fn message_content_is_traced_when_enabled() {
     let hook = Hook::start(&[]).await.unwrap();
     let app = app().pool("m", |pool| pool).set("traces.endpoint", hook.url()).set("traces.content", true);
     let app = app.script(Reply::tokens(3).text("hello \"you\"")).start().await.unwrap();
@@ -74,7 +76,7 @@ async fn what_was_said_is_told_where_that_is_asked_for() {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_a_collector_that_is_gone() {
+async fn an_unavailable_collector_delays_no_request() {
     let app = app().pool("m", |pool| pool).set("traces.endpoint", "http://127.0.0.1:9").start().await.unwrap();
     for _ in 0..20 {
         assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);

@@ -1,4 +1,5 @@
-//! The uncontended path: requests far below every limit are decided on the node, and the log does not grow with them.
+//! Tests the uncontended path. Requests that are far below every limit are admitted locally on the node, and do not
+//! grow the log.
 
 use crate::rig::{app, report, sized};
 use reqwest::Method;
@@ -8,7 +9,7 @@ const REQUESTS: u64 = 10_000;
 const CLIENTS: u64 = 16;
 const WARM: u64 = 200;
 
-/// So many requests, by all clients together, one after the other each.
+/// Sends `requests` requests in total, split among the clients. Each client sends its requests sequentially.
 async fn load(client: &GatewayClient, requests: u64) {
     let one = |client: GatewayClient| async move {
         for _ in 0..requests / CLIENTS {
@@ -36,13 +37,15 @@ fn admitted(metrics: &Metrics, path: &str) -> f64 {
 async fn ten_thousand_uncontended_requests_are_admitted_locally_and_add_few_log_entries() {
     let far = |pool: support::Pool| pool.tokens_per_sec(100_000_000).rps(1_000_000).concurrent(10_000);
     let app = app().pool("m", move |pool| far(pool).set("dialect", "loopback")).lean().start().await.unwrap();
-    // The node learns what it needs.
+    // Warm up, so that the node learns its demand.
     load(&app.client, WARM).await;
-    let (before, index) = (app.client.metrics().await.unwrap(), applied(&app).await);
+    let before = app.client.metrics().await.unwrap();
+    let index = applied(&app).await;
     let began_us = support::clock::boot_us();
     load(&app.client, REQUESTS).await;
     let took = support::clock::since(began_us);
-    let (after, entries) = (app.client.metrics().await.unwrap(), applied(&app).await - index);
+    let after = app.client.metrics().await.unwrap();
+    let entries = applied(&app).await - index;
     let [local, direct, queued] = ["local", "direct", "queued"].map(|p| admitted(&after, p) - admitted(&before, p));
     let shown = format!("{entries} log entries in {took:?}; {local} local, {direct} direct, {queued} queued");
     report(&format!("green mode: {shown}"));

@@ -1,4 +1,7 @@
-//! Targets that take requests and answer none, and those that are slow: who is told, and where requests go meanwhile. The upstreams count.
+//! Tests targets that accept requests but never respond, and targets that are slow.
+//!
+//! The tests check how such a target is reported, and use the upstreams' request counts to check where requests go in
+//! the meantime.
 
 use crate::command::{gateway, said};
 use crate::doctor::says_first;
@@ -11,13 +14,15 @@ use support::{Reply, TestApp, TestAppBuilder, Upstream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use toml::Value;
 
-/// A gateway whose targets are taken for silent soon. No circuit opens, which would hide who is left alone for his silence.
+/// Configures a gateway that soon considers a target unresponsive.
+///
+/// The circuit breaker is disabled, because it would hide which target is avoided for being unresponsive.
 fn app_of(targets: Vec<Value>, silent_ms: i64) -> TestAppBuilder {
     let app = app().pool("m", move |pool| pool.set("targets", targets));
     app.set("circuit.silent_ms", silent_ms).set("circuit.failures", 0).set("upstream.cancel_grace_ms", 10)
 }
 
-/// Both targets have answered, and then one gets requests that it never answers.
+/// Lets both targets respond, then makes `silent` hang and returns the requests that are stuck there.
 async fn four_wait_at(app: &TestApp, silent: &Upstream) -> Vec<Pending> {
     for _ in 0..8 {
         assert_eq!(app.client.chat(&hello()).await.unwrap().status, 200);
@@ -29,17 +34,20 @@ async fn four_wait_at(app: &TestApp, silent: &Upstream) -> Vec<Pending> {
 }
 
 #[tokio::test]
-async fn a_target_that_answers_nobody_is_named_and_tried_by_one_request_at_a_time_until_it_answers() {
+async fn an_unresponsive_target_is_reported_and_probed_serially_until_it_responds() {
     let (a, b) = a_and_b(Reply::tokens(1), Reply::tokens(1)).await;
     let app = app_of(vec![target("a", &a, 1), target("b", &b, 1)], 2_000).start().await.unwrap();
     let stuck = four_wait_at(&app, &a).await;
     let found = says_first(&app.gateway, "provider_silent").await;
     let text = found.to_string();
-    assert!(text.contains("the provider a accepts requests but has not responded for "), "{text}");
-    assert!(text.contains("requests waiting: 4") && text.contains("new requests for m go to other targets"), "{text}");
+    assert!(text.contains(r#"Target \"a\" accepts requests but has not responded for "#), "{text}");
+    assert!(
+        text.contains("requests waiting: 4") && text.contains(r#"New requests for \"m\" go to other targets"#),
+        "{text}"
+    );
     assert_eq!(found["severity"], "warning", "{text}");
 
-    // One request tries it, for two thirds of a second, and is served by the other target then.
+    // One request probes the target for two thirds of a second, and is then served by the other target.
     let before = a.stats().requests;
     let asked = (0..20).map(|_| begin(&app.client, hello(), &[])).collect();
     for reply in replies(asked).await {
@@ -47,7 +55,7 @@ async fn a_target_that_answers_nobody_is_named_and_tried_by_one_request_at_a_tim
     }
     assert_eq!(a.stats().requests - before, 1, "others were sent there, too");
 
-    // Those that it has forgotten wait on; new ones are answered, and that is enough.
+    // The stuck requests keep waiting. The target responds to new requests, which is enough for it to recover.
     a.set(Reply::tokens(1));
     let back = async { while provider(&app.client.chat(&hello()).await.unwrap()) != to(200, "a") {} };
     tokio::time::timeout(Duration::from_secs(2), back).await.expect("a target that answers again gets requests");
@@ -56,14 +64,17 @@ async fn a_target_that_answers_nobody_is_named_and_tried_by_one_request_at_a_tim
 }
 
 #[tokio::test]
-async fn the_only_target_of_a_model_is_named_and_never_shut() {
+async fn a_models_only_target_is_reported_but_never_disabled() {
     let app = app().pool("m", |pool| pool).set("circuit.silent_ms", 200).start().await.unwrap();
     assert_eq!(app.client.chat(&hello()).await.unwrap().status, 200);
     app.upstream.set(Reply::tokens(1).held());
     let busy: Vec<_> = (0..4).map(|_| begin(&app.client, hello(), &[])).collect();
     let found = says_first(&app.gateway, "provider_silent").await;
     let text = found.to_string();
-    assert!(text.contains("no other target is left") && text.contains("a second target or a `fallback`"), "{text}");
+    assert!(
+        text.contains("no other target is available") && text.contains("a second target or a working fallback"),
+        "{text}"
+    );
     assert_eq!(found["severity"], "critical", "{text}");
     let one_more = begin(&app.client, hello(), &[]);
     app.upstream.in_flight(5).await;
@@ -74,7 +85,7 @@ async fn the_only_target_of_a_model_is_named_and_never_shut() {
     assert_eq!(ran.status.code(), Some(0), "{}", said(&ran));
 }
 
-/// A server that gives each request the head of a stream, and then nothing.
+/// Starts a server that sends the headers of a stream for each request and then nothing more. Returns its URL.
 async fn only_heads() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/v1", listener.local_addr().unwrap());
@@ -93,7 +104,7 @@ async fn only_heads() -> String {
 }
 
 #[tokio::test]
-async fn a_stream_that_gives_no_more_than_its_head_is_silence_too() {
+async fn a_stream_that_sends_only_headers_counts_as_unresponsive() {
     let b = Upstream::start().await;
     let Value::Table(mut deaf) = target("a", &b, 1) else { panic!("a target is a table") };
     deaf.insert("base_url".into(), only_heads().await.into());
@@ -115,8 +126,9 @@ async fn a_stream_that_gives_no_more_than_its_head_is_silence_too() {
 async fn a_conversation_leaves_a_slow_target_for_a_quick_one_and_stays_there() {
     let (slow, quick) = a_and_b(Reply::tokens(1).head_delay(Duration::from_millis(1_500)), Reply::tokens(1)).await;
     let app = app_of(vec![target("slow", &slow, 1), target("quick", &quick, 1)], 0).start().await.unwrap();
-    // Conversations are at home at one or the other by their beginning.
-    let (mut of_slow, mut of_quick) = (None, None);
+    // The start of a conversation determines which target it has affinity to.
+    let mut of_slow = None;
+    let mut of_quick = None;
     for person in 0.. {
         let reply = app.client.chat(&chat_body("m", &format!("I am person {person}"), 50)).await.unwrap();
         let place = if provider(&reply) == to(200, "slow") { &mut of_slow } else { &mut of_quick };

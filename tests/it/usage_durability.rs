@@ -1,5 +1,7 @@
-//! Usage over three nodes that are killed in turn, and over a Postgres that restarts: one row for each acknowledged reply,
-//! nothing that the upstream counted is missing, and the ledger's totals agree.
+//! Tests usage recording while three nodes are killed in turn and Postgres restarts.
+//!
+//! Each acknowledged response has exactly one usage record, nothing that the upstream counted is missing, and the
+//! ledger's totals agree with the records.
 
 use crate::rig::{GATEWAYD, report, sized, until};
 use reqwest::Method;
@@ -10,21 +12,21 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, PostgresServer, Reply};
 
-/// Requests of the ordinary run; `BOOKS_REQUESTS=10000` is the whole one.
+/// The default number of requests. Set `BOOKS_REQUESTS=10000` for the full run.
 const REQUESTS: u64 = 1_000;
 const CLIENTS: u64 = 24;
 const LONG: Duration = Duration::from_secs(120);
-/// What a request of this test costs beside its number, which makes each sum its own.
+/// The base cost of a request. An amount derived from the request's number is added, which makes the totals distinct.
 const COST: u64 = 40;
 
-/// Present clients of the nodes: a restarted node has another port.
+/// The current client of each node. A restarted node listens on a new port.
 type Clients = Arc<Mutex<Vec<GatewayClient>>>;
 
 fn cost(number: u64) -> u64 {
     COST + number % 50
 }
 
-/// Sends requests until there are none left, with the keys in turn; gives the ids of the complete replies with what each cost.
+/// Sends requests with alternating keys until none are left. Returns the ID and cost of each complete response.
 async fn client(clients: Clients, keys: [String; 2], next: Arc<AtomicU64>, until: u64) -> Vec<(String, u64)> {
     let mut complete = Vec::new();
     loop {
@@ -56,7 +58,7 @@ async fn rows(client: &GatewayClient) -> Vec<Value> {
     rows.as_array().unwrap().clone()
 }
 
-/// Lets every node die once, and then Postgres, as the load comes to a fifth, two, three and four.
+/// Kills each node once and then Postgres, when one, two, three and four fifths of the requests have been sent.
 async fn harm(cluster: &mut Cluster, clients: &Clients, postgres: &mut PostgresServer, next: &AtomicU64, all: u64) {
     let comes_to = async |fifth: u64| {
         while next.load(Ordering::Relaxed) < all * fifth / 5 {
@@ -74,12 +76,12 @@ async fn harm(cluster: &mut Cluster, clients: &Clients, postgres: &mut PostgresS
 }
 
 #[tokio::test]
-async fn every_acknowledged_reply_has_one_row_and_the_ledger_agrees_though_each_node_and_postgres_die() {
+async fn each_acked_response_has_one_row_matching_the_ledger_despite_node_and_db_crashes() {
     let all = std::env::var("BOOKS_REQUESTS").map_or(REQUESTS, |count| count.parse().unwrap());
     let mut postgres = PostgresServer::start().unwrap();
     let url = postgres.create("gateway").unwrap();
     let price = 1_000_000;
-    // The prompt is reported at its size, and the answer fills what was asked for.
+    // The upstream reports the actual input size and generates all the requested output tokens.
     let reply =
         Reply::default().prompt_tokens(crate::rig::prompt_tokens("000000")).spread(Duration::from_millis(5), 20);
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(100)).script(reply);
@@ -93,7 +95,8 @@ async fn every_acknowledged_reply_has_one_row_and_the_ledger_agrees_though_each_
         let (status, made) = admin.admin(Method::POST, path, Some(&body)).await.unwrap();
         assert_eq!(status, 201, "{made}");
     }
-    // The leader decides on each request of the first. Of the second's quotas nodes hold slices, and die with them.
+    // The leader admits each request of the first key. For the second key, nodes hold quota slices and are killed while
+    // holding them.
     let direct = json!({ "name": "books", "user": "ann", "tokens_per_day": 1_000_000_000 });
     let lent = json!({ "name": "lent", "team": "core", "tokens_per_day": 1_000_000_000 });
     let keys = [admin.create_key(&direct).await.unwrap(), admin.create_key(&lent).await.unwrap()];
@@ -124,7 +127,7 @@ async fn every_acknowledged_reply_has_one_row_and_the_ledger_agrees_though_each_
     let rows = rows(&admin).await;
     let mut known: HashMap<&str, Vec<&Value>> = HashMap::new();
     for row in &rows {
-        // The calls of one request share its id up to the dot.
+        // All attempts of a request share the part of the ID before the dot.
         known.entry(row["request_id"].as_str().unwrap().split('.').next().unwrap()).or_default().push(row);
     }
     for (id, cost) in &complete {
@@ -151,7 +154,7 @@ async fn every_acknowledged_reply_has_one_row_and_the_ledger_agrees_though_each_
 }
 
 #[tokio::test]
-async fn usage_rows_of_after_an_older_dump_come_back_by_themselves() {
+async fn usage_rows_newer_than_a_restored_dump_are_recovered_automatically() {
     let postgres = PostgresServer::start().unwrap();
     let url = postgres.create("gateway").unwrap();
     let app = crate::rig::app().pool("m", |pool| pool).set("identity.database_url", url).start().await.unwrap();
@@ -168,7 +171,7 @@ async fn usage_rows_of_after_an_older_dump_come_back_by_themselves() {
     until(async || count() == "7").await;
     postgres.restore("gateway", &dump).unwrap();
     assert_eq!(count(), "3");
-    // Nothing more is asked for: the node sees by itself that its database is older.
+    // No further request is sent. The node must detect on its own that the database was restored to an older state.
     until(async || count() == "7").await;
     ask(1).await;
     until(async || count() == "8").await;

@@ -1,4 +1,4 @@
-//! Users, teams and keys through the command line, against a real gateway.
+//! Tests managing users, teams and keys through the CLI against a real gateway.
 
 use crate::rig::{app, sized};
 use serde_json::Value;
@@ -30,12 +30,12 @@ async fn fails(app: &TestApp, line: &[&str], code: i32, says: &str) {
 }
 
 #[tokio::test]
-async fn people_and_keys_are_managed_by_the_command_line_with_its_exit_codes() {
+async fn the_cli_manages_users_and_keys_with_correct_exit_codes() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     done(&app, &["team", "create", "--name", "core", "--rps", "50"]).await;
     let user = ["user", "create", "--name", "ann", "--email", "ann@x.org", "--team", "core", "--concurrency", "5"];
     assert_eq!(done(&app, &user).await["concurrency"], 5);
-    fails(&app, &user, 6, "another one has it").await;
+    fails(&app, &user, 6, "A user with this email address already exists.").await;
     let key =
         ["key", "create", "--name", "app", "--user", "ann", "--rps", "100", "--budget-usd", "1.5", "--scope", "chat"];
     let key = done(&app, &key).await;
@@ -51,7 +51,7 @@ async fn people_and_keys_are_managed_by_the_command_line_with_its_exit_codes() {
     let changed = done(&app, &["key", "update", "app", "--tier", "partner", "--rps", "none"]).await;
     assert_eq!((&changed["priority"], &changed["rps"], &changed["version"]), (&3.into(), &0.into(), &2.into()));
     assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().header("x-tokligence-tier"), "partner");
-    fails(&app, &["key", "update", "app", "--if-version", "1", "--rps", "3"], 6, "stale").await;
+    fails(&app, &["key", "update", "app", "--if-version", "1", "--rps", "3"], 6, "is now at version 2").await;
     let rotated = done(&app, &["key", "rotate", "app", "--overlap", "1h"]).await;
     let renewed = app.client.with_key(rotated["key"].as_str().unwrap());
     for client in [&client, &renewed] {
@@ -61,13 +61,13 @@ async fn people_and_keys_are_managed_by_the_command_line_with_its_exit_codes() {
     for client in [&client, &renewed] {
         assert_eq!(client.chat(&sized("m", "x", 50)).await.unwrap().status, 401);
     }
-    fails(&app, &["user", "show", "nobody"], 1, "user not found").await;
-    fails(&app, &["key", "create", "--name", "k", "--scope", "everything"], 1, "scopes").await;
-    fails(&app, &["--admin-key", "wrong", "user", "list"], 7, "admin key").await;
-    fails(&app, &["user", "create", "--name", "x", "--rps", "0"], 2, "must be above 0").await;
+    fails(&app, &["user", "show", "nobody"], 1, "User \"nobody\" was not found").await;
+    fails(&app, &["key", "create", "--name", "k", "--scope", "everything"], 1, "Each scope must be one of").await;
+    fails(&app, &["--admin-key", "wrong", "user", "list"], 7, "rejected the key as invalid").await;
+    fails(&app, &["user", "create", "--name", "x", "--rps", "0"], 2, "must be greater than 0").await;
     assert_eq!(done(&app, &["user", "list"]).await.as_array().unwrap().len(), 1);
     assert!(done(&app, &["team", "remove", "core"]).await["removed_at"].is_string());
-    // The names of those who left are free.
+    // The names of removed teams and users can be reused.
     let core = done(&app, &["team", "create", "--name", "core"]).await;
     assert_eq!(done(&app, &["team", "show", "core"]).await["id"], core["id"]);
     done(&app, &["user", "remove", "ann"]).await;
@@ -77,7 +77,7 @@ async fn people_and_keys_are_managed_by_the_command_line_with_its_exit_codes() {
 }
 
 #[tokio::test]
-async fn users_come_from_a_file_all_or_nobody() {
+async fn importing_users_from_a_file_is_all_or_nothing() {
     let app = app().start().await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("users.csv");
@@ -92,11 +92,14 @@ async fn users_come_from_a_file_all_or_nobody() {
     let (code, report) = import(rows).await;
     let refused: Vec<_> = report["refused"].as_array().unwrap().iter().map(|row| (&row["line"], &row["why"])).collect();
     let expected = [
-        (3, "email: another one has it"),
-        (5, "name: is missing"),
-        (6, "name: another one has it"),
-        (7, "team: there is no team `nowhere`: make it first"),
-        (8, "tokens_per_day: `1.000` may have thousands or decimals: write it without `,` and `.`"),
+        (3, "A user with this email address already exists."),
+        (5, "`name` is required."),
+        (6, "A user named \"ann\" already exists."),
+        (
+            7,
+            "There is no team named \"nowhere\". Check the name with `gateway team list`, or create it with `gateway team create nowhere`.",
+        ),
+        (8, "tokens_per_day: \"1.000\" is ambiguous; write the number without commas or periods"),
     ];
     assert_eq!((code, report["made"].as_u64(), refused.len()), (Some(1), Some(0), expected.len()), "{refused:?}");
     for ((line, why), (expected_line, expected)) in refused.into_iter().zip(expected) {
@@ -104,7 +107,7 @@ async fn users_come_from_a_file_all_or_nobody() {
     }
     assert_eq!(done(&app, &["user", "list"]).await.as_array().unwrap().len(), 0);
 
-    // As a spreadsheet saves it in much of Europe, in Windows-1252.
+    // Spreadsheets in much of Europe save CSV in this format, encoded as Windows-1252.
     let rows = b"Name;Email;Role;Tokens per day;Budget USD\r\nRen\xe9e;ann@x.org;;1000;2,5\r\neve;;gateway_admin;;\r\n";
     assert_eq!(import(rows).await.1["made"], 2);
     let user = done(&app, &["user", "show", "ann@x.org"]).await;
@@ -114,7 +117,7 @@ async fn users_come_from_a_file_all_or_nobody() {
 }
 
 #[tokio::test]
-async fn limits_of_key_user_and_team_bind_together_and_a_change_binds_at_once() {
+async fn key_user_and_team_limits_apply_together_and_changes_apply_immediately() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     done(&app, &["team", "create", "--name", "core", "--tokens-per-day", "200"]).await;
     done(&app, &["user", "create", "--name", "ann", "--team", "core", "--tokens-per-day", "150"]).await;
@@ -127,10 +130,10 @@ async fn limits_of_key_user_and_team_bind_together_and_a_change_binds_at_once() 
     app.upstream.set(support::Reply::tokens(87).prompt_tokens(13));
     let ask = async |client: usize| clients[client].chat(&sized("m", "x", 100)).await.unwrap();
     assert_eq!(ask(0).await.status, 200);
-    // The user has 50 left, though the second key has all of its 100.
+    // The user has only 50 tokens left, although the second key still has all of its 100.
     assert_eq!(ask(1).await.error_code(), "insufficient_quota");
     assert_eq!(ask(2).await.status, 200);
-    // The team is used up: a raised limit of the user alone lets nobody pass, that of the team does.
+    // The team's quota is exhausted. Raising only the user's limit admits nothing, but raising the team's limit does.
     done(&app, &["user", "update", "ann", "--tokens-per-day", "1000"]).await;
     assert_eq!(ask(1).await.error_code(), "insufficient_quota");
     done(&app, &["team", "update", "core", "--tokens-per-day", "1000"]).await;

@@ -1,4 +1,5 @@
-//! Reserving for the worst case must not leave capacity idle: what replies did not use is refunded in time for others.
+//! Tests that worst-case reservations do not leave capacity idle. Unused tokens must be refunded in time for other
+//! requests.
 
 use crate::rig::{app, sized};
 use std::time::Duration;
@@ -8,15 +9,15 @@ const RATE: u32 = 4_000;
 const MAX_TOKENS: u64 = 1_000;
 const USED: u64 = 600;
 
-/// Alone on a machine of two cores it is 97 %; here it shares them with every other test.
+/// The minimum utilization, in percent.
 ///
-/// Units: percent.
+/// The test reaches 97% when it runs alone on two cores, but here it shares them with every other test.
 const LEAST: u64 = 85;
 
-/// Streams replies over five seconds to more clients than there is capacity for, and gives the share of the limit that
-/// was charged once things had settled.
+/// Streams five-second responses to more clients than there is capacity for, and returns the share of the limit that
+/// was charged in the steady state.
 ///
-/// Units: percent of the rate.
+/// The result is a percentage of the rate limit.
 async fn charged_percent(burst_seconds: u32) -> u64 {
     let pool = move |pool: support::Pool| pool.tokens_per_sec(RATE).burst_tokens(RATE * burst_seconds);
     let reply = Reply::tokens(USED).spread(Duration::from_secs(5), 20);
@@ -29,13 +30,14 @@ async fn charged_percent(burst_seconds: u32) -> u64 {
                 while clock::boot_us() < began_us + 30_000_000 {
                     let mut body = sized("m", "x", MAX_TOKENS);
                     body["stream"] = true.into();
-                    // A client whose wait ends comes again: demand stays above the limit.
+                    // A client retries when its wait ends, so demand stays above the limit.
                     let _ = client.chat_stream(&body).await.unwrap();
                 }
             })
         })
         .collect();
-    let (from_us, to_us) = (began_us + 12_000_000, began_us + 30_000_000);
+    let from_us = began_us + 12_000_000;
+    let to_us = began_us + 30_000_000;
     tokio::time::sleep(Duration::from_micros(to_us.saturating_sub(clock::boot_us()))).await;
     clients.iter().for_each(tokio::task::JoinHandle::abort);
     let charged: i64 = app
@@ -49,7 +51,7 @@ async fn charged_percent(burst_seconds: u32) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_a_burst_of_four_seconds_streams_that_use_part_of_what_they_reserve_fill_the_limit() {
+async fn partly_used_reservations_fill_the_limit_with_a_four_second_burst() {
     let (four, one) = tokio::join!(charged_percent(4), charged_percent(1));
     #[expect(clippy::print_stdout, reason = "what was measured is part of the test's answer")]
     {

@@ -1,11 +1,11 @@
-//! WebSockets: Responses in front of a provider that has none, and conversations by voice.
+//! Tests WebSockets: the Responses API in front of a provider without WebSocket support, and voice conversations.
 
 mod malformed;
 mod voice;
 mod voice_policy;
 
-use crate::people::done;
 use crate::rig::{PATIENCE, app, client_with, idle, usage_rows};
+use crate::user_management::done;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 struct Socket(WebSocketStream<TcpStream>);
 
 impl Socket {
-    /// One that is open, or the status that refuses it.
+    /// Opens a WebSocket, or returns the HTTP status with which the upgrade was rejected.
     async fn open(client: &GatewayClient, path: &str) -> Result<Self, u16> {
         let mut request = client.url(path).replace("http:", "ws:").into_client_request().unwrap();
         request.headers_mut().insert("authorization", format!("Bearer {}", client.key()).parse().unwrap());
@@ -34,7 +34,7 @@ impl Socket {
         self.0.send(Message::text(event.to_string())).await.unwrap();
     }
 
-    /// The next event; the end of the socket is one of the type `closed`, with its code.
+    /// Returns the next event. A closed socket yields an event of type `closed` with the close code.
     async fn next(&mut self) -> Value {
         loop {
             match tokio::time::timeout(PATIENCE, self.0.next()).await.unwrap().unwrap().unwrap() {
@@ -47,7 +47,7 @@ impl Socket {
         }
     }
 
-    /// The next of this type, or the error or the end that comes before it.
+    /// Returns the next event of type `name`, or an error or close event that arrives first.
     async fn until(&mut self, name: &str) -> Value {
         loop {
             let event = self.next().await;
@@ -65,11 +65,11 @@ impl Socket {
 }
 
 #[tokio::test]
-async fn each_response_is_a_request_and_goes_on_from_the_last_although_nothing_is_stored() {
+async fn each_response_is_a_request_and_continues_the_last_without_storage() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(2)).start().await.unwrap();
     assert_eq!(Socket::open(&app.client.with_key("wrong"), "/v1/responses").await.err(), Some(401));
     let mut socket = Socket::open(&app.client, "/v1/responses").await.unwrap();
-    // How often the provider got each of what was said, and an answer.
+    // Counts each input text, and the assistant messages, in the provider's last request.
     let said = || {
         let messages = app.upstream.calls().pop().unwrap().json()["messages"].to_string();
         ["zero", "more", "assistant"].map(|word| messages.matches(word).count())
@@ -81,7 +81,7 @@ async fn each_response_is_a_request_and_goes_on_from_the_last_although_nothing_i
     assert_eq!(said(), [1, 1, 0]);
     let second = socket.respond(after(&first, true)).await;
     assert_eq!(said(), [1, 2, 1]);
-    // This one is in the database, and those behind it are not.
+    // The second response is stored in the database, and the responses that follow it are not.
     let third = socket.respond(after(&second, false)).await;
     socket.respond(after(&third, false)).await;
     assert_eq!(said(), [1, 4, 3]);
@@ -98,7 +98,7 @@ async fn each_response_is_a_request_and_goes_on_from_the_last_although_nothing_i
 }
 
 #[tokio::test]
-async fn limits_refuse_one_response_and_a_revoked_key_ends_the_socket() {
+async fn limits_reject_one_response_and_a_revoked_key_closes_the_socket() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(2)).start().await.unwrap();
     let client = client_with(&app, json!({"name": "agent", "rpm": 1, "burst_requests": 1})).await;
     let mut socket = Socket::open(&client, "/v1/responses").await.unwrap();
@@ -110,13 +110,11 @@ async fn limits_refuse_one_response_and_a_revoked_key_ends_the_socket() {
 }
 
 #[tokio::test]
-async fn a_node_that_drains_ends_the_answer_that_runs_and_then_the_socket() {
+async fn a_draining_node_finishes_the_running_response_then_closes_the_socket() {
     let slow = Reply::tokens(10).chunk_delay(Duration::from_millis(100));
     let mut app = app().pool("m", |pool| pool).script(slow).start().await.unwrap();
-    let (mut busy, mut quiet) = (
-        Socket::open(&app.client, "/v1/responses").await.unwrap(),
-        Socket::open(&app.client, "/v1/responses").await.unwrap(),
-    );
+    let mut busy = Socket::open(&app.client, "/v1/responses").await.unwrap();
+    let mut quiet = Socket::open(&app.client, "/v1/responses").await.unwrap();
     for _ in 0..2 {
         busy.send(json!({"type": "response.create", "model": "m", "input": "hi"})).await;
     }
@@ -131,11 +129,11 @@ async fn a_node_that_drains_ends_the_answer_that_runs_and_then_the_socket() {
 }
 
 #[tokio::test]
-async fn a_message_takes_the_memory_of_its_key_while_it_comes_in() {
+async fn an_incoming_message_counts_against_its_keys_memory_budget() {
     use tokio::io::AsyncWriteExt;
     let app = app().pool("m", |pool| pool).set("http.max_bodies_mb", 4).start().await.unwrap();
     let mut whole = Socket::open(&app.client, "/v1/responses").await.unwrap();
-    // More than the key may hold at once passes one after the other.
+    // Messages whose total size exceeds the key's memory limit are accepted when they are sent one at a time.
     for _ in 0..4 {
         assert_eq!(
             whole.respond(json!({"input": "a ".repeat(350_000), "store": false, "generate": false})).await["type"],
@@ -143,7 +141,7 @@ async fn a_message_takes_the_memory_of_its_key_while_it_comes_in() {
         );
         whole.respond(json!({"input": "a", "store": false, "generate": false})).await;
     }
-    // Two thirds of each of two messages of 2 MB; the key has room for one.
+    // Send two thirds of each of two 2 MB messages. The key has enough memory for only one.
     let begun = [&[0x81, 0xff][..], &2_000_000_u64.to_be_bytes(), &[0; 4], &vec![b' '; 1_400_000]].concat();
     let mut other = Socket::open(&app.client, "/v1/responses").await.unwrap();
     for socket in [&mut whole, &mut other] {

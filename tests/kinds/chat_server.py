@@ -1,4 +1,4 @@
-"""Open WebUI as it comes, with the settings of docs/kinds.md: the routes behind its microphone, its read-aloud button and its pictures. Started by
+"""Open WebUI as it comes, with the settings of docs/clients/open-webui.md: the routes behind its microphone, its read-aloud button and its pictures. Started by
 run.sh with the folder of the gateway's programs, and Open WebUI's own program."""
 
 from __future__ import annotations

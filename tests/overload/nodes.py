@@ -19,6 +19,9 @@ from typing import Any
 
 ADMIN_KEY = f"adm_{secrets.token_hex(24)}"
 CHUNK_DELAY_MS = 20
+# With the default of 20,000, the Raft log grows for almost an hour before its first purge. A lower value lets the log
+# reach its steady state during the soak's warm-up, so that the measured periods include snapshots and purges.
+SNAPSHOT_ENTRIES = 2_000
 SCRIPT = {"rules": [{"model": "paced", "reply": {"chunk_delay_ms": CHUNK_DELAY_MS}}]}
 
 
@@ -101,6 +104,7 @@ admin_key = "{ADMIN_KEY}"
     if len(peers) > 1:
         members = json.dumps([f"{member}=127.0.0.1:{peer}" for member, peer in enumerate(peers, 1)])
         text += f'[peer]\nlisten = "127.0.0.1:{peers[number - 1]}"\n[cluster]\ninitial_members = {members}\n'
+        text += f"snapshot_entries = {SNAPSHOT_ENTRIES}\n"
     for model in ("m", "paced"):
         # The limits are far above the load, but every request is counted against them.
         text += f"""

@@ -34,7 +34,8 @@ class Trend:
 
 
 def memory_mb(node: Node) -> float:
-    return int(Path(f"/proc/{node.pid}/status").read_text().split("VmRSS:")[1].split()[0]) / 1024
+    """Returns the resident heap and stacks. Mapped files are left out, because the kernel may drop them and hide growth."""
+    return int(Path(f"/proc/{node.pid}/status").read_text().split("RssAnon:")[1].split()[0]) / 1024
 
 
 def open_files(node: Node) -> float:

@@ -1,23 +1,25 @@
-"""Prints how nodes behave when one low-priority key floods them with 64 to 10,000 busy connections. See docs/overload.md.
+"""Prints how nodes behave when one low-priority key floods them with 64 to 10,000 busy connections. See docs/internals/benchmarks.md.
 
-The nodes are pinned to one CPU. wrk, the scripted provider and the probes share another. Each row uses new processes.
+The nodes are pinned to one CPU. wrk, the scripted provider and the probes share another. Each measurement uses new
+processes. The connection counts are measured in turn, several times, so that changes in the machine's speed affect all rows.
 """
 
 import argparse
 import json
 import os
+import statistics
 import subprocess
 import sys
 import time
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 
 import probes
 from nodes import ADMIN_KEY, CHUNK_DELAY_MS, Node, chat, running
 
 LOADS = {"small": ("900", "plain"), "large": ("100000", "plain"), "stream": ("900", "stream")}
-# wrk opens all connections at once. Latencies in this first period are reported separately.
-RAMP_SECONDS = 3
+# wrk opens all connections at once. Throughput and latencies are measured after this period.
+RAMP_SECONDS = 4
 
 
 @dataclass
@@ -28,6 +30,7 @@ class Row:
     load: str
     connections: int
     served_per_second: float
+    served_per_second_with_ramp: float
     rejected_per_second: float
     health_max: float
     health_max_in_ramp: float
@@ -64,6 +67,12 @@ def flood(node: Node, key: str, load: str, connections: int, seconds: int) -> su
     return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
 
 
+def counters(nodes: list[Node]) -> tuple[float, float, float]:
+    """Returns the numbers of successful and of shed requests so far, and the time."""
+    served = sum(node.metric('tokligence_requests_total{outcome="ok"}') for node in nodes)
+    return served, sum(node.metric("tokligence_overload_shed_total") for node in nodes), time.monotonic()
+
+
 def measure(nodes: list[Node], load: str, connections: int, seconds: int) -> Row:
     node = nodes[0]
     flood_key = node.create_key("flood", 7)
@@ -78,6 +87,10 @@ def measure(nodes: list[Node], load: str, connections: int, seconds: int) -> Row
     stream = probes.stream_gaps(node, flood_key, (seconds + 120) * 1000 // CHUNK_DELAY_MS)
     started = time.monotonic()
     floods = [flood(each, flood_key, load, connections // len(nodes), seconds) for each in nodes]
+    time.sleep(RAMP_SECONDS)
+    first = counters(nodes)
+    time.sleep(max(0, started + seconds - 1 - time.monotonic()))
+    served, shed, elapsed = (last - earlier for earlier, last in zip(first, counters(nodes), strict=True))
     totals = [json.loads(process.communicate()[0].splitlines()[-1]) for process in floods]
     recovery = max(probes.seconds_until_normal(each, flood_key) for each in nodes)
     watchers = (health, metrics, admin, urgent, stream)
@@ -90,8 +103,9 @@ def measure(nodes: list[Node], load: str, connections: int, seconds: int) -> Row
         nodes=len(nodes),
         load=load,
         connections=connections,
-        served_per_second=sum((total["responses"] - total["rejected"]) / total["seconds"] for total in totals),
-        rejected_per_second=sum(total["rejected"] / total["seconds"] for total in totals),
+        served_per_second=served / elapsed,
+        served_per_second_with_ramp=sum((each["responses"] - each["rejected"]) / each["seconds"] for each in totals),
+        rejected_per_second=shed / elapsed,
         health_max=health.milliseconds(1, since=steady),
         health_max_in_ramp=health.milliseconds(1, until=steady),
         metrics_max=metrics.milliseconds(1, since=steady),
@@ -104,16 +118,27 @@ def measure(nodes: list[Node], load: str, connections: int, seconds: int) -> Row
     )
 
 
+def combine(runs: list[Row]) -> Row:
+    """Returns the median of each rate, and the worst value of every other figure."""
+    combined = {}
+    for field in fields(Row):
+        values = [getattr(run, field.name) for run in runs]
+        combined[field.name] = statistics.median(values) if "per_second" in field.name else max(values)
+    return replace(runs[0], **combined)
+
+
 def print_table(rows: list[Row], peak: float) -> None:
     print(f"\n{rows[0].nodes} node(s), {rows[0].load} requests. Latencies are in ms.\n")
     print(
-        "| busy connections | successful/s | of peak | 503/s | slowest `/health/live` (while connecting) "
+        "| busy connections | successful/s (including the ramp) | of peak | 503/s "
+        "| slowest `/health/live` (in the ramp) "
         "| slowest `/metrics` | slowest admin call | priority 0 p99 | longest stream gap | recovery | missed aims |"
     )
     print("|---" * 11 + "|")
     for row in rows:
         print(
-            f"| {row.connections:,} | {row.served_per_second:,.0f} | {row.served_per_second / peak:.0%} "
+            f"| {row.connections:,} | {row.served_per_second:,.0f} ({row.served_per_second_with_ramp:,.0f}) "
+            f"| {row.served_per_second / peak:.0%} "
             f"| {row.rejected_per_second:,.0f} | {row.health_max:.0f} ({row.health_max_in_ramp:.0f}) "
             f"| {row.metrics_max:.0f} | {row.admin_max:.0f} | {row.urgent_p99:.0f} | {row.stream_gap_max:.0f} "
             f"| {row.recovery_seconds:.1f} s | {', '.join(row.missed_aims(peak))} |"
@@ -126,9 +151,12 @@ def main() -> int:
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3])
     parser.add_argument("--loads", nargs="+", choices=list(LOADS), default=list(LOADS))
     parser.add_argument("--connections", type=int, nargs="+", default=[64, 500, 2000, 6000, 10000])
-    parser.add_argument("--seconds", type=int, default=20, help="the duration of each row")
+    parser.add_argument("--seconds", type=int, default=20, help="the duration of each measurement")
+    parser.add_argument("--repeats", type=int, default=3, help="the number of measurements for each row")
     parser.add_argument("--output", choices=["text", "json"], default="text")
     options = parser.parse_args()
+    if options.seconds < RAMP_SECONDS + 3:
+        parser.error(f"--seconds must be at least {RAMP_SECONDS + 3}")
     node_cpu, *other_cpus = sorted(os.sched_getaffinity(0))
     if not other_cpus:
         parser.error("the benchmark needs two CPUs")
@@ -136,11 +164,13 @@ def main() -> int:
     has_missed = False
     for count in options.nodes:
         for load in options.loads:
-            rows = []
-            for connections in options.connections:
+            runs: dict[int, list[Row]] = {connections: [] for connections in options.connections}
+            for connections in options.connections * options.repeats:
                 print(f"Measuring {count} node(s), {load} requests, {connections} connections", file=sys.stderr)
                 with running(options.bin.resolve(), count, node_cpu) as nodes:
-                    rows.append(measure(nodes, load, connections, options.seconds))
+                    runs[connections].append(measure(nodes, load, connections, options.seconds))
+                print(f"  {runs[connections][-1].served_per_second:,.0f} successful requests/s", file=sys.stderr)
+            rows = [combine(each) for each in runs.values()]
             peak = max(row.served_per_second for row in rows)
             # The aims apply to one node. Three nodes share a CPU here, so their rows are for information.
             has_missed |= count == 1 and any(row.missed_aims(peak) for row in rows)

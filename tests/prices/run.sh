@@ -12,7 +12,7 @@ if [ "${1:-}" = generate ]; then
     exec ${CARGO:-cargo} run -p tokligence-store --example list_prices -- \
         "$tools"/lib/python3*/site-packages/litellm/model_prices_and_context_window_backup.json "$(date -u +%F)" \
         "the catalog of LiteLLM $version (MIT license), compared with Pydantic's genai-prices" \
-        store/src/list_prices/prices.txt
+        crates/platform/store/src/list_prices/prices.txt
 fi
 
 "$tools/bin/ruff" check --quiet --no-cache --line-length 120 tests/prices

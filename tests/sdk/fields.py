@@ -1,7 +1,7 @@
 """Prints every field of the request types of the three SDKs, one per line after a line with the SDKs' versions: `api field` of
 the request itself, `api Type.field` of what is in it. `fields.py > tests/sdk/fields.txt`.
 
-Run it in an environment that holds the SDKs; docs/dialects/fields.md has to have a row for every line.
+Run it in an environment that has the SDKs. docs/reference/translated-fields.md must have a row for every line.
 """
 
 import inspect

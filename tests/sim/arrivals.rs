@@ -1,15 +1,15 @@
-//! What the upstream sees: arrivals over time and requests in flight.
+//! Records arrivals at the simulated upstream and checks them against rate limits.
 
 use crate::model::BucketLimit;
 
-/// Charges in order of their arrival.
+/// The charges that reached the upstream, in arrival order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Arrivals {
     events: Vec<(u64, u64)>,
 }
 
 impl Arrivals {
-    /// Books a charge and gives its number, by which its amount may yet be set to what was really used.
+    /// Records a charge and returns its index, which can be used to correct the amount to the actual usage.
     pub(super) fn book(&mut self, at_us: u64, units: u64) -> usize {
         self.events.push((at_us, units));
         self.events.len() - 1
@@ -23,14 +23,16 @@ impl Arrivals {
         self.events.iter().filter(|&&(at, _)| (from_us..to_us).contains(&at)).map(|&(_, units)| units).sum()
     }
 
-    /// The worst excess, in units, of any interval over `burst + rate * (length + slack)`; zero when none exceeds.
+    /// Returns the most units by which any interval exceeds `burst + rate * (length + slack)`, or zero if none does.
     ///
-    /// With `S(i)` the sum up to event `i` and `x(i) = S(i) - rate * t(i)`, an interval from `i` to `j` exceeds when
-    /// `x(j) - x(i - 1 at t(i))` does; so one pass with the smallest left side is enough.
+    /// Let `S(i)` be the sum up to event `i`, and `x(i) = S(i) - rate * t(i)`. The interval from `i` to `j` exceeds the
+    /// limit when `x(j) - x(i - 1 at t(i))` does. One pass that tracks the smallest start value is therefore enough.
     pub(super) fn worst_excess(&self, limit: BucketLimit, slack_us: u64) -> u64 {
         let per = i128::from(limit.rate.per_us);
         let filled = |us: u64| i128::from(limit.rate.units) * i128::from(us);
-        let (mut sum, mut least, mut worst) = (0i128, i128::MAX, 0i128);
+        let mut sum = 0i128;
+        let mut least = i128::MAX;
+        let mut worst = 0i128;
         for &(at, units) in &self.events {
             least = least.min(sum * per - filled(at));
             sum += i128::from(units);
@@ -49,7 +51,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_pass_finds_what_every_interval_would(
+        fn the_single_pass_check_matches_checking_every_interval(
             steps in prop::collection::vec((0u64..5_000_000, 0u64..50), 1..40), burst in 1u64..100, units in 0u64..20,
         ) {
             let mut arrivals = Arrivals::default();

@@ -1,6 +1,8 @@
-//! Chance that replays from a seed.
+//! Deterministic random numbers that can be replayed from a seed.
 
-/// A small generator. Source: Steele, Lea, Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014.
+/// A small pseudorandom number generator.
+///
+/// Source: Steele, Lea, Flood, "Fast splittable pseudorandom number generators", OOPSLA 2014.
 #[derive(Clone, Debug)]
 pub(super) struct Chance(u64);
 
@@ -17,12 +19,12 @@ impl Chance {
         z ^ (z >> 31)
     }
 
-    /// A number in `low..=high`.
+    /// Returns a random number in `low..=high`.
     pub(super) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low + 1)
     }
 
-    /// True so many times in a thousand.
+    /// Returns `true` with a probability of `chance` in 1,000.
     pub(super) fn per_mille(&mut self, chance: u64) -> bool {
         self.next() % 1_000 < chance
     }

@@ -1,19 +1,19 @@
-//! Which faults a run has, and how often.
+//! Selects the faults that a simulation run injects.
 
-/// Faults of a run.
+/// The types of fault that are enabled in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Faults {
-    /// Messages are lost, repeated and delayed so that they overtake each other.
+    /// Messages are dropped, duplicated, and reordered by delays.
     pub(super) network: bool,
-    /// Processes are killed, and come back on the same or another boot of the machine.
+    /// Processes are killed and restarted, with or without a machine reboot.
     pub(super) crashes: bool,
-    /// Processes stop for a while and go on.
+    /// Processes pause for a while and then resume.
     pub(super) pauses: bool,
-    /// Nodes are cut off, both ways or one way.
+    /// Nodes are partitioned from the cluster in one or both directions.
     pub(super) partitions: bool,
-    /// Another node becomes leader.
+    /// Leadership moves to another node.
     pub(super) elections: bool,
-    /// Processes stand still for a tenth to a third of a second, again and again, as on a machine with too much to do.
+    /// Processes repeatedly stall for 100 to 300 ms, as on an overloaded machine.
     pub(super) stalls: bool,
 }
 

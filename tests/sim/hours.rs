@@ -1,17 +1,18 @@
-//! A rule by time in the simulator: nodes say what their wall clocks show, one of which is wrong. What that does is the ledger's.
+//! Simulates a time rule. Nodes report what their wall clocks show, and one clock is wrong. The real ledger decides the
+//! effect.
 
 use super::world::World;
 use crate::entry::Op;
 use crate::model::{BucketLimit, NodeId, PoolLimits, Rate, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
 use std::sync::Arc;
 
-/// Every other such time is a night.
+/// The length of a simulated half day. Every second half day is a night.
 const HALF_DAY_US: u64 = 2_500_000;
 
-/// What the wrong clock is ahead.
+/// The amount by which the wrong clock is ahead.
 const AHEAD_US: u64 = 1_500_000;
 
-/// The rule halves the pool's tokens at night.
+/// Returns an operation that adds a time rule to halve the pool's token limit at night.
 pub(super) fn night(limits: PoolLimits) -> Op {
     let half = |limit: BucketLimit| BucketLimit {
         rate: Rate { units: limit.rate.units / 2, ..limit.rate },
@@ -24,13 +25,13 @@ pub(super) fn night(limits: PoolLimits) -> Op {
 }
 
 impl World {
-    /// Half days that a node's wall clock has seen begin.
+    /// Returns the number of half days that have elapsed on a node's wall clock.
     fn half_days(&self, node: usize) -> u64 {
         let is_wrong = node > 0 && node + 1 == self.nodes.len();
         (self.now + 20_000 * node as u64 + if is_wrong { AHEAD_US } else { 0 }) / HALF_DAY_US
     }
 
-    /// The node says what its clock shows, if the ledger does not know.
+    /// Reports the rules that are active by the node's clock, unless the ledger already has that information.
     pub(super) fn look_at_hours(&mut self, node: usize) {
         let is_night = self.half_days(node) % 2 == 1;
         let rules: Vec<Arc<str>> = is_night.then(|| "night".into()).into_iter().collect();
@@ -43,7 +44,7 @@ impl World {
         self.send_op(node, Op::TimeRules { change, by: "".into() });
     }
 
-    /// No edge comes before a majority's clocks have shown it.
+    /// Checks that no scheduled change takes effect before a majority of the clocks have reached its time.
     pub(super) fn check_hours(&mut self, node: usize) {
         let mut shown: Vec<u64> = (0..self.nodes.len()).map(|node| self.half_days(node)).collect();
         shown.sort_unstable_by(|a, b| b.cmp(a));

@@ -1,7 +1,9 @@
-//! A deterministic simulator around the shipped lease holder, policy and ledger: only clocks, network and disk are replaced.
+//! A deterministic simulator for the production lease holder, policy and ledger. Only the clocks, network and disk are
+//! simulated.
 //!
-//! It holds no admission logic. One seed is one run: every delay, loss, duplicate, crash, pause, partition and leader
-//! change comes from it. `make sim SEEDS=n` runs more of them; a seed that ever failed is a test of its own below.
+//! The simulator contains no admission logic. The seed determines every delay, message loss, duplicate, crash, pause,
+//! partition and leader change in a run. `make sim SEEDS=n` runs more seeds. Each seed that has ever failed has a
+//! regression test below.
 
 mod arrivals;
 mod chance;
@@ -65,7 +67,7 @@ fn without_faults_saturated_capacity_is_used_and_priorities_hold() {
 }
 
 #[test]
-fn what_the_limits_allow_is_served_while_a_majority_lives_and_soon_after_every_fault() {
+fn allowed_traffic_is_served_with_a_live_majority_and_soon_after_every_fault() {
     for nodes in [1, 3, 5] {
         for seed in first_seed()..first_seed() + seeds() {
             let report = run(useful(nodes, seed, Rules::ALL));
@@ -83,7 +85,7 @@ fn requests_larger_than_the_burst_are_served_and_the_rate_holds_over_time() {
             run(Setup { faults: Faults::all(), ..setup }).assert_sound();
             let report = run(setup);
             report.assert_sound();
-            // At the end one may just have saved up all that the bucket holds.
+            // The run may end just as a waiting request has accumulated a full bucket.
             report.assert_used(90);
         }
     }
@@ -109,7 +111,7 @@ fn random_runs_admit_oversized_first_requests_when_their_size_is_not_capped() {
 }
 
 #[test]
-fn limits_stop_filling_up_after_a_restart_when_stamps_do_not_go_on() {
+fn limits_stop_refilling_after_a_restart_when_timestamps_do_not_advance() {
     for nodes in [1, 3, 5] {
         assert!((1..=8).any(|seed| !run(useful(nodes, seed, Rules::without('s'))).is_useful()), "{nodes} nodes");
     }
@@ -121,7 +123,7 @@ fn useful(nodes: usize, seed: u64, rules: Rules) -> Setup {
 }
 
 #[test]
-fn while_capacity_is_plenty_nodes_admit_from_memory_though_they_stall_and_load_comes_in_jerks() {
+fn with_ample_capacity_nodes_admit_from_memory_despite_stalls_and_bursty_load() {
     for nodes in [1, 3, 5] {
         for seed in first_seed()..first_seed() + seeds() {
             let report = run(Setup { nodes, faults: Faults::stalls(), plenty: true, ..Setup::new(seed) });
@@ -162,7 +164,7 @@ fn random_runs_break_a_sessions_budget_when_running_or_lost_calls_do_not_count()
 }
 
 #[test]
-fn a_quota_of_which_nodes_hold_slices_is_never_exceeded_and_charged_exactly_what_was_used() {
+fn a_sliced_quota_is_never_exceeded_and_is_charged_exactly() {
     let mut from_slices = 0;
     for nodes in [1, 3, 5] {
         for seed in first_seed()..first_seed() + seeds() {
@@ -180,11 +182,12 @@ fn a_quota_of_which_nodes_hold_slices_is_never_exceeded_and_charged_exactly_what
 }
 
 #[test]
-fn a_tenants_rates_and_permits_hold_over_all_nodes_while_these_have_slices_of_them() {
+fn a_tenants_sliced_rates_and_permits_hold_across_all_nodes() {
     let mut from_slices = 0;
     for nodes in [1, 3, 5] {
         for seed in first_seed()..first_seed() + seeds() {
-            let (faults, rates) = (Faults::all(), true);
+            let faults = Faults::all();
+            let rates = true;
             let report = run(Setup { nodes, faults, plenty: true, tenants: true, rates, ..Setup::new(seed) });
             report.assert_sound();
             from_slices += report.served_from_quota_slices();
@@ -198,7 +201,8 @@ fn shares_and_the_common_part_never_add_up_to_more_than_the_limit() {
     let mut from_shares = 0;
     for nodes in [1, 3, 5] {
         for seed in first_seed()..first_seed() + seeds() {
-            let (faults, mode) = (Faults::all(), DegradedMode::FairShare);
+            let faults = Faults::all();
+            let mode = DegradedMode::FairShare;
             let report = run(Setup { nodes, faults, mode, ..Setup::new(seed) });
             report.assert_sound();
             from_shares += report.served_from_shares();
@@ -208,7 +212,7 @@ fn shares_and_the_common_part_never_add_up_to_more_than_the_limit() {
 }
 
 #[test]
-fn at_most_one_probe_of_a_circuit_is_out_whatever_fails() {
+fn a_circuit_has_at_most_one_probe_in_flight_under_any_fault() {
     let mut probes = 0;
     for nodes in [1, 3, 5] {
         for seed in first_seed()..first_seed() + seeds() {
@@ -217,12 +221,12 @@ fn at_most_one_probe_of_a_circuit_is_out_whatever_fails() {
             probes += report.probes;
         }
     }
-    // A run with few requests may see no circuit open.
+    // In a run with few requests, the circuit breaker may never open.
     assert!(probes > seeds(), "{probes} probes in all");
 }
 
 #[test]
-fn nodes_that_are_drained_and_fenced_break_no_limit_and_leave_nothing_out() {
+fn drained_and_fenced_nodes_break_no_limit_and_leave_nothing_outstanding() {
     for nodes in [1, 3, 5] {
         for seed in first_seed()..first_seed() + seeds() {
             let mode = if seed % 2 == 0 { DegradedMode::FairShare } else { DegradedMode::FailClosed };
@@ -232,7 +236,7 @@ fn nodes_that_are_drained_and_fenced_break_no_limit_and_leave_nothing_out() {
 }
 
 #[test]
-fn limits_follow_the_hours_of_a_majority_whatever_fails() {
+fn scheduled_limits_follow_the_majoritys_clocks_under_any_fault() {
     for nodes in [1, 3, 5] {
         let mut edges = 0;
         for seed in first_seed()..first_seed() + seeds() {
@@ -240,7 +244,7 @@ fn limits_follow_the_hours_of_a_majority_whatever_fails() {
             report.assert_sound();
             edges += report.edges;
         }
-        // A run has eight half days; some have no leader at their edges.
+        // A run has eight half days, but some transitions occur while there is no leader.
         assert!(edges > 4 * seeds(), "{nodes} nodes: {edges} edges in all");
     }
 }
@@ -253,7 +257,7 @@ fn random_runs_change_limits_early_when_one_clock_is_enough() {
 }
 
 #[test]
-fn what_a_provider_allows_holds_over_all_nodes_and_it_is_left_alone_when_it_says_so() {
+fn provider_limits_hold_across_all_nodes_and_cooldowns_are_respected() {
     for nodes in [1, 3, 5] {
         for seed in first_seed()..first_seed() + seeds() {
             run(Setup { nodes, faults: Faults::all(), provider: true, ..Setup::new(seed) }).assert_sound();
@@ -262,7 +266,7 @@ fn what_a_provider_allows_holds_over_all_nodes_and_it_is_left_alone_when_it_says
 }
 
 #[test]
-fn random_runs_ask_too_much_of_a_provider_when_a_rule_of_providers_is_off() {
+fn random_runs_exceed_provider_limits_when_a_provider_rule_is_off() {
     for letter in ['q', 'r'] {
         let rules = Rules::without(letter);
         let with = |seed| Setup { faults: Faults::all(), rules, provider: true, saturated: true, ..Setup::new(seed) };
@@ -271,9 +275,10 @@ fn random_runs_ask_too_much_of_a_provider_when_a_rule_of_providers_is_off() {
 }
 
 #[test]
-fn random_runs_have_two_probes_out_when_the_rule_is_off() {
+fn random_runs_have_two_probes_in_flight_when_the_rule_is_off() {
     let broken = |seed| {
-        let (faults, rules) = (Faults::all(), Rules::without('k'));
+        let faults = Faults::all();
+        let rules = Rules::without('k');
         !run(Setup { faults, rules, circuits: true, ..Setup::new(seed) }).is_sound()
     };
     assert!((1..=40).any(broken));
@@ -292,7 +297,7 @@ fn random_runs_break_the_limit_when_refill_uses_the_leaders_own_clock() {
 }
 
 #[test]
-fn random_runs_break_the_limit_when_what_is_shared_out_is_not_taken_off() {
+fn random_runs_break_the_limit_when_allocated_shares_are_not_deducted() {
     let faults = Faults::all();
     let with = |seed| Setup { faults, rules: Rules::without('h'), mode: DegradedMode::FairShare, ..Setup::new(seed) };
     assert!((1..=40).any(|seed| !run(with(seed)).is_sound()));
@@ -304,12 +309,12 @@ fn seed_26_a_lagging_leader_is_followed_by_one_whose_clock_does_not_lag() {
 }
 
 #[test]
-fn seed_145_an_answer_to_a_dead_process_is_ignored_by_its_successor() {
+fn seed_145_a_response_to_a_dead_process_is_ignored_by_its_successor() {
     run(Setup { nodes: 3, faults: Faults::all(), ..Setup::new(145) }).assert_sound();
 }
 
 #[test]
-fn seed_2817_a_permit_that_the_ledger_took_for_free_is_not_used_again() {
+fn seed_2817_a_permit_that_the_ledger_considers_free_is_not_reused() {
     run(Setup { faults: Faults::all(), ..Setup::new(2_817) }).assert_sound();
 }
 

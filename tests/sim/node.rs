@@ -1,4 +1,4 @@
-//! One simulated node: the shipped lease holder, policy and ledger, with a clock of its own.
+//! A simulated node: the production lease holder, policy and ledger, with a separate clock.
 
 use super::chance::Chance;
 use crate::entry::{Contact, Entry, LogPos};
@@ -11,7 +11,7 @@ use crate::time::{Boot, LedgerClock, Stamp};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// A request of the workload.
+/// A request in the simulated workload.
 #[derive(Clone, Debug)]
 pub(super) struct Job {
     pub(super) id: u64,
@@ -27,14 +27,14 @@ pub(super) struct Running {
     pub(super) ticket: Ticket,
     pub(super) job: Job,
     pub(super) arrival: Option<usize>,
-    /// Its number among those of the tenant.
+    /// The index of this request in the tenant's arrivals.
     pub(super) of_tenant: Option<usize>,
 }
 
-/// What a node has on its disk of its own share.
+/// The share state that a node persists on disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Disk {
-    /// How far its ledger had come when it was written.
+    /// The ledger's pools version at the time of the write.
     pub(super) pools_version: u64,
     pub(super) mode: DegradedMode,
     pub(super) common: PoolLimits,
@@ -45,7 +45,7 @@ pub(super) struct Disk {
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) alive: bool,
-    /// Raised with every crash, so that events of an earlier life are known.
+    /// A counter that increases with every crash, so that events from before the crash can be recognized.
     pub(super) life: u64,
     pub(super) boot_number: u64,
     pub(super) paused_until: u64,
@@ -56,7 +56,7 @@ pub(super) struct Node {
     pub(super) clock: LedgerClock,
     pub(super) state: State,
     pub(super) applied: usize,
-    /// How much of the present leader's log it has.
+    /// The number of entries of the current leader's log that this node has received.
     pub(super) received: usize,
     pub(super) commit: usize,
     pub(super) leads: Option<u64>,
@@ -69,9 +69,9 @@ pub(super) struct Node {
     pub(super) ups_asked: bool,
     pub(super) next_poll: Option<u64>,
     pub(super) disk: Disk,
-    /// The machine went down with the process.
+    /// Whether the machine went down along with the process.
     pub(super) reboots: bool,
-    /// It may have been fenced: what it owned may be others' by now.
+    /// Whether the node may have been fenced, in which case other nodes may now own its share.
     pub(super) asks_first: bool,
     rules: Rules,
 }
@@ -110,19 +110,19 @@ impl Node {
         }
     }
 
-    /// The node's own clock at a true time.
+    /// Converts true time to the node's boot clock.
     pub(super) fn boot(&self, now_us: u64) -> Boot {
         let drifted = i128::from(now_us) * i128::from(1_000_000 + self.drift_ppm) / 1_000_000;
         Boot(self.boot_offset + u64::try_from(drifted).unwrap_or(0))
     }
 
-    /// The true time at which the node's clock shows `boot`, or a little later.
+    /// Returns the true time at which the node's clock shows `boot`, rounded up.
     pub(super) fn when(&self, boot: Boot) -> u64 {
         let own = i128::from(boot.0.saturating_sub(self.boot_offset));
         u64::try_from(own * 1_000_000 / i128::from(1_000_000 + self.drift_ppm)).unwrap_or(0) + 1
     }
 
-    /// Takes in entries of the leader's log up to `length`.
+    /// Receives the entries of the leader's log up to `length`.
     pub(super) fn receive(&mut self, now_us: u64, log: &[(u64, Rc<Entry>)], length: usize) {
         let now = self.boot(now_us);
         let stamped = log[self.received.min(length)..length].iter().filter(|(_, entry)| !entry.ops.is_empty());
@@ -143,20 +143,21 @@ impl Node {
         all
     }
 
-    /// Writes its share to disk; from now on it is what the node goes by.
+    /// Writes the node's share to disk and starts to use it.
     pub(super) fn write(&mut self, now_us: u64, pool: PoolId, disk: Disk) {
         self.disk = Disk { permits_from: self.disk.permits_from, ..disk };
         self.take_up(now_us, pool);
     }
 
     fn take_up(&mut self, now_us: u64, pool: PoolId) {
-        let (now, disk) = (self.boot(now_us), self.disk);
+        let now = self.boot(now_us);
+        let disk = self.disk;
         self.holder.set_pool(pool, disk.common);
         self.holder.set_mode(pool, disk.mode);
         self.holder.set_share(now, pool, disk.share, disk.permits_from);
     }
 
-    /// Has the common part of the pool get what the node's share gains in vain.
+    /// Passes the overflow of the node's share, which would otherwise be wasted, to the common part of the pool.
     pub(super) fn give_overflow(&mut self, now_us: u64) {
         let now = self.boot(now_us);
         for (pool, is_short) in self.state.shared_pools(self.clock.stamp(now)) {
@@ -164,7 +165,7 @@ impl Node {
         }
     }
 
-    /// The process dies; what it had in memory is gone, its log is not.
+    /// Kills the process. Its in-memory state is lost, but its log survives.
     pub(super) fn crash(&mut self) {
         self.alive = false;
         self.life += 1;
@@ -177,7 +178,7 @@ impl Node {
         self.holder = LeaseHolder::new(self.rules);
     }
 
-    /// The process comes back, on the same boot of the machine or on another.
+    /// Restarts the process, with or without a machine reboot.
     pub(super) fn restart(&mut self, now_us: u64, chance: &mut Chance, (pool, request_us_max): (PoolId, u64)) {
         self.alive = true;
         self.paused_until = 0;
@@ -189,7 +190,7 @@ impl Node {
         let now = self.boot(now_us);
         let learned = self.clock.learned();
         self.clock = LedgerClock::new(Stamp(0), now, self.rules);
-        // The file with it may be missing.
+        // The file with the learned clock state may be missing.
         if !self.reboots && chance.per_mille(900) {
             self.clock.go_on_from(learned);
         }
@@ -202,7 +203,7 @@ impl Node {
         }
     }
 
-    /// The process begins.
+    /// Initializes the lease holder at process startup.
     pub(super) fn begin(&mut self, now_us: u64) {
         let order = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
         self.holder.hold_all_kinds();

@@ -1,11 +1,11 @@
-//! An operator in the simulator: drains nodes, ends that, and fences those that are dead. What that does is the ledger's.
+//! A simulated operator who drains nodes, cancels drains and fences dead nodes. The real ledger decides the effects.
 
 use super::world::World;
 use crate::entry::Op;
 use crate::model::NodeId;
 
 impl World {
-    /// Somebody works on a node.
+    /// Performs an operator action on a node.
     pub(super) fn operate(&mut self, victim: usize) {
         let node = NodeId(victim as u64);
         let this = &self.nodes[victim];
@@ -14,7 +14,8 @@ impl World {
             self.ops_received.push(Op::Drain { node, on, by: "operator".into() });
             return;
         }
-        // The process is gone, and its connections with it. It may come back any moment: then it asks the ledger what it owns.
+        // The process is dead and its connections are closed. It may restart at any time, and must then query the
+        // ledger for its share.
         let Some(who) = self.nodes[self.leader()].state.who(node) else { return };
         self.nodes[victim].asks_first = true;
         self.ops_received.push(Op::Fence { node, incarnation: who.incarnation, by: "operator".into() });

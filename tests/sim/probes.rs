@@ -1,4 +1,5 @@
-//! The simulated circuit of one target: calls that fail, and probes, as the upstream sees them. It holds no rule of its own.
+//! Simulates failing requests and circuit breaker probes for one target, as the upstream sees them. This module
+//! contains no circuit breaker logic.
 
 use super::node::Node;
 use super::world::{Event, World};
@@ -8,25 +9,25 @@ use crate::time::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 
 const LIMITS: CircuitLimits = CircuitLimits { failures: 3, open_us: 700_000 };
-/// A node sends a probe so soon after it asked, by its own clock, or not at all.
+/// The deadline for sending a probe, measured on the node's clock from the grant request. A late probe is not sent.
 const SENT_WITHIN_US: u64 = 2_000_000;
 const PROBE_US: u64 = 1_500_000;
-/// The two together, and what clocks may drift.
+/// The send deadline plus the probe duration, with a margin for clock drift.
 const PROBE_US_MAX: u64 = SENT_WITHIN_US + PROBE_US + 100_000;
 
-/// The probes of a run.
+/// The probe state of a run.
 #[derive(Debug, Default)]
 pub(super) struct Probes {
-    /// Those at the upstream, with the lives of their nodes.
+    /// The probes in flight at the upstream, each with the `life` counter of its node.
     out: BTreeSet<(ProbeId, u64)>,
-    /// When each was asked for, by its node's clock.
+    /// The time at which each probe was requested, on its node's clock.
     asked: BTreeMap<ProbeId, Boot>,
     next: u64,
     pub(super) sent: u64,
 }
 
 impl World {
-    /// A call of the target went well or not; now and then somebody asks for a probe.
+    /// Reports a random success or failure for the target, and requests a probe grant if a probe is due.
     pub(super) fn call_target(&mut self, node: usize) {
         let failed = self.chance.per_mille(600);
         self.send_op(
@@ -39,7 +40,8 @@ impl World {
                 limits: LIMITS,
             },
         );
-        let (this, now) = (&self.nodes[node], self.nodes[node].boot(self.now));
+        let this = &self.nodes[node];
+        let now = self.nodes[node].boot(self.now);
         let due = this.state.circuit("t").and_then(|circuit| circuit.probe_due());
         if due.is_some_and(|due| this.clock.clone().stamp(now) >= due) {
             self.probes.next += 1;
@@ -53,7 +55,7 @@ impl World {
         }
     }
 
-    /// Sends an operation to whom the node believes to lead.
+    /// Sends an operation to the node that `node` considers the leader.
     pub(super) fn send_op(&mut self, node: usize, op: Op) {
         let to = self.nodes[node].believes;
         self.send(node, to, Event::Ops { to, op });
@@ -66,7 +68,7 @@ impl World {
         }
     }
 
-    /// Sends grants to those whose probes were granted.
+    /// Notifies the nodes whose probes were granted.
     pub(super) fn granted_probes(&mut self, leader: usize, ops: &[Op], outcomes: &[Outcome]) {
         for (op, outcome) in ops.iter().zip(outcomes) {
             if let (Op::ProbeGrant { id, .. }, Outcome::Done) = (op, outcome) {
@@ -77,7 +79,7 @@ impl World {
         }
     }
 
-    /// Sends the probe, if that is not too late. L8: no other is out.
+    /// Sends the probe unless its deadline has passed. Checks invariant L8: no other probe is in flight.
     pub(super) fn probe(&mut self, to: usize, life: u64, id: ProbeId) {
         let node: &Node = &self.nodes[to];
         let is_own = node.alive && node.life == life && node.holder.who().incarnation == id.incarnation;
@@ -114,7 +116,7 @@ impl World {
         self.send_op(node, op);
     }
 
-    /// The machine lives on, and its kernel closes the connections of a dead process.
+    /// Ends the probes of a dead process. The machine is still running, so its kernel closes the connections.
     pub(super) fn close_probes(&mut self, node: usize) {
         self.probes.out.retain(|(id, _)| id.node.0 != node as u64);
     }

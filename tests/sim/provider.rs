@@ -1,19 +1,20 @@
-//! A provider in the simulator: it named the limit of tokens that the pool has, and now and then it wants to be left alone.
+//! A simulated provider that reports the pool's token limit and occasionally requests a cooldown.
 
 use super::world::World;
 use crate::entry::{Entry, Op, ProviderReport};
 use crate::model::PoolLimits;
 use std::rc::Rc;
 
-/// For how long it wants to be left alone.
+/// The duration of a cooldown.
 const REST_US: u64 = 3_000_000;
-/// Ledger time may run ahead of true time for a moment, so only the first part of a rest is looked at.
+/// The initial part of a cooldown that is checked. The remainder is not, because ledger time can briefly run ahead of
+/// true time.
 const SURELY_US: u64 = 500_000;
 
-/// A rest that the provider asked for.
+/// A cooldown that the provider requested.
 #[derive(Debug)]
 pub(super) struct AskedRest {
-    /// Where it stands in the log, unless another leader's entry took its place.
+    /// The log index of the entry, unless another leader's entry has replaced it.
     index: usize,
     entry: Rc<Entry>,
     until_us: u64,
@@ -23,7 +24,7 @@ fn hears(report: ProviderReport) -> Op {
     Op::HearProvider { pool: "pool".into(), request_us_max: 4_000_000, report }
 }
 
-/// The provider allows so many tokens, and nobody else sets a limit of them.
+/// Returns operations that make the provider's report the only source of the pool's token limit.
 pub(super) fn names(limits: PoolLimits) -> [Op; 2] {
     let named = PoolLimits { tokens: limits.tokens, ..PoolLimits::default() };
     let set = PoolLimits { tokens: None, ..limits };
@@ -32,7 +33,7 @@ pub(super) fn names(limits: PoolLimits) -> [Op; 2] {
 }
 
 impl World {
-    /// A node's request is refused.
+    /// Simulates the provider rejecting a node's request and requesting a cooldown.
     pub(super) fn refuse(&mut self, node: usize) {
         self.send_op(node, hears(ProviderReport { rest_us: Some(REST_US), ..ProviderReport::default() }));
     }
@@ -44,7 +45,7 @@ impl World {
         }
     }
 
-    /// A node admitted a request by itself: it must not know that the provider wants to be left alone.
+    /// Checks that a node that admitted a request locally had not yet applied an active cooldown.
     pub(super) fn check_rest(&mut self, node: usize) {
         let Some(rest) = &self.rest else { return };
         let is_known = self.nodes[node].applied >= rest.index && self.has_entry(rest.index, &rest.entry);

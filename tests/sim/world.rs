@@ -1,11 +1,11 @@
-//! The simulated world: true time, the network, the log, and what the upstream sees.
+//! The simulated world: true time, the network, the log and the traffic that reaches the upstream.
 
 mod breaking;
 mod consensus;
 mod rare_callers;
 mod requests;
 mod shares;
-mod useful;
+mod throughput;
 
 use super::arrivals::Arrivals;
 use super::chance::Chance;
@@ -27,7 +27,7 @@ use requests::{LARGE_MAX, SESSION_BUDGET, TENANT_REQUESTS, TENANT_TOKENS, Tenant
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
-use useful::Strike;
+use throughput::Strike;
 
 const POOL: PoolId = PoolId(0);
 const REQUEST_US_MAX: u64 = 4_000_000;
@@ -35,47 +35,47 @@ const HEARTBEAT_US: u64 = 100_000;
 const RATE: u64 = 2_000;
 const PERMITS: u64 = 12;
 const DAY_US: u64 = 5_000_000;
-/// A quarter of an hour.
+/// The length of a simulated quarter of an hour.
 const QUARTER_US: u64 = 500_000;
 
-/// Shares of what was used and admitted count from here on.
+/// The warm-up time, which is excluded from the utilization and admission percentages.
 const WARM_US: u64 = 4_000_000;
 
-/// What a token costs.
+/// The price of one token.
 const PRICE: u64 = 3;
 
-/// One run.
+/// The configuration of one run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Setup {
     pub(super) seed: u64,
     pub(super) nodes: usize,
     pub(super) faults: Faults,
     pub(super) rules: Rules,
-    /// Only tokens are scarce, and always are.
+    /// Whether tokens are the only limit, and demand always exceeds that limit.
     pub(super) saturated: bool,
-    /// The limits are far above the load, which comes in jerks.
+    /// Whether the limits are far above the load, which arrives in bursts.
     pub(super) plenty: bool,
-    /// A third of the requests are of a tenant with a quota of tokens by the day and of money by the month.
+    /// Whether a third of the requests belong to a tenant with a daily token quota and a monthly budget.
     pub(super) tenants: bool,
-    /// Those requests are of one session, too, which has a budget of its own.
+    /// Whether the tenant's requests also belong to a session with a separate budget.
     pub(super) sessions: bool,
-    /// The tenant has rates, and so many requests at once, as well.
+    /// Whether the tenant also has rate limits and a concurrency limit.
     pub(super) rates: bool,
-    /// How nodes go on without a majority; in `fair_share` the shares change now and then.
+    /// The behavior of nodes without a majority. In `fair_share` mode, the shares change occasionally.
     pub(super) mode: DegradedMode,
-    /// Requests are calls of a target that fails, and has a circuit.
+    /// Whether requests go to a failing target with a circuit breaker.
     pub(super) circuits: bool,
-    /// Nodes are drained, and fenced when they are dead.
+    /// Whether an operator drains nodes and fences dead nodes.
     pub(super) operators: bool,
-    /// A rule by time halves the pool's tokens every other half day.
+    /// Whether a time rule halves the pool's token limit every second half day.
     pub(super) hours: bool,
-    /// The pool's limit of tokens is one that its provider named.
+    /// Whether the pool's token limit is reported by its provider.
     pub(super) provider: bool,
-    /// Now and then a request is larger than the burst.
+    /// Whether some requests are larger than the burst capacity.
     pub(super) large: bool,
-    /// Some requests are from callers with small token rate limits and full buckets, and may exceed those limits.
+    /// Whether some requests come from callers with small token rate limits and full buckets, and may exceed them.
     pub(super) rare_callers: bool,
-    /// Faults come one at a time, and what is served after each counts.
+    /// Whether faults occur one at a time, with throughput measured after each fault.
     pub(super) useful: bool,
     pub(super) busy_us: u64,
 }
@@ -84,9 +84,20 @@ impl Setup {
     pub(super) fn new(seed: u64) -> Self {
         let faults = Faults::default();
         let mode = DegradedMode::FailClosed;
-        let (saturated, plenty, tenants, sessions, rates) = (false, false, false, false, false);
-        let (circuits, operators, hours, provider, large, useful) = (false, false, false, false, false, false);
-        let (nodes, rules, busy_us) = (3, Rules::ALL, 20_000_000);
+        let saturated = false;
+        let plenty = false;
+        let tenants = false;
+        let sessions = false;
+        let rates = false;
+        let circuits = false;
+        let operators = false;
+        let hours = false;
+        let provider = false;
+        let large = false;
+        let useful = false;
+        let nodes = 3;
+        let rules = Rules::ALL;
+        let busy_us = 20_000_000;
         Self {
             seed,
             nodes,
@@ -110,42 +121,42 @@ impl Setup {
     }
 }
 
-/// What a run showed.
+/// The results of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Report {
     seed: u64,
     excess_tokens: u64,
     excess_requests: u64,
     in_flight_max: u64,
-    /// Requests in flight beyond the permits that there are.
+    /// The largest number of in-flight requests above the concurrency limit.
     in_flight_excess: u64,
     pub(super) broken: Option<String>,
     left: u64,
     left_waiting: usize,
     served: u64,
-    /// Of those admitted after the first seconds: all, and those that a node admitted from its lease, in memory.
+    /// The number of requests admitted after the warm-up. `local` counts those admitted in memory from a node's lease.
     admitted: u64,
     local: u64,
-    /// Those that a node served out of its own share.
+    /// The number of requests that nodes served from their own shares.
     served_from_shares: u64,
-    /// Of the tenant, those that a node admitted from a slice of its quotas.
+    /// The number of the tenant's requests that nodes admitted from a quota slice.
     served_from_quota_slices: u64,
-    /// What the tenant may use of its quota of the month.
+    /// The tenant's monthly quota.
     budget: u64,
-    /// What its requests really used of that.
+    /// The tenant's actual usage of its monthly quota.
     cost: u64,
-    /// The same as the ledger counts it.
+    /// The tenant's usage of its monthly quota, as recorded by the ledger.
     charged: u64,
-    /// What the session's requests really cost.
+    /// The actual cost of the session's requests.
     session_cost: u64,
-    /// The largest request that a rare caller was served, in tokens.
+    /// The size in tokens of the largest request served for a rare caller.
     largest_of_rare_callers: u64,
     used_percent: u64,
-    /// After each fault.
+    /// The lowest percentage of the allowed throughput that was served after any fault.
     least_served_percent: u64,
     inversion_us: u64,
     pub(super) probes: u64,
-    /// Changes by time.
+    /// The number of scheduled limit changes that took effect.
     pub(super) edges: u64,
 }
 
@@ -167,7 +178,7 @@ impl Report {
         assert!(self.served > 0, "nothing was served: {self:?}");
     }
 
-    /// Requests served from nodes' own shares.
+    /// Returns the number of requests that nodes served from their own shares.
     pub(super) fn served_from_shares(&self) -> u64 {
         self.served_from_shares
     }
@@ -179,17 +190,17 @@ impl Report {
         );
     }
 
-    /// Where no process died, a quota was charged what its requests used: no token less, and none more.
+    /// Asserts that the quota was charged exactly the actual usage, which must hold if no process crashed.
     pub(super) fn assert_charged_exactly(&self) {
         assert_eq!(self.charged, self.cost, "{self:?}");
     }
 
-    /// Most of the session's budget was used.
+    /// Asserts that more than half of the session's budget was spent.
     pub(super) fn assert_session_used(&self) {
         assert!(self.session_cost > SESSION_BUDGET / 2, "the session hardly ran: {self:?}");
     }
 
-    /// Requests of the tenant that a node admitted by itself.
+    /// Returns the number of the tenant's requests that nodes admitted locally from a quota slice.
     pub(super) fn served_from_quota_slices(&self) -> u64 {
         self.served_from_quota_slices
     }
@@ -259,7 +270,7 @@ pub(super) struct World {
     digests: BTreeMap<usize, Digest>,
     up_asks: BTreeMap<(usize, u64), u64>,
     mode_ask: Option<Op>,
-    /// Operations that reached the leader, for its next round.
+    /// The operations that the leader has received for its next round.
     pub(super) ops_received: Vec<Op>,
     pub(super) probes: Probes,
     pub(super) rest: Option<AskedRest>,
@@ -278,14 +289,15 @@ impl World {
             let rate = Rate { units: limit.rate.units * 250, ..limit.rate };
             if setup.plenty { BucketLimit { rate, burst: limit.burst * 250 } } else { limit }
         };
-        let (tokens, requests) = (plenty(tokens), plenty(requests));
+        let tokens = plenty(tokens);
+        let requests = plenty(requests);
         let limits = PoolLimits {
             tokens: Some(tokens),
             requests: (!setup.saturated).then_some(requests),
             concurrent: (!setup.saturated).then_some(if setup.plenty { 500 } else { PERMITS }),
             ..PoolLimits::default()
         };
-        // Mean gap between arrivals over all nodes; an average request uses some 150 tokens.
+        // The mean gap between arrivals across all nodes. An average request uses about 150 tokens.
         let gap_us = if setup.saturated { 40_000 } else { [200_000, 60_000, 15_000][chance.between(0, 2) as usize] };
         let gap_us = if setup.plenty { 15_000 } else { gap_us };
         let stored = vec![0; setup.nodes];
@@ -329,7 +341,8 @@ impl World {
         }
         self.at(2_000_000, Event::Fault);
         let busy = self.setup.busy_us;
-        let (settled, quiet) = (busy + 20_000_000, busy + 200_000_000);
+        let settled = busy + 20_000_000;
+        let quiet = busy + 200_000_000;
         let mut healed = false;
         while let Some(((at, _), event)) = self.events.pop_first() {
             if at > quiet || (at > settled && self.is_quiet()) {
@@ -366,7 +379,7 @@ impl World {
             self.report.excess_tokens += limit(Some(TENANT_TOKENS), &self.tenant.tokens);
             self.report.excess_requests += limit(Some(TENANT_REQUESTS), &self.tenant.requests);
         }
-        // What a large request leaves to be paid back counts with it.
+        // A large request leaves a debt in the bucket, so measure the request and its repayment together.
         let from = if self.setup.large { 0 } else { WARM_US };
         let filled = RATE * (self.setup.busy_us - from) / 1_000_000;
         self.report.used_percent = self.tokens.total_between(from, self.setup.busy_us) * 100 / filled;
@@ -390,7 +403,7 @@ impl World {
         self.at(self.now + us, event);
     }
 
-    /// Sends a message; to itself a node always gets through.
+    /// Sends a message over the simulated network. A message from a node to itself is always delivered.
     pub(super) fn send(&mut self, from: usize, to: usize, event: Event) {
         if from == to {
             self.after(5, event);
@@ -424,7 +437,7 @@ impl World {
             Event::Poll(node, life) => self.poll(node, life),
             Event::Up { from, life, boot } => {
                 self.up_asks.insert((from, life), boot);
-                // A leader at rest is woken by what is proposed.
+                // A proposal wakes an idle leader.
                 if self.nodes[self.leader].next_poll.is_none() {
                     self.round(self.leader);
                 }
@@ -502,7 +515,7 @@ impl World {
         self.look_at_shares(node);
         self.nodes[node].give_overflow(self.now);
         let now = self.nodes[node].boot(self.now);
-        // Wall clocks are apart by some tenths of a second; a day has five seconds, and the month does not end.
+        // Wall clocks differ by tenths of a second. A day lasts five seconds, and the month never ends.
         let wall = self.now + 100_000 * node as u64;
         let ledger = self.nodes[node].state.windows();
         let shown = Windows { day: 1 + wall / DAY_US, month: 1, quarter: 4 + wall / QUARTER_US };
@@ -521,7 +534,8 @@ impl World {
         if !this.ready || this.round.is_some() {
             return;
         }
-        let (boot, contacts) = (this.boot(self.now), std::mem::take(&mut this.inbox));
+        let boot = this.boot(self.now);
+        let contacts = std::mem::take(&mut this.inbox);
         let stamp = this.clock.stamp(boot);
         let mut plan = this.policy.plan(boot, stamp, &this.state, contacts);
         let leads = this.leads == Some(self.term);
@@ -545,7 +559,7 @@ impl World {
             let index = self.propose(node, entry);
             self.nodes[node].round = Some((index, self.term, plan));
         } else {
-            // It does not know yet that another leads: its entry will never commit.
+            // This node has not yet learned of the new leader, so its entry will never commit.
             self.nodes[node].round = Some((usize::MAX, 0, plan));
         }
     }
@@ -555,7 +569,7 @@ impl World {
         if node.life == life && node.alive && !node.ups_asked {
             node.ups_asked = true;
             node.holder.node_up(NodeId(to as u64), incarnation, stamp);
-            // In every third run, urgent messages overtake each other as they do far from the leader.
+            // In every third run, urgent messages can overtake each other, as they do on nodes far from the leader.
             node.holder.set_round_trip(self.setup.seed.is_multiple_of(3).then_some(2_000));
         }
         self.schedule_poll(to);
@@ -579,15 +593,15 @@ impl World {
     fn watch_inversion(&mut self, served: &Job) {
         let ledger = &self.nodes[self.leader].state;
         let overtaken = self.nodes.iter().enumerate().flat_map(|(id, node)| {
-            // One that the ledger has served already waits only for the reply.
+            // Skip requests that the ledger has already granted and that are only waiting for the reply.
             let served = move |wait| node.holder.seq_of(wait).is_some_and(|seq| ledger.has_open(id as u64, seq));
             node.waiting.iter().filter(move |&(&wait, _)| !served(wait)).map(|(_, job)| job)
         });
-        // Before the first contact nobody can know of the others.
+        // Before the first contact, no node has information about the other nodes' requests.
         let overtaken = overtaken.filter(|job| job.arrived_us > 1_500_000);
         let overtaken = overtaken.filter(|job| job.request.priority < served.request.priority);
         let waited = overtaken.map(|job| self.now - job.arrived_us).max().unwrap_or(0);
-        // What had not yet reached the leader when this one was served is no inversion; the bound is the caller's.
+        // A request that had not yet reached the leader is not an inversion. The caller's bound allows for that delay.
         self.report.inversion_us = self.report.inversion_us.max(waited);
     }
 
@@ -622,7 +636,7 @@ impl World {
     }
 }
 
-/// The node that an event happens on.
+/// Returns the node on which an event occurs.
 fn target(event: &Event) -> Option<usize> {
     match event {
         Event::Poll(node, _)

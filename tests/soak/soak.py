@@ -113,9 +113,10 @@ def check_ledger(deployment: Deployment) -> Iterator[str]:
 
 def check_logs(deployment: Deployment) -> Iterator[str]:
     """No node panicked or treated the database as down."""
+    down = "is unavailable|is not responding|did not respond|connection timed out"
     for node in NODES:
         for line in (deployment.folder / f"node{node}.log").read_text().splitlines():
-            if re.search("panicked|(key store|database) does not answer", line):
+            if re.search(f"panicked|(key store|database) ({down})", line):
                 yield f"node {node}: {line}"
 
 

@@ -1,10 +1,10 @@
-//! What a call of a kind needs whose size its request tells: its worst case is one amount, which no cap makes smaller. So is that of an answer
-//! out of the cache.
+//! Estimates the cost of endpoint types whose size is known from the request. Their worst case is a fixed amount that
+//! no output cap can lower. The same applies to cached responses.
 
 use super::{CostEstimate, has_money_quota, prices, refuses, within_allowance};
 use crate::target_prices::TargetPrices;
 use dialects::chat::Usage;
-use dialects::kinds::{Kind, Measure, REALTIME, REALTIME_TRANSCRIPTION, Unit};
+use dialects::endpoints::{Kind, Measure, REALTIME, REALTIME_TRANSCRIPTION, Unit};
 use engine::admission::Session;
 use engine::app::App;
 use engine::error::Error;
@@ -15,23 +15,23 @@ use std::sync::Arc;
 use store::identity::Caller;
 use store::prices::{Price, Terms};
 
-/// What is known of a call of a kind before it is made.
+/// The size and price of a call to an endpoint type, as known before the call is made.
 #[derive(Debug)]
 pub(crate) struct OfKind {
     pub(crate) measure: Measure,
-    /// What it is charged by, which may be less than what it is held by.
+    /// The price that the call is charged at, which may be lower than the price used for its reservation.
     pub(crate) price: Price,
 }
 
-/// The limits that bind a request for this model.
+/// Returns the limits that apply to a request for the model with these names.
 fn binding(caller: &Caller, session: Option<&Session>, names: &[&str]) -> Vec<TenantLimits> {
     caller.tenants_for(names).iter().chain(session.iter().flat_map(|session| &session.tenants)).copied().collect()
 }
 
-/// The prices of a call of a kind.
+/// Returns the prices of a call to an endpoint type.
 ///
 /// # Errors
-/// [`Error::NoPrice`] where a budget holds that could not count it.
+/// Returns [`Error::NoPrice`] if a hard budget applies and the call has no price.
 pub(super) fn prices_of(
     app: &App,
     (caller, session): (&Caller, Option<&Session>),
@@ -39,7 +39,7 @@ pub(super) fn prices_of(
     (model, found): (&str, &ResolvedModel),
 ) -> Result<(Price, TargetPrices), Error> {
     let (price, of_targets) = match *kind == REALTIME_TRANSCRIPTION {
-        // It runs beside the conversation's model, whose price is not its own.
+        // Transcription runs alongside the conversation's model and has a separate price.
         true => {
             let listed =
                 || found.pool.targets.iter().find_map(|target| secondary_list_price(&*app.prices, target, model));
@@ -59,13 +59,13 @@ pub(super) fn prices_of(
     Ok((price, of_targets))
 }
 
-/// Options of `gateway price set` that give a kind its price.
+/// Returns example options of `gateway model price set` that set the price of an endpoint type.
 fn options(kind: &Kind) -> &'static str {
     match kind.unit {
         Unit::Token if *kind == REALTIME => {
-            "--input-usd-per-million 4 --output-usd-per-million 16 --audio-input-usd-per-million 32 --audio-output-usd-per-million 64"
+            "--input-price 4 --output-price 16 --audio-input-price 32 --audio-output-price 64"
         }
-        Unit::Token => "--input-usd-per-million 3 --output-usd-per-million 15",
+        Unit::Token => "--input-price 3 --output-price 15",
         Unit::Image => "--image-usd 0.04",
         Unit::Second => "--minute-usd 0.006",
         Unit::Character => "--characters-usd-per-million 15",
@@ -74,14 +74,15 @@ fn options(kind: &Kind) -> &'static str {
     }
 }
 
-/// Rates reserve its texts; quotas and budgets all that it may use.
+/// Estimates the cost of a call. Rate limits reserve its text tokens, while quotas and budgets reserve its worst case.
 pub(super) fn estimate(
     app: &App,
     of: (&Caller, Option<&Session>),
     measure: Measure,
     (found, model): (ResolvedModel, Arc<str>),
 ) -> Result<CostEstimate, Error> {
-    let (caller, names) = (of.0, [&*model, &found.model, &found.pool.label]);
+    let caller = of.0;
+    let names = [&*model, &found.model, &found.pool.label];
     let (price, target_prices) = prices_of(app, of, measure.kind, (&model, &found))?;
     within_allowance(caller, measure.worst.total(), 1, 1)?;
     let is_budgeted = caller.pass.is_none() && binding(caller, of.1, &names).iter().any(has_money_quota);
@@ -94,7 +95,7 @@ pub(super) fn estimate(
     let in_region = price.region_percent.is_some() && super::is_regional(&found);
     let cost_nano_usd = price.bill(&Usage { in_region, ..measure.worst.clone() }, terms).nano_usd;
     let of_tokens = refuses(binding(caller, of.1, &names).iter(), |kind| kind.unit() == QuotaUnit::Tokens);
-    // A model that is priced by its unit alone tells no tokens.
+    // A model that is priced only per unit reports no tokens.
     let has_tokens = price.goes_by_tokens() || !price.goes_by(measure.kind.unit);
     let holds_more = of_tokens && has_tokens && app.admission.has_release(2);
     let extra_tokens = if holds_more { measure.worst.total() - prompt_tokens } else { 0 };
@@ -120,7 +121,7 @@ pub(super) fn estimate(
 }
 
 impl CostEstimate {
-    /// It gets an answer of the cache, which takes money and no tokens.
+    /// Updates the estimate for a cached response, which has a cost but uses no tokens.
     pub(crate) fn repeat(&mut self, usage: &Usage, cache_write_percent: [u64; 2]) {
         self.spend =
             Spend { cost_nano_usd: self.price.charge(usage, cache_write_percent).cost_nano_usd, ..Spend::default() };

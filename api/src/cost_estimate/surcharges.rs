@@ -2,9 +2,9 @@
 
 use crate::referenced_files;
 use dialects::Wire;
-use dialects::asked::RequestOutline;
 use dialects::chat::{BilledAs, MediaTokens, Modality, Usage};
 use dialects::provider_tools::{self, ProviderTool};
+use dialects::request_outline::RequestOutline;
 use memchr::memmem;
 use store::prices::{Price, Terms};
 
@@ -15,7 +15,7 @@ const ESTIMATED_TOKENS_PER_AUDIO_TOKEN: u64 = 10;
 /// The options of a request that raise the price of its tokens.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TokenOptions {
-    /// Whether it asks to be cached for an hour or longer.
+    /// Whether the request asks for prompt caching of an hour or longer.
     pub(super) has_long_cache: bool,
     tier: BilledAs,
     in_region: bool,
@@ -34,7 +34,8 @@ pub(super) struct Surcharges {
 }
 
 impl Surcharges {
-    /// Whether a request without a budget needs reading: only the request names these tools' models and options.
+    /// Returns whether a request must be read even without a budget, because only the request specifies the models and
+    /// options of these tools.
     pub(super) fn affect_charge(asked: &RequestOutline, body: &[u8]) -> bool {
         let words: &[&str] = match asked.wire {
             Wire::Responses => &["image_generation", "memory_limit"],

@@ -1,8 +1,8 @@
-//! The fourth step: the capacity that the request needs of its pool, its target and its caller.
+//! Pipeline step 4: reserves the capacity that the request needs from its pool, its target and its caller's limits.
 
-use super::decided::{self, Asking};
+use super::decision_record::{self, Asking};
 use super::{Denied, ReadyRequest, RoutedRequest, market, output_estimate, replicas};
-use crate::quota_room::{self, Asker};
+use crate::quota_shortfall::{self, Asker};
 use engine::admission::{Admission, Admitted, Ask, Path, Refusal};
 use engine::app::App;
 use engine::attempts::{Needs, Repeat, Targets};
@@ -12,7 +12,8 @@ use ledger::model::{Dimension, PoolId, Priority, Scope, ScopeKind, Spend};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Waits for capacity. A request that failed before and gets no more is answered with the failure.
+/// Waits for capacity. If a request is denied capacity after an earlier attempt failed, the client receives the earlier
+/// failure.
 pub(super) async fn admit(
     app: &App,
     mut routed: RoutedRequest,
@@ -70,7 +71,7 @@ pub(super) async fn admit(
     };
     context.wait += admitted.wait;
     if read.session.is_some() {
-        context.session = Some(quota_room::left(admitted.session_remaining, &read.fit));
+        context.session = Some(quota_shortfall::left(admitted.session_remaining, &read.fit));
     }
     context.capped_by = read.fit.capped_by;
     (context.quota_remaining, context.budget_remaining) =
@@ -82,14 +83,14 @@ pub(super) async fn admit(
     context.was_queued |= admitted.path == Path::Queued;
     context.scheduled_wall_us = Some(decided_wall_us);
     context.queue_position = context.queue_position.or(admitted.queue_position);
-    // Lines of batches are meant to wait.
+    // Batch lines are expected to wait, so they are excluded from these metrics.
     if read.batch.is_none() {
         app.metrics.admitted(admitted.path, read.priority.0, Duration::from_micros(context.here_us()));
     }
     Ok(ReadyRequest { routed, admitted })
 }
 
-/// Has a request that a quota has no room for make do with less, or wait.
+/// Lowers the output cap or waits when a request does not fit into a quota.
 async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> Result<(), Refusal> {
     let read = &mut routed.read;
     let Some(until) = read.renewal.as_ref().map(|renewal| renewal.until).or(read.wait_until) else {
@@ -99,7 +100,7 @@ async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> R
     let session = read.session.as_ref().map(|session| (&session.name, &*session.tenants));
     let tenants = read.fit.tenants.clone();
     let asker = Asker { tenants: &tenants, session, can_wait: read.batch.is_some() };
-    quota_room::make_room(app, asker, &mut read.fit, refusal, until).await?;
+    quota_shortfall::make_room(app, asker, &mut read.fit, refusal, until).await?;
     if read.is_written_ahead() && read.fit.cap != before {
         // An error here comes up again when the request is sent.
         let _ = Box::pin(read.write_ahead(&routed.chosen.target)).await;
@@ -107,9 +108,10 @@ async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> R
     Ok(())
 }
 
-/// Requests the capacity that the request needs, with a smaller output estimate if a rate limit could never admit the usual one.
+/// Reserves the capacity that the request needs. Lowers the output estimate if a rate limit could never admit the usual
+/// estimate.
 pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Box<Admitted>, Refusal> {
-    let mut spend = decided::spend(app, &routed.read);
+    let mut spend = decision_record::spend(app, &routed.read);
     loop {
         match reserve(app, routed, spend).await {
             Ok(admitted) => return Ok(admitted),
@@ -120,7 +122,8 @@ pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Box<Adm
 
 async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<Box<Admitted>, Refusal> {
     let read = &mut routed.read;
-    let (caller, now) = (&read.caller, Instant::now());
+    let caller = &read.caller;
+    let now = Instant::now();
     let wait_until = *read.wait_until.get_or_insert(now + read.max_wait);
     let renewal = read.renewal.as_deref();
     let request = Request {
@@ -157,7 +160,8 @@ async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<
         None => app.admission.admit(ask).await.map(Box::new),
         Some(_) => {
             let needs = Needs { wire: read.asked.wire, tokens: spend.tokens, waits_here: None, bars_suppliers: None };
-            let (attempts, pool) = (&mut read.attempts, &*read.fit.found.pool);
+            let attempts = &mut read.attempts;
+            let pool = &*read.fit.found.pool;
             let mut targets = Targets {
                 admission: &app.admission,
                 attempts,

@@ -1,5 +1,7 @@
-//! A part of the second step, for keys and teams that have an answer cache: looks whether the same was asked before. A request whose answer is
-//! there goes on as any other, to a target that is the cache, so that it is admitted, charged and written down.
+//! Looks up the response cache during pipeline step 2, for keys and teams that have caching enabled.
+//!
+//! A cache hit continues through the pipeline with the cache as its target, so it is admitted, charged and recorded
+//! like any other request.
 
 mod key;
 
@@ -7,19 +9,20 @@ use super::ReadRequest;
 use crate::relay::{CacheStep, Keeper};
 use ::firewall::rules::For;
 use bytes::Bytes;
+use dialects::cacheability::depends_on;
 use dialects::chat::Usage;
-use dialects::repeatable::depends_on;
-use engine::answer_store::Cached;
 use engine::app::App;
 use engine::attempts::Attempts;
 use engine::off_reactor::off_reactor;
 use engine::request_context::RequestContext;
+use engine::response_store::Cached;
 use http::HeaderMap;
 use http::header::CACHE_CONTROL;
 use sha2::{Digest, Sha256};
-use store::cache_terms::CacheTerms;
+use store::cache_settings::CacheTerms;
 
-/// Looks, and notes for the reply what came of it. `said` is the request before the firewall changed it, whose own values are in the answer.
+/// Looks up the request in the cache and records the outcome for the response. `said` is the request before the
+/// firewall changed it, because the response contains the original values.
 pub(super) async fn look(app: &App, read: &mut ReadRequest, said: (&HeaderMap, &Bytes), context: &mut RequestContext) {
     let terms = app.caches.of(&read.caller).await;
     let names = [&*read.fit.model, &read.fit.found.model, &read.fit.found.pool.label];
@@ -54,19 +57,21 @@ async fn find(
     };
     let is_of_state =
         read.conversation.as_ref().is_some_and(|conversation| conversation.keeps() || conversation.previous.is_some());
-    // A filter outside may judge the same answer otherwise tomorrow.
+    // An external guardrail may judge the same response differently later.
     let is_judged = read.screening.as_ref().is_some_and(|rules| rules.outside.is_some());
     if wishes("no-store") || is_of_state || is_judged {
         return None;
     }
-    let (asked, around) = (read.asked.clone(), around(app, read, terms, context.firewall_version)?);
+    let asked = read.asked.clone();
+    let around = around(app, read, terms, context.firewall_version)?;
     let name =
         move |body: &[u8]| depends_on(&asked, body).is_none().then(|| around.chain_update(body).finalize().into());
     let name = off_reactor(body, name).await.ok()??;
     app.answers.store()?.cached(terms, name, context.arrival.id, wishes("no-cache")).await
 }
 
-/// All beside its body that the answer to a request depends on; none where the firewall's rules changed while it was looked at.
+/// Hashes everything except the body that the response depends on. Returns `None` if the firewall rules changed while
+/// the request was being screened.
 fn around(app: &App, read: &ReadRequest, terms: &CacheTerms, screened_by: u64) -> Option<Sha256> {
     let in_force = app.firewall.now();
     if in_force.document.as_ref().map_or(0, |document| document.number) != screened_by {

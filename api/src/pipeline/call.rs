@@ -1,26 +1,27 @@
-//! The fifth step: writes down the intent, sends the request upstream, and does what `verdict.rs` says of what comes back.
+//! Pipeline step 5: records the intent in the journal, sends the request upstream, and acts on the verdict from
+//! `verdict.rs`.
 
-use super::around_call::{BrokenCall, await_first_words, await_whole, begins_by, call_terms, intent, terms};
+use super::call_setup::{BrokenCall, await_first_words, await_whole, begins_by, call_terms, intent, terms};
 use super::connect::{Connected, LateRequest, connect};
 use super::recheck::{self, Rechecked};
 use super::verdict::{CallFacts, Came, Verdict, verdict};
-use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decided, market, replicas};
-use crate::outgoing::Outgoing;
+use super::{ReadRequest, ReadyRequest, RoutedRequest, RunningCall, Turn, decision_record, market, replicas};
 use crate::relay::{self, CacheStep, Line, OnLine, Terms};
+use crate::request_encoding::Outgoing;
 use crate::settlement::{Call, Ending};
 use bytes::Bytes;
 use dialects::chat::Usage;
-use dialects::kinds;
+use dialects::endpoints;
 use dialects::{Pieces, UpstreamBody};
 use engine::admission::Admitted;
 use engine::app::App;
 use engine::attempts::{ChosenTarget, FinalFailure, Repeat};
 use engine::circuits::Probe;
 use engine::error::Error;
-use engine::gate::Passed;
 use engine::marketplace::Purchase;
 use engine::metrics::RequestEnd;
 use engine::request_context::RequestContext;
+use engine::send_gate::Passed;
 use engine::traces::TRACEPARENT;
 use engine::upstream::{self, Answer, Checkout, Destination, Payload};
 use http::header::CONTENT_TYPE;
@@ -29,14 +30,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A call, and what came back of it.
+/// An upstream call and its outcome.
 struct Sent {
     call: Call,
     terms: Box<Terms>,
     outcome: Result<Answer, BrokenCall>,
 }
 
-/// Calls the chosen target. Nothing has gone to the client when the request has to be routed again.
+/// Calls the chosen target. If the request must be routed again, nothing has been sent to the client.
 pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestContext) -> Result<Turn, Error> {
     let ReadyRequest { routed: RoutedRequest { mut read, chosen }, admitted } = ready;
     // Every early return releases the connection, so that a request never holds one while it is routed or queued again.
@@ -99,7 +100,7 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
                 call.end(refused);
                 Err(Error::UpstreamKey)
             } else {
-                // Its body is read, since the client may get it in the end.
+                // Read the body, because the client receives it if no later attempt succeeds.
                 Box::pin(relay::refusal(&app.client, call, answer, terms)).await
             };
             FinalFailure { response, ended: Some(RequestEnd::Refused) }
@@ -139,9 +140,11 @@ fn repeat(mut routed: RoutedRequest, call: Call, why: Repeat) -> Turn {
     }
 }
 
-/// What the cache does with an answer. It keeps none of a fallback or of a supplier, which are not what its name stands for.
+/// Returns the cache action for the response. Responses from a fallback or a supplier are not stored, because the cache
+/// key does not describe them.
 fn cache_step(read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<Box<CacheStep>> {
-    let (mut step, fit) = (read.cache.take()?, &read.fit);
+    let mut step = read.cache.take()?;
+    let fit = &read.fit;
     if let CacheStep::Miss(keeper) = &mut *step {
         if !Arc::ptr_eq(&keeper.pool, &fit.found.pool) || chosen.target.supplier.is_some() {
             return None;
@@ -152,12 +155,13 @@ fn cache_step(read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<Box<Cache
 }
 
 fn is_on_socket(read: &ReadRequest) -> bool {
-    read.asked.kind.is_some_and(|kind| kind.sent == kinds::Sent::Socket)
+    read.asked.kind.is_some_and(|kind| kind.sent == endpoints::Sent::Socket)
 }
 
 fn on_line(read: &ReadRequest, chosen: &ChosenTarget) -> Box<OnLine> {
-    let (fit, target) = (&read.fit, chosen.target.clone());
-    let attached = kinds::Attached { tokens: fit.prompt_tokens, ..kinds::Attached::default() };
+    let fit = &read.fit;
+    let target = chosen.target.clone();
+    let attached = endpoints::Attached { tokens: fit.prompt_tokens, ..endpoints::Attached::default() };
     let asked = read.asked.head.model.as_str().into();
     let line = Line { asked, found: fit.found.clone(), model: fit.model.clone(), target, attached };
     Box::new(OnLine {
@@ -168,10 +172,13 @@ fn on_line(read: &ReadRequest, chosen: &ChosenTarget) -> Box<OnLine> {
     })
 }
 
-/// Writes the request for its target, and asks the target's circuit; nothing when it is of no use to this request.
+/// Encodes the request for its target and checks the target's circuit breaker. Returns `None` if the target cannot
+/// serve this request.
 async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Option<(Outgoing, Option<Probe>)> {
     if let Some(CacheStep::Hit { cache_write_percent, .. }) = read.cache.as_deref() {
-        let (wire, written, cache_write_percent) = (read.asked.wire, UpstreamBody::default(), *cache_write_percent);
+        let wire = read.asked.wire;
+        let written = UpstreamBody::default();
+        let cache_write_percent = *cache_write_percent;
         return Some((Outgoing { wire, path: String::new(), written, cache_write_percent }, None));
     }
     let request_max = read.fit.found.pool.request_max;
@@ -192,11 +199,13 @@ async fn prepare(app: &App, read: &mut ReadRequest, chosen: &ChosenTarget) -> Op
     prepared.map_err(|error| read.attempts.unfit(chosen, error)).ok()
 }
 
-/// Sends a request that has capacity, and waits for the head of its answer; of a stream that another target could serve, also for its
-/// first words. One that a provider's batch service has `given` its answer is booked alone.
+/// Sends an admitted request and waits for the response headers.
+///
+/// Also waits for the first token of a stream that another target could serve. If a provider's batch service has
+/// already `given` the response, the call is only recorded.
 ///
 /// # Errors
-/// [`Error::JournalUnavailable`]: what is not written down is not sent.
+/// Returns [`Error::JournalUnavailable`] if the intent cannot be recorded, in which case the request is not sent.
 async fn send(
     app: &App,
     read: &mut ReadRequest,
@@ -212,14 +221,15 @@ async fn send(
     app.metrics.left_out(&left_out);
     (context.left_out, context.changed) = (left_out, changed);
     let deadline = read.attempts.deadline(read.fit.found.pool.request_max);
-    let (read, pool) = (&*read, &read.fit.found.pool);
+    let read = &*read;
+    let pool = &read.fit.found.pool;
     let replica = read.attempts.replicas.at.as_deref();
     if let Some(replica) = replica {
         context.provider = Some(replica.name(&target.name).into());
     }
     let mut headers = upstream::for_target(&read.headers, target, wire != read.asked.wire);
     if read.caller.pass.is_none() {
-        // That of a supplier who failed before is no more.
+        // Discard the deal with any supplier that failed earlier.
         context.deal = None;
     }
     if target.supplier.is_some()
@@ -233,7 +243,7 @@ async fn send(
     terms.lasts = pool.streams_last.then(|| app.board.clone());
     let mut call_terms = Box::new(call_terms(app, read, chosen, cache_write_percent, context));
     call_terms.decision = context.decision.take().map(|mut decision| {
-        let price = if given.is_some() { decided::price_at_service } else { decided::price };
+        let price = if given.is_some() { decision_record::price_at_service } else { decision_record::price };
         (decision.head.terms.target, decision.head.terms.price) = (Some(target.name.clone()), price(&call_terms.price));
         decision
     });
@@ -241,7 +251,7 @@ async fn send(
         headers.insert(TRACEPARENT, trace.header());
     }
     let open = app.journal.intent(intent(read, &admitted, target, context)).map_err(|cause| {
-        tracing::error!(request_id = %context.arrival.id, %cause, "the journal cannot be written");
+        tracing::error!(request_id = %context.arrival.id, %cause, "failed to write to the usage journal");
         Error::JournalUnavailable
     })?;
     let mut call = Call::new(*admitted, open, app, (target, probe), call_terms);
@@ -256,7 +266,7 @@ async fn send(
             call.gate().pass_answered();
             Ok(given.unwrap_or_default().map(Into::into))
         }
-        // The answer is at hand, or is asked for by whoever holds the socket.
+        // The response is already available, or the socket's owner will request it.
         (true, _) => call.gate().pass().then(Answer::default).ok_or(Error::UpstreamUnreachable),
         (false, None) => {
             app.client
@@ -275,7 +285,7 @@ async fn send(
     let mut broken = None;
     if let Some(answer) = outcome.as_mut().ok().filter(|_| !is_here) {
         context.id_at_provider = upstream::id_at_provider(answer.headers()).cloned();
-        // Builds before the third release do not read a journal with it.
+        // Builds before release 3 cannot read a journal that contains this ID.
         let noted = context.id_at_provider.as_ref().filter(|_| app.admission.has_release(3));
         call.has_answer(noted.and_then(|id| id.to_str().ok()));
         app.metrics.upstream_began(&target.name, base::clock::boot_us().saturating_sub(began_us));
@@ -296,7 +306,7 @@ async fn send(
     Ok(Sent { call, terms, outcome })
 }
 
-/// Sends a call of a kind: as JSON, as a form with its files, or as the wish for a WebSocket.
+/// Sends a call to an endpoint type as JSON, as a multipart form with files, or as a WebSocket upgrade.
 async fn send_kind(
     app: &App,
     (read, chosen, checkout): (&ReadRequest, &ChosenTarget, Option<Checkout>),
@@ -320,29 +330,34 @@ async fn send_kind(
 
 fn log_refused_key(read: &ReadRequest, chosen: &ChosenTarget) {
     let sentence = match chosen.target.identity() {
-        Some(_) => "the cloud refuses the gateway's identity at this target: `gateway model test` shows its words",
-        None => "the provider refuses the key of this target: `gateway target key set` gives it another one",
+        Some(_) => {
+            "the cloud provider rejected the gateway's identity for this target; run `gateway model test` to \
+             see its response"
+        }
+        None => "the provider rejected this target's API key; replace the key with `gateway model target key set`",
     };
     tracing::error!(pool = %read.fit.found.pool.label, provider = %chosen.target.name, "{sentence}");
 }
 
-/// Says in the log what became of a call that failed, under the id that its client gets, with the provider's own.
+/// Logs a failed call with the client's request ID and the provider's request ID.
 fn log_failure(read: &ReadRequest, context: &RequestContext, outcome: &Result<Answer, BrokenCall>) {
     let status = match outcome {
         Ok(answer) if answer.status().is_success() => return,
         Ok(answer) => answer.status().as_u16(),
         Err(BrokenCall { came: Came::Failed { status }, .. }) => status.as_u16(),
-        // What is no answer is told with the request's own end.
+        // A call without a response is logged when the request completes.
         Err(_) => return,
     };
-    let (request_id, call) = (context.arrival.id, read.attempts.calls);
-    let (provider, key) = (context.provider.as_deref(), &*read.caller.key_prefix);
+    let request_id = context.arrival.id;
+    let call = read.attempts.calls;
+    let provider = context.provider.as_deref();
+    let key = &*read.caller.key_prefix;
     let id_at_provider = context.id_at_provider.as_ref().and_then(|id| id.to_str().ok());
     match status {
         429 | 500.. => {
-            tracing::warn!(%request_id, call, key, provider, id_at_provider, status, "a provider failed a call")
+            tracing::warn!(%request_id, call, key, provider, id_at_provider, status, "an upstream request failed")
         }
-        _ => tracing::info!(%request_id, call, key, provider, id_at_provider, status, "a provider refused a request"),
+        _ => tracing::info!(%request_id, call, key, provider, id_at_provider, status, "a provider rejected a request"),
     }
 }
 

@@ -1,9 +1,10 @@
-//! What stands around an upstream call: the intent in the journal, the terms on which its answer is relayed, and its first words.
+//! The steps around an upstream call: building the journal intent and the relay terms, and waiting for the first token
+//! or the complete response.
 
 use super::ReadRequest;
 use super::verdict::{Came, may_be_mended};
-use crate::outgoing::EchoedParts;
 use crate::relay::{self, Terms};
+use crate::request_encoding::EchoedParts;
 use crate::settlement::{Call, CallTerms, EndedBy, Ending};
 use dialects::chat::Usage;
 use dialects::tokens::Meter;
@@ -13,11 +14,11 @@ use engine::app::App;
 use engine::attempts::{ChosenTarget, FinalFailure};
 use engine::envelope;
 use engine::error::Error;
-use engine::gate::Passed;
 use engine::metrics::RequestEnd;
 use engine::request_context::RequestContext;
 use engine::routing::Target;
 use engine::screening::CallFindings;
+use engine::send_gate::Passed;
 use engine::traces::CallTrace;
 use engine::upstream::Answer;
 use http::StatusCode;
@@ -25,19 +26,19 @@ use std::time::Duration;
 use store::usage::{CallId, Intent};
 use tokio::time::Instant;
 
-/// What a request without a cap can have used where the upstream does not say.
+/// The maximum tokens that a request without a cap is assumed to use when the upstream reports no usage.
 const UNCAPPED_MAX: u64 = 1_000_000;
 
-/// A call that gave no answer which could go to the client.
+/// A call that produced no response that can be relayed to the client.
 pub(super) struct BrokenCall {
     pub(super) came: Came,
     pub(super) ending: Ending,
-    /// What the client gets, if nothing else serves it.
+    /// The failure that the client receives if no other attempt succeeds.
     pub(super) failed: FinalFailure,
 }
 
 impl BrokenCall {
-    /// A call that failed with this error, once its request had come to its gate.
+    /// Creates a call that failed with `error`. `passed` is the request's state at the send gate.
     pub(super) fn without_answer(error: Error, passed: Passed) -> Self {
         let came = match &error {
             Error::UpstreamClosed => Came::Closed,
@@ -59,8 +60,8 @@ impl BrokenCall {
     }
 }
 
-/// Until when an answer has to begin. A call that tries whether its target answers again does not wait for long while another one can
-/// serve its request.
+/// Returns the deadline for the response to start. A trial call, which tests whether a target has recovered, gets a
+/// shorter deadline if another target can serve the request.
 pub(super) fn begins_by(
     app: &App,
     read: &ReadRequest,
@@ -68,22 +69,25 @@ pub(super) fn begins_by(
     call: &Call,
     deadline: Instant,
 ) -> Instant {
-    let (pool, circuits) = (&read.fit.found.pool, &app.routing_policy.circuits);
+    let pool = &read.fit.found.pool;
+    let circuits = &app.routing_policy.circuits;
     if !call.is_trial() || !read.attempts.has_spare(pool, circuits, chosen) {
         return deadline;
     }
     deadline.min(Instant::now() + chosen.target.responsiveness.trial_lasts(read.asked.head.stream))
 }
 
-/// Waits for the first words of a stream. One that fails before them is a failed call; so is one that has none by then, where less time is
-/// left for them than for the whole.
+/// Waits for the first token of a stream.
+///
+/// Returns a failed call if the stream fails before the first token, or if nothing arrives by `begins_by` and that time
+/// is earlier than the overall deadline.
 pub(super) async fn await_first_words(
     app: &App,
     answer: &mut Answer,
     terms: &mut Terms,
     begins_by: Instant,
 ) -> Option<BrokenCall> {
-    // Its client gets pings meanwhile, unless it wants an array (`early.rs`).
+    // The client receives pings while waiting, unless it requested a JSON array (`early.rs`).
     let silence_max = if terms.meta.is_array { app.client.ping_after } else { app.client.idle_max };
     let until = begins_by.min(Instant::now() + silence_max);
     let first = relay::listen(&app.client, (terms.upstream, terms.kind.is_some()), answer.body_mut(), until).await;
@@ -113,14 +117,15 @@ pub(super) async fn await_first_words(
     }
 }
 
-/// Waits for a whole answer, so that one which breaks off, or is an error, is a failed call: its client has nothing of it yet.
+/// Buffers a non-streaming response. A truncated response or an error body counts as a failed call, because nothing has
+/// been sent to the client yet.
 pub(super) async fn await_whole(app: &App, answer: &mut Answer, terms: &Terms, call: &Call) -> Option<BrokenCall> {
     let body = std::mem::take(answer.body_mut());
     let whole = match relay::collect(&app.client, body, terms.deadline, app.client.first_byte_max).await {
         Ok(whole) => whole,
         Err(error) => return Some(BrokenCall::without_answer(error, Passed::Yes)),
     };
-    // Of a kind only an error is no answer, as of embeddings.
+    // For other endpoint types, as for embeddings, only an explicit error counts as a failure.
     let (client, upstream) =
         terms.kind.map_or((terms.client, terms.upstream), |_| (Wire::Embeddings, Wire::Embeddings));
     let Some(FailedAnswer { failure, usage }) = dialects::failed_answer(client, upstream, &whole) else {
@@ -129,7 +134,7 @@ pub(super) async fn await_whole(app: &App, answer: &mut Answer, terms: &Terms, c
     };
     let status = StatusCode::from_u16(failure.status).ok().filter(|status| !status.is_success());
     let status = status.unwrap_or(StatusCode::BAD_GATEWAY);
-    // The vendors bill nothing for an error, unless it names what was used.
+    // Providers do not bill for an error unless it reports usage.
     let usage = usage.map_or_else(Usage::default, |usage| call.bounded(usage));
     let response = envelope::respond_failure(&failure, terms.client.family(), terms.id);
     Some(BrokenCall {
@@ -139,7 +144,7 @@ pub(super) async fn await_whole(app: &App, answer: &mut Answer, terms: &Terms, c
     })
 }
 
-/// What a call may use and cost, and who learns of its end.
+/// Builds a call's terms: its usage limit, its price, and the observers that are notified when it completes.
 pub(super) fn call_terms(
     app: &App,
     read: &ReadRequest,
@@ -147,11 +152,13 @@ pub(super) fn call_terms(
     cache_write_percent: [u64; 2],
     context: &RequestContext,
 ) -> CallTerms {
-    let (head, fit) = (&read.asked.head, &read.fit);
+    let head = &read.asked.head;
+    let fit = &read.fit;
     let of_choices = |cap: u64| cap.saturating_mul(head.choices).saturating_add(fit.prompt_tokens);
     let is_screened = read.screening.is_some() || !context.findings.is_empty();
     let findings = || CallFindings::new(context.findings.clone(), app.firewall_counts.clone(), read.caller.team);
-    let (target, of_target) = (&chosen.target, fit.target_prices.at(&chosen.target));
+    let target = &chosen.target;
+    let of_target = fit.target_prices.at(&chosen.target);
     let price = of_target.or(fit.of_kind.as_ref().map(|of| &of.price)).unwrap_or(&fit.price);
     let is_priced =
         read.asked.kind.filter(|kind| !kind.is_like_chat()).map_or(price.is_known(), |kind| price.covers(kind));
@@ -186,7 +193,8 @@ pub(super) fn terms(
     context: &RequestContext,
     deadline: Instant,
 ) -> Terms {
-    let (head, id) = (&read.asked.head, context.arrival.id);
+    let head = &read.asked.head;
+    let id = context.arrival.id;
     let EchoedParts { tools: (namespaces, custom), echo, is_base64 } = read.ahead.repeated(read.source());
     let meta = Meta {
         id: id.to_string().trim_start_matches("req_").to_owned(),
@@ -236,8 +244,8 @@ pub(super) fn intent(read: &ReadRequest, admitted: &Admitted, target: &Target, c
         tag: context.tag.clone().unwrap_or_default(),
         priority: read.priority,
         tokens_reserved: read.fit.spend.tokens,
-        // What a budget holds at worst is not what a call that nobody saw the end of is charged.
-        // What a session holds is.
+        // A call with an unknown outcome is charged its expected cost, not the budget's worst-case reservation. In a
+        // session, it is charged the full reservation.
         cost_reserved_nano_usd: match read.session {
             Some(_) => admitted.spend.cost_nano_usd,
             None => admitted.spend.cost_nano_usd.min(read.fit.expected().cost_nano_usd),

@@ -4,8 +4,8 @@
 //! exchanges its admission for a new one, ahead of the queue. It is not routed again, so this uses no retry.
 
 use super::admit::admit;
-use super::{Denied, ReadRequest, ReadyRequest, RoutedRequest, decided};
-use dialects::kinds::Sent;
+use super::{Denied, ReadRequest, ReadyRequest, RoutedRequest, decision_record};
+use dialects::endpoints::Sent;
 use engine::admission::{Admitted, ExpiredAdmission, Refusal};
 use engine::app::App;
 use engine::attempts::ChosenTarget;
@@ -33,7 +33,7 @@ const CONCURRENCY_POLL: Duration = Duration::from_millis(100);
 pub(super) struct LateRequest {
     pub(super) routed: RoutedRequest,
     pub(super) expired: Admitted,
-    /// The connection that it waited for.
+    /// The connection that the request waited for.
     pub(super) checkout: Option<Checkout>,
     /// The pause before the renewal.
     pub(super) backoff: Duration,
@@ -63,7 +63,8 @@ impl Renewal {
     }
 }
 
-/// Whether the request is sent over a pooled connection. One that is served from the cache, by a batch service or over a WebSocket is not.
+/// Returns whether the request needs a pooled connection. Requests served from the cache, by a batch service or over a
+/// WebSocket do not.
 fn needs_connection(read: &ReadRequest) -> bool {
     let is_websocket = read.line.is_some() || read.asked.kind.is_some_and(|kind| kind.sent == Sent::Socket);
     !is_websocket && !read.is_cached() && !read.is_for_service()
@@ -78,7 +79,7 @@ pub(super) async fn warm_up(app: &App, read: &ReadRequest, chosen: &ChosenTarget
     }
     let mut pools = std::iter::once(read.fit.found.pool.label.clone()).chain(chosen.own_pool(&app.admission));
     let is_worthwhile =
-        pools.any(|pool| app.admission.is_slow_to_renew(&pool, &read.fit.tenants, decided::spend(app, read)));
+        pools.any(|pool| app.admission.is_slow_to_renew(&pool, &read.fit.tenants, decision_record::spend(app, read)));
     if is_worthwhile && app.routing_policy.circuits.status(&chosen.target.name) == CircuitStatus::Closed {
         let started_us = base::clock::boot_us();
         Box::pin(app.client.warm_up(destination)).await;

@@ -1,5 +1,5 @@
-//! The record of what admission decided: begun before a request asks, and written with the end of its call, with its refusal, or when its
-//! client leaves.
+//! Builds the record of an admission decision. The record is started before admission, and is written when the call
+//! completes, the request is rejected, or the client disconnects.
 
 use super::{ReadRequest, RoutedRequest};
 use crate::counted_spend;
@@ -15,22 +15,23 @@ use std::time::Duration;
 use store::prices::Price;
 use store::usage::decisions::{Decision, End, Facts, Head, Size, Terms, Wait, Waited};
 
-/// A refusal of a caller's own limit that took longer has waited for what others hold. The measured time of a decision by the leader
-/// is added.
+/// The longest admission that is assumed not to have waited for capacity reserved by other requests. The measured time
+/// of a decision by the leader is added.
 const ROUND_US_MAX: u64 = 100_000;
 
-/// A request that asks for capacity. Dropping it before the decision writes down that its client has left.
+/// A pending admission. Dropping it before the decision records that the client disconnected.
 pub(super) struct Asking<'a> {
     app: &'a App,
     began_us: u64,
-    /// None where decisions are not written.
+    /// The record being built, or `None` if decisions are not recorded.
     decision: Option<Box<Decision>>,
 }
 
 impl<'a> Asking<'a> {
     pub(super) fn begin(app: &'a App, read: &ReadRequest, context: &RequestContext, began_us: u64) -> Self {
         let decision = app.writes_decisions(began_us).then(|| {
-            let (fit, caller) = (&read.fit, &read.caller);
+            let fit = &read.fit;
+            let caller = &read.caller;
             let terms = Terms {
                 model: Some(fit.model.clone()),
                 pool: Some(match read.is_for_service() {
@@ -47,7 +48,7 @@ impl<'a> Asking<'a> {
                 head: Head { who: who(caller), terms, limit: None, refusal: None },
                 request: context.arrival.id.0,
                 call: read.attempts.calls,
-                // Known at its end, for which the clock is read anyway.
+                // Filled in at the end of admission, which reads the clock anyway.
                 at_us: 0,
                 facts: Facts { size: Some(size(app, read)), wait: Wait::default(), end: End::Left },
             })
@@ -55,14 +56,15 @@ impl<'a> Asking<'a> {
         Self { app, began_us, decision }
     }
 
-    /// The decision that was made at this moment of the wall clock; the end of its call is yet to come.
+    /// Returns the decision that was made at wall-clock time `wall_us`. The outcome of the call is added later.
     pub(super) fn end(
         mut self,
         routed: &RoutedRequest,
         outcome: &Result<Box<Admitted>, Refusal>,
         wall_us: u64,
     ) -> Option<Box<Decision>> {
-        let (mut decision, admission) = (self.decision.take()?, &self.app.admission);
+        let mut decision = self.decision.take()?;
+        let admission = &self.app.admission;
         if let (Ok(admitted), Some(size)) = (outcome, &mut decision.facts.size) {
             size.reserved = admitted.spend.into();
         }
@@ -75,13 +77,14 @@ impl<'a> Asking<'a> {
             [routed.read.fit.found.pool.label.clone()].into_iter().chain(routed.chosen.own_pool(admission)).collect()
         };
         let round_us_max = ROUND_US_MAX + micros(admission.decision_time());
-        let (mut for_what, mut position) = (Waited::Leader, 0);
+        let mut for_what = Waited::Leader;
+        let mut position = 0;
         match outcome {
             Ok(admitted) if admitted.path == Path::Queued => {
                 (for_what, position) = (Waited::Capacity, admitted.queue_position.unwrap_or(0));
                 decision.head.limit = admission.limit_of_pools(&pools(), None).map(Box::new);
             }
-            // What a quota made it wait is not in the time of its last admission.
+            // Time spent waiting for a quota is not part of the last admission's wait time.
             Ok(admitted) if us > micros(admitted.wait) + round_us_max => for_what = Waited::Capacity,
             Ok(_) => {}
             Err(refusal) => {
@@ -110,7 +113,7 @@ impl Drop for Asking<'_> {
     }
 }
 
-/// What a request takes of the limits as it is.
+/// Returns the amount that the request currently needs from the limits.
 pub(super) fn spend(app: &App, read: &ReadRequest) -> Spend {
     if app.admission.waits_for_providers() {
         counted_spend::expected(read.fit.spend, read.fit.prompt_tokens, &read.fit.found.pool)
@@ -131,12 +134,12 @@ fn size(app: &App, read: &ReadRequest) -> Size {
     }
 }
 
-/// What a record says of a price.
+/// Returns the input and output prices for a decision record.
 pub(super) fn price(price: &Price) -> Option<[u64; 2]> {
     price.is_known().then_some([price.input_nano_usd_per_1k, price.output_nano_usd_per_1k])
 }
 
-/// The same for a line that a provider's batch service has answered.
+/// Returns the input and output prices for the decision record of a line that a provider's batch service served.
 pub(super) fn price_at_service(price: &Price) -> Option<[u64; 2]> {
     let of = |(prompt, completion)| Usage { prompt, completion, billed_as: BilledAs::Batch, ..Usage::default() };
     price.is_known().then(|| [(1_000, 0), (0, 1_000)].map(|tokens| price.charge(&of(tokens), [100; 2]).cost_nano_usd))

@@ -1,8 +1,9 @@
-//! A part of the second step, for keys whose requests name people: who asks counts here, and goes to no provider.
+//! Extracts the end user during pipeline step 2, for keys whose requests specify end users. The gateway accounts usage
+//! to the end user but never forwards the name to a provider.
 
 use crate::credential::IN_BODY;
 use bytes::Bytes;
-use dialects::person::without_person;
+use dialects::end_user::without_person;
 use engine::app::App;
 use engine::error::Error;
 use engine::off_reactor::off_reactor;
@@ -11,7 +12,8 @@ use http::HeaderMap;
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// Takes the person out of headers and body, and has the caller be that person where the body names it. Returns the person's name.
+/// Removes the end user from the headers and the body, and returns the user's name. If the body specifies the user, the
+/// caller becomes that user.
 pub(crate) async fn take_out(
     app: &App,
     caller: &mut Arc<Caller>,
@@ -21,7 +23,7 @@ pub(crate) async fn take_out(
 ) -> Result<Option<String>, Error> {
     let Some(by) = caller.people_by() else { return Ok(None) };
     let is_in_body = by == IN_BODY;
-    // Also where a target lets headers of clients through.
+    // Remove the header even if a target forwards client headers.
     let in_header = headers.remove(by).filter(|_| !is_in_body);
     let in_header = in_header.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let Some((name, without)) = off_reactor(body, without_person).await? else { return Ok(in_header) };

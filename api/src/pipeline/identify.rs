@@ -1,4 +1,4 @@
-//! The first step: who is calling.
+//! Pipeline step 1: authenticates the caller.
 
 use super::IdentifiedRequest;
 use crate::credential;
@@ -10,7 +10,7 @@ use engine::request_context::RequestContext;
 use http::Request;
 use store::identity::RouteGroup;
 
-/// Finds out who is calling.
+/// Authenticates the caller of a request.
 pub(super) async fn identify(
     app: &App,
     route: Route,
@@ -18,13 +18,15 @@ pub(super) async fn identify(
     context: &mut RequestContext,
 ) -> Result<Box<IdentifiedRequest>, Error> {
     let (mut head, body) = request.into_parts();
-    let (client, group) = (context.arrival.client, RouteGroup::of(&route));
+    let client = context.arrival.client;
+    let group = RouteGroup::of(&route);
     let caller = match &context.caller {
-        // A request with an idempotency key was asked already.
+        // A request with an idempotency key has already been authenticated.
         Some(caller) => caller.clone(),
         None => credential::caller(&app.identity, &head.headers, &head.uri, group, client).await?,
     };
     context.caller = Some(caller.clone());
-    let (upload, line) = (head.extensions.remove(), head.extensions.remove());
+    let upload = head.extensions.remove();
+    let line = head.extensions.remove();
     Ok(Box::new(IdentifiedRequest { route, caller, headers: head.headers, uri: head.uri, body, upload, line }))
 }

@@ -1,4 +1,5 @@
-//! Where a request meets the marketplace: a supplier is found for it, its call carries a pass, and its own gateway's buyers make room for it.
+//! Marketplace support in the pipeline: finding a supplier, attaching a pass to the call, and preempting buyers'
+//! requests in favor of the gateway's own.
 
 use super::replicas::ask_with_pings;
 use super::{ReadRequest, RoutedRequest};
@@ -9,7 +10,7 @@ use engine::circuits::CircuitStatus;
 use engine::error::Error;
 use engine::marketplace::Purchase;
 use engine::off_reactor::off_reactor;
-use engine::refusal::FREE_TIER;
+use engine::rejection::FREE_TIER;
 use engine::request_context::{CalledFlag, RequestContext};
 use engine::routing::Target;
 use std::pin::pin;
@@ -19,7 +20,7 @@ use std::time::Duration;
 /// The maximum time that one of our own requests waits before a buyer's request is interrupted. The measured time of a decision by the leader is added.
 const ROOM_AFTER: Duration = Duration::from_millis(200);
 
-/// Finds who serves a request that has come to a target of the marketplace.
+/// Finds a supplier for a request that was routed to a marketplace target.
 pub(super) async fn supplier(app: &App, read: &ReadRequest, target: &Target) -> Result<Arc<Target>, Error> {
     let model = &target.model_named(&read.fit.found.model);
     let found = app.marketplace.suppliers(model, &read.caller).await?;
@@ -30,20 +31,21 @@ pub(super) async fn supplier(app: &App, read: &ReadRequest, target: &Target) -> 
     let next = found.iter().find(|target| is_open(target)).cloned();
     next.ok_or_else(|| {
         let why = if found.is_empty() {
-            "nobody offers it within your price and region"
+            "no supplier offers this model within your price limit and region"
         } else {
-            "all who offer it have failed"
+            "every supplier that offers this model has failed"
         };
         Error::NoSupplier { why: why.to_owned() }
     })
 }
 
-/// Whether no supplier may be asked any more today. What else serves the model still may.
+/// Returns whether the rejection means that today's free tier for suppliers is exhausted. The model's other targets may
+/// still serve the request.
 pub(super) fn is_free_tier_spent(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::Tenant { scope, .. } | Refusal::Held { scope, .. } if *scope == FREE_TIER)
 }
 
-/// What a call to a supplier carries.
+/// Returns the pass headers and the deal for a call to a supplier.
 pub(super) async fn purchase(
     app: &App,
     target: &Arc<Target>,
@@ -51,7 +53,8 @@ pub(super) async fn purchase(
     call: u8,
     body: &Pieces,
 ) -> Option<Purchase> {
-    let (market, target) = (app.marketplace.clone(), target.clone());
+    let market = app.marketplace.clone();
+    let target = target.clone();
     let request = format!("{}-{call}", context.arrival.id);
     let signed = off_reactor(&body.joined(), move |body| market.purchase(&target, &request, body)).await;
     signed.ok().flatten()
@@ -63,7 +66,7 @@ pub(super) async fn renew(app: &App, target: &Target) {
     }
 }
 
-/// Asks for capacity; where there is none at once, the youngest answer that is sold ends.
+/// Requests capacity. If none is available promptly, interrupts the most recent response that was sold to a buyer.
 pub(super) async fn ask_with_room(
     app: &App,
     routed: &mut RoutedRequest,

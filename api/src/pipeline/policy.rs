@@ -2,14 +2,14 @@
 //! derived from the client's original, so a fallback or a larger model cannot receive text that its own rules block.
 
 use super::{ReadRequest, attached};
-use crate::fit::{CostEstimate, estimate_cost};
+use crate::cost_estimate::{CostEstimate, estimate_cost};
 use crate::model_policy::{self, ModelNames};
-use crate::outgoing::PreparedRequest;
+use crate::request_encoding::PreparedRequest;
 use crate::request_rules;
 use bytes::Bytes;
-use dialects::asked::RequestOutline;
-use dialects::kinds::Attached;
+use dialects::endpoints::Attached;
 use dialects::model_fields::{tool_models, without_overrides};
+use dialects::request_outline::RequestOutline;
 use dialects::tokens::Tokenizer;
 use dialects::{Route, Wire};
 use engine::admission::Session;
@@ -61,7 +61,8 @@ impl AppliedPolicy {
     /// Determines the policy that currently applies when `model` receives the request.
     ///
     /// # Errors
-    /// [`Error::ModelNotAllowed`] if a tool names a model that the caller may not use, and [`Error::RulesUnavailable`].
+    /// Returns [`Error::ModelNotAllowed`] if a tool specifies a model that the caller may not use, and
+    /// [`Error::RulesUnavailable`] if the firewall rules are unavailable.
     pub(super) async fn current(
         app: &App,
         caller: &Caller,
@@ -81,7 +82,7 @@ impl AppliedPolicy {
         Ok(Self { model, screen, omits_routing: is_restricted && asked.has_extra_model_fields })
     }
 
-    /// Whether both policies produce the same request.
+    /// Returns whether both policies produce the same request.
     pub(super) fn has_same_effect(&self, other: &Self) -> bool {
         self.screen == other.screen && self.omits_routing == other.omits_routing
     }
@@ -89,7 +90,7 @@ impl AppliedPolicy {
     /// Applies the policy to the client's original request.
     ///
     /// # Errors
-    /// [`Error::Rule`] if a firewall rule blocks the request.
+    /// Returns [`Error::Rule`] if a firewall rule blocks the request.
     pub(super) async fn apply(
         self,
         app: &App,
@@ -128,7 +129,7 @@ impl ScreenedRequest {
     /// Estimates the request's cost at `found`. If the prompt needs a larger model, that model's policy is applied.
     ///
     /// # Errors
-    /// Those of [`estimate_cost`] and [`AppliedPolicy::apply`].
+    /// Returns an error if [`estimate_cost`] or [`AppliedPolicy::apply`] fails.
     pub(super) async fn estimate(
         mut self,
         app: &App,
@@ -157,11 +158,11 @@ impl ScreenedRequest {
 }
 
 impl ReadRequest {
-    /// Prepares the request for the model `found`, which is charged as `model` and was looked up by `name`. After an error, the request
-    /// is unchanged.
+    /// Prepares the request for the model `found`, which is charged as `model` and was looked up by `name`. After an
+    /// error, the request is unchanged.
     ///
     /// # Errors
-    /// The model's policy or context length does not allow the request.
+    /// Returns an error if the model's policy or context length does not allow the request.
     pub(super) async fn move_to(
         &mut self,
         app: &App,

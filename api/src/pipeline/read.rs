@@ -1,15 +1,15 @@
-//! The second step: what is asked, of which pool, and how much it may cost.
+//! Pipeline step 2: parses the request, resolves its pool and estimates its cost.
 
 use super::policy::{AppliedPolicy, OriginalRequest, ScreenedRequest};
 use super::recheck::Presented;
-use super::{IdentifiedRequest, ReadRequest, attached, cache, person};
+use super::{IdentifiedRequest, ReadRequest, attached, cache, end_user};
 use crate::model_policy::{self, ModelNames, find};
-use crate::outgoing::PreparedRequest;
+use crate::request_encoding::PreparedRequest;
 use crate::{request_rules, responses};
 use dialects::Wire;
 use dialects::conversation::Conversation;
-use dialects::habits::{PlainRequest, without_litellms};
-use dialects::kinds::REALTIME_TRANSCRIPTION;
+use dialects::endpoints::REALTIME_TRANSCRIPTION;
+use dialects::litellm_fields::{PlainRequest, without_litellms};
 use dialects::shape::Input;
 use engine::app::App;
 use engine::attempts::Attempts;
@@ -23,7 +23,7 @@ use ledger::model::Priority;
 use std::sync::Arc;
 use store::identity::read_tag;
 
-/// Reads the body, finds the pool, and works out how much the request may cost at worst.
+/// Reads the body, resolves the pool and estimates the request's worst-case cost.
 pub(super) async fn read(
     app: &App,
     identified: Box<IdentifiedRequest>,
@@ -35,7 +35,7 @@ pub(super) async fn read(
     let input = Input::from_route(&route);
     let mut parsing = body::reserve_for_parsing(&app.bodies.memory, caller.key_id, input, &body).await?;
     let end_user = match caller.people_by() {
-        Some(_) => Box::pin(person::take_out(app, &mut caller, &mut headers, &mut body, context)).await?,
+        Some(_) => Box::pin(end_user::take_out(app, &mut caller, &mut headers, &mut body, context)).await?,
         None => None,
     };
     let (body, conversation) =
@@ -77,7 +77,7 @@ pub(super) async fn read(
         None => find(app, &caller, &model),
     };
     let requested = match found {
-        // The group may have it since a moment ago.
+        // The model may have just been added to the cluster.
         Err(Error::UnknownModel { .. }) if line.is_none() => {
             app.catch_up_models().await;
             find(app, &caller, &model)?
@@ -107,7 +107,7 @@ pub(super) async fn read(
         .iter()
         .filter(|_| asked.kind.is_none())
         .for_each(|trace| trace.asked(asked.wire, body, screening.is_some()));
-    // A buyer gets what it bought, and not what stands behind that: it may be a vendor's.
+    // A buyer gets only the model that it bought, because a fallback may be a vendor's model.
     let mut attempts = if caller.pass.is_none() { Attempts::new(&found.pool) } else { Attempts::default() };
     if let Some(line) = &line {
         attempts = Attempts::only(line.target.clone());
@@ -136,7 +136,7 @@ pub(super) async fn read(
         screened.estimate(app, payer, request, (model, found), context).await?;
     context.pool = Some(fit.found.pool.label.clone());
     if fit.found.pool.replicas.is_some() && !app.replicas.has_ready(&fit.found.pool.label, &[]) {
-        // A replica has to start first: whoever names no time waits as long as anybody may.
+        // A replica must start first, so a request that sets no wait time gets the maximum.
         max_wait = priority::max_wait(&headers, app.queue_wait_max, app.queue_wait_max)?;
     }
     let kept = upstream::kept(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back);
@@ -173,7 +173,7 @@ pub(super) async fn read(
     Ok(read)
 }
 
-/// Headers by which clients tell LiteLLM what has no counterpart here.
+/// Returns the names of the request's LiteLLM headers that have no equivalent in this gateway.
 fn of_litellm(headers: &HeaderMap) -> impl Iterator<Item = String> + '_ {
     const KNOWN: [&str; 4] = ["x-litellm-api-key", "x-litellm-tags", "x-litellm-session-id", "x-litellm-trace-id"];
     let names = headers.keys().map(HeaderName::as_str).filter(|name| name.starts_with("x-litellm-"));

@@ -34,17 +34,17 @@ pub(super) enum Rechecked {
     Reroute,
 }
 
-/// Whether the request has to be checked again. A marketplace buyer's pass is valid for its whole request, and a line for a provider's
-/// batch service is checked when it is submitted.
+/// Returns whether the request must be checked again. A marketplace buyer's pass is valid for its whole request, and a
+/// line for a provider's batch service is checked when it is submitted.
 pub(super) fn is_due(read: &ReadRequest, context: &RequestContext) -> bool {
     let has_waited = context.was_queued || base::clock::boot_us().saturating_sub(context.arrival.at_us) > FRESH_US;
     has_waited && read.caller.pass.is_none() && !read.is_for_service()
 }
 
-/// Brings the request up to date with its caller's current rights.
+/// Updates the request to match its caller's current permissions.
 ///
 /// # Errors
-/// The error that the same request would get if it arrived now.
+/// Returns an error if the same request would be rejected on arrival now.
 pub(super) async fn recheck(
     app: &App,
     read: &mut ReadRequest,
@@ -69,7 +69,7 @@ pub(super) async fn recheck(
         if has_same_payer && policy.has_same_effect(&read.policy) {
             return Ok(Rechecked::Send);
         }
-        // The cost of a cached response or of a supplier's is not estimated from the model alone.
+        // The cost of a cached response or a supplier's response is not estimated from the model alone.
         if !read.is_cached() && chosen.target.supplier.is_none() {
             let pool = fit.found.pool.clone();
             let same_model = (fit.model.clone(), fit.found.clone());
@@ -105,7 +105,7 @@ async fn current_caller(app: &App, read: &ReadRequest, context: &RequestContext)
     }
 }
 
-/// Whether the requested name still leads to the model that the request is about to use.
+/// Returns whether the requested name still resolves to the model that the request is about to use.
 fn is_on_route(read: &ReadRequest, requested: &ResolvedModel) -> bool {
     let earlier = &read.original.requested;
     let is_at_primary = read.fit.found.pool.label == earlier.pool.label;
@@ -116,7 +116,7 @@ fn is_on_route(read: &ReadRequest, requested: &ResolvedModel) -> bool {
         && (is_at_primary || has_same_alternatives)
 }
 
-/// Whether the chosen target is still configured, and may serve the caller.
+/// Returns whether the chosen target is still configured and may serve the caller.
 fn is_target_allowed(app: &App, read: &ReadRequest, chosen: &ChosenTarget, earlier: &Caller) -> bool {
     let ReadRequest { caller, fit, .. } = read;
     if read.is_cached() {

@@ -1,9 +1,9 @@
-//! Where a request meets the replicas of its model: it says what it needs of one, and the ledger chooses which together with its turn
-//! (decision 0045).
+//! Replica support in the pipeline. The request states what it needs from a replica, and the ledger chooses the replica
+//! when it admits the request (decision 0045).
 
 use super::admit::ask;
 use super::{ReadRequest, RoutedRequest};
-use dialects::kinds::Sent;
+use dialects::endpoints::Sent;
 use dialects::prefixes::Prefixes;
 use engine::admission::{Admitted, Refusal};
 use engine::app::App;
@@ -19,16 +19,23 @@ use std::time::Duration;
 /// The interval at which a queued request checks whether a replica is starting. This polls local state, so distance cannot affect it.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// What a request needs of a replica: its prompt and the usual answer, since agents name caps that they hardly use.
+/// Returns what a request needs from a replica: room for its prompt and a typical response. The typical length is used
+/// because agents set caps that they rarely reach.
 pub(super) async fn need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNeed>, Error> {
     if read.asked.kind.is_some_and(|kind| kind.sent == Sent::Socket) {
-        return Err(Error::invalid("model", "a model with replicas takes no conversation by voice"));
+        return Err(Error::invalid(
+            "model",
+            "Models with self-hosted replicas do not support Realtime sessions. Use another model.",
+        ));
     }
     if !app.admission.has_release(3) {
-        tracing::error!("replicas need an upgraded group: `gateway cluster upgrade finalize` ends its upgrade");
+        tracing::error!(
+            "replicas are unavailable until the cluster upgrade is finalized; run `gateway cluster upgrade finalize`"
+        );
         return Err(Error::UpstreamUnreachable);
     }
-    let (asked, fit) = (read.asked.clone(), &read.fit);
+    let asked = read.asked.clone();
+    let fit = &read.fit;
     let Prefixes { hashes, continues } = off_reactor(&read.body, move |body| Prefixes::of(&asked, body)).await?;
     let all_bytes = hashes.last().map_or(1, |(bytes, _)| *bytes);
     let prefix =
@@ -41,19 +48,21 @@ pub(super) async fn need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNee
             .saturating_mul(read.asked.head.choices),
         prefixes: hashes.into_iter().map(prefix).collect(),
         continues,
-        // Lines of batches go behind everybody, so they neither have nor use up a team's part.
+        // Batch lines have the lowest priority, so they neither get nor consume a team's share.
         team: read.caller.team.filter(|_| read.batch.is_none()).map(|id| Scope { kind: ScopeKind::Team, id }),
         avoided: read.attempts.replicas.failed.clone(),
     }))
 }
 
-/// Asks for capacity. While no replica is ready and one is starting, the client of a stream gets pings: a model takes minutes to load.
+/// Requests capacity. A streaming client receives pings while no replica is ready and one is starting, because a model
+/// takes minutes to load.
 pub(super) async fn ask_with_pings(
     app: &App,
     routed: &mut RoutedRequest,
     called: &CalledFlag,
 ) -> Result<Box<Admitted>, Refusal> {
-    let (read, pool) = (&routed.read, routed.read.fit.found.pool.label.clone());
+    let read = &routed.read;
+    let pool = routed.read.fit.found.pool.label.clone();
     let takes_pings = read.attempts.replicas.need.is_some() && read.asked.head.stream && !read.is_array;
     let mut asking = pin!(ask(app, routed));
     while takes_pings && !app.replicas.has_ready(&pool, &[]) {
@@ -68,9 +77,10 @@ pub(super) async fn ask_with_pings(
     asking.await
 }
 
-/// Finds out where the replica is that a request was admitted to; false when it has none.
+/// Looks up the address of the replica that a request was admitted to. Returns false if there is none.
 pub(super) async fn locate(app: &App, read: &mut ReadRequest, admitted: &Admitted) -> bool {
-    let (pool, tried) = (&read.fit.found.pool, &mut read.attempts.replicas);
+    let pool = &read.fit.found.pool;
+    let tried = &mut read.attempts.replicas;
     let Some((base, need)) = pool.first().base().zip(tried.need.as_ref()) else { return false };
     tried.at = app.replicas.locate(&pool.label, base, admitted.replica(), need).await.map(Box::new);
     tried.at.is_some()

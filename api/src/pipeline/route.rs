@@ -1,4 +1,4 @@
-//! The third step: the target that is to serve the request.
+//! Pipeline step 3: chooses the target that will serve the request.
 
 use super::{ReadRequest, RoutedRequest, connect, market, replicas};
 use engine::app::App;
@@ -9,7 +9,7 @@ use engine::routing::Supplier;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Chooses the target: of the pool at hand, else of the pools of the models that stand behind it.
+/// Chooses a target from the current pool, or else from the pools of its fallback models.
 pub(super) async fn route(
     app: &App,
     mut read: Box<ReadRequest>,
@@ -24,7 +24,7 @@ pub(super) async fn route(
         let waits_here = app.admission.waits_for_providers().then_some(wait_left);
         let bars_suppliers = match asked.kind {
             _ if !fit.found.pool.buys => None,
-            Some(_) => Some("this kind of call is not traded there"),
+            Some(_) => Some("the marketplace does not support this endpoint"),
             None => app.marketplace.bars(caller),
         };
         let needs = Needs { wire: asked.wire, tokens: fit.spend.tokens, waits_here, bars_suppliers };
@@ -41,7 +41,7 @@ pub(super) async fn route(
                 }
             }
             let pool = &read.fit.found.pool;
-            // An answer of the cache needs no replica.
+            // A cached response needs no replica.
             if pool.replicas.is_some() && pool.targets.iter().any(|target| Arc::ptr_eq(target, &chosen.target)) {
                 match Box::pin(replicas::need(app, &read)).await {
                     Ok(need) => read.attempts.replicas.need = Some(need),
@@ -71,7 +71,7 @@ pub(super) async fn route(
         if !Box::pin(fall_back(app, &mut read, context)).await {
             return Err(Box::new(read.attempts.give_up(Error::UpstreamUnreachable)));
         }
-        tracing::debug!(request_id = %context.arrival.id, model = %read.fit.model, "falls back");
+        tracing::debug!(request_id = %context.arrival.id, model = %read.fit.model, "switching to a fallback model");
     }
 }
 

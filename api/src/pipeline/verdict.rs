@@ -1,45 +1,46 @@
-//! What a call leads to, by what came back of it. `call.rs` asks, and carries it out.
+//! Decides the next step after an upstream call, based on its result. `call.rs` acts on the verdict.
 
 use engine::attempts::{Repeat, Repeats};
-use engine::gate::Passed;
 use engine::routing::Unprocessed;
+use engine::send_gate::Passed;
 use http::StatusCode;
 
-/// What came back of a call. Nothing of it has gone to the client.
+/// The result of an upstream call, before anything has been sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Came {
-    /// An answer, which may say that another try is of no use.
+    /// The upstream responded. The response may indicate that a retry would not help.
     Answer { status: StatusCode, may_retry: bool },
-    /// What came with a status of success was none: a stream that failed before its first words, or a whole answer with an error in it.
+    /// The response had a success status but failed: a stream failed before its first token, or the body contained an
+    /// error.
     Failed { status: StatusCode },
-    /// The target had just closed the connection: nobody read the request.
+    /// The target had just closed the connection, so it did not read the request.
     Closed,
-    /// No answer. Where nobody knows what became of the request, it may not be repeated.
+    /// No response arrived. The request may not be repeated if its outcome is unknown.
     Nothing { may_be_repeated: bool },
 }
 
-/// All that the verdict goes by.
+/// The inputs to the verdict.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CallFacts {
     pub(super) came: Came,
     pub(super) passed: Passed,
-    /// Whether the target is a supplier of the marketplace.
+    /// Whether the target is a marketplace supplier.
     pub(super) is_supplier: bool,
-    /// Whether the provider refuses the gateway's own key.
+    /// Whether the provider rejected the gateway's provider API key.
     pub(super) key_is_refused: bool,
-    /// Whether the provider's account has nothing left to pay with.
+    /// Whether the provider account is out of credit.
     pub(super) is_without_credit: bool,
     pub(super) repeats: Repeats,
 }
 
-/// What follows.
+/// The next step after an upstream call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// The client gets what came.
+    /// Deliver the result to the client.
     Deliver,
-    /// The same target is called again.
+    /// Retry the same target.
     Again(Repeat),
-    /// Another target is called, as long as there is one. The client gets the last failure.
+    /// Try another target. If none is left, the client receives the last failure.
     Elsewhere,
 }
 
@@ -51,7 +52,7 @@ pub(super) fn verdict(facts: &CallFacts) -> Verdict {
         Came::Answer { status: StatusCode::PAYMENT_REQUIRED, .. } if facts.is_supplier => {
             again(Repeat::NewPass, Verdict::Elsewhere)
         }
-        // These are between the gateways: the client has done nothing wrong.
+        // These errors concern the two gateways and are not the client's fault.
         Came::Answer { status, .. } if facts.is_supplier && matches!(status.as_u16(), 401..=404) => Verdict::Elsewhere,
         Came::Answer { .. } if facts.key_is_refused || facts.is_without_credit => Verdict::Elsewhere,
         Came::Answer { status, may_retry: true } if may_be_mended(status) => Verdict::Elsewhere,
@@ -69,7 +70,7 @@ pub(super) fn verdict(facts: &CallFacts) -> Verdict {
     }
 }
 
-/// Whether another target may answer otherwise than with this status.
+/// Returns whether another target might succeed after a response with this status.
 pub(super) fn may_be_mended(status: StatusCode) -> bool {
     matches!(status.as_u16(), 408 | 429 | 500 | 502 | 503 | 504 | 529)
 }
@@ -93,7 +94,7 @@ mod tests {
         facts(Came::Answer { status: StatusCode::from_u16(status).unwrap(), may_retry: true })
     }
 
-    /// What follows each time, if the same comes back until something else follows.
+    /// Repeats the same result until retries run out. Returns the number of retries and the final verdict.
     fn until_the_end(mut facts: CallFacts) -> (usize, Verdict) {
         for times in 0.. {
             match verdict(&facts) {
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_call_leads_to_by_what_came_back() {
+    fn the_verdict_depends_on_the_upstream_result() {
         let supplier = |status| CallFacts { is_supplier: true, ..answer(status) };
         let final_429 = Came::Answer { status: StatusCode::TOO_MANY_REQUESTS, may_retry: false };
         let nothing = |may_be_repeated| facts(Came::Nothing { may_be_repeated });
@@ -141,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_never_got_to_the_wire_is_admitted_again() {
+    fn a_request_that_was_never_sent_is_admitted_again() {
         for passed in [Passed::TooLate, Passed::Barred] {
             for came in
                 [Came::Closed, Came::Nothing { may_be_repeated: true }, Came::Nothing { may_be_repeated: false }]
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_target_is_called_again_so_often_and_no_more() {
+    fn retries_on_the_same_target_are_limited() {
         let pass = CallFacts { is_supplier: true, ..answer(402) };
         let closed = facts(Came::Closed);
         let late = CallFacts { passed: Passed::TooLate, ..closed };

@@ -1,16 +1,16 @@
-//! Gives an answer of the cache, and copies one for it as it passes. Only what came to a good end is kept, and nothing goes on for the cache's
-//! sake when a client leaves.
+//! Serves cached responses, and copies responses into the cache as they are relayed. Only successfully completed
+//! responses are stored. A call never continues just to fill the cache.
 
 use super::is_stream_of;
-use crate::reply::BUFFERING;
+use crate::response_headers::BUFFERING;
 use crate::settlement::{Call, Ending, Used};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use dialects::Wire;
+use dialects::cacheability::Given;
 use dialects::chat::Usage;
-use dialects::repeatable::Given;
-use engine::answer_store::{AnswerRight, StoredAnswer};
 use engine::off_reactor::off_reactor;
+use engine::response_store::{AnswerRight, StoredAnswer};
 use engine::routing::Pool;
 use http::{HeaderValue, Response};
 use http_body::{Frame, SizeHint};
@@ -20,18 +20,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::runtime::Handle;
 
-/// What the cache does for a request.
+/// The response cache's action for a request.
 pub(crate) enum CacheStep {
-    /// It has the answer, which used so much.
+    /// The cache contains the response and its usage.
     Hit { stored: StoredAnswer, usage: Box<Usage>, cache_write_percent: [u64; 2] },
-    /// It keeps the answer.
+    /// The response is not cached and will be stored.
     Miss(Keeper),
 }
 
-/// The right to keep an answer; given back when it is dropped.
+/// The right to store a response in the cache. Dropping it releases the right.
 pub(crate) struct Keeper {
     right: Option<AnswerRight>,
-    /// The pool whose configuration is in the answer's name.
+    /// The pool whose configuration is part of the cache key.
     pub(crate) pool: Arc<Pool>,
     pub(crate) is_shortened: bool,
 }
@@ -41,12 +41,13 @@ impl Keeper {
         Self { right: Some(right), pool, is_shortened: false }
     }
 
-    /// Has a reply copied on its way out; `used` is set by its call if that ends well.
+    /// Wraps a response so that its body is copied as it is sent. The call sets `used` if it completes successfully.
     pub(super) fn copy(self, response: Response<Body>, wire: Wire, used: Used) -> Response<Body> {
         let (head, body) = response.into_parts();
         let Some(right) = &self.right else { return Response::from_parts(head, body) };
         let given = Given { wire, is_stream: is_stream_of(&head.headers), is_shortened: self.is_shortened };
-        let (stored, bytes_max) = (StoredAnswer::of(&head, right.request()), right.bytes_max());
+        let stored = StoredAnswer::of(&head, right.request());
+        let bytes_max = right.bytes_max();
         let copy = Copy { keeper: self, stored, given, used, bytes: BytesMut::new(), bytes_max };
         Response::from_parts(head, Body::new(Copied { body, copy: Some(copy) }))
     }
@@ -60,7 +61,7 @@ impl Drop for Keeper {
     }
 }
 
-/// Settles the call, and gives the answer: a stream event by event.
+/// Settles the call and returns the cached response. A stream is replayed event by event.
 pub(super) fn give(call: Call, mut stored: StoredAnswer, usage: Usage) -> Response<Body> {
     let mut rest = stored.take_body();
     let mut response = stored.into_response();
@@ -78,7 +79,7 @@ pub(super) fn give(call: Call, mut stored: StoredAnswer, usage: Usage) -> Respon
 
 struct Copied {
     body: Body,
-    /// Gone once it is kept, or cannot be.
+    /// The copy in progress, or `None` once it has been stored or abandoned.
     copy: Option<Copy>,
 }
 
@@ -92,10 +93,11 @@ struct Copy {
 }
 
 impl Copy {
-    /// The same request waits for this, should it come at once.
+    /// Stores the response if it is complete. An identical request that arrives in the meantime waits for this.
     async fn keep(mut self) {
         let Some((usage, write_percent)) = self.used.get().cloned() else { return };
-        let (bytes, given) = (self.bytes.freeze(), self.given);
+        let bytes = self.bytes.freeze();
+        let given = self.given;
         let whole = bytes.clone();
         if off_reactor(&bytes, move |_| given.is_whole(&whole)).await == Ok(true)
             && let Some(right) = self.keeper.right.take()

@@ -1,19 +1,21 @@
-//! When a stream has to be over. One that goes on may take longer than other requests, as long as a majority counts its node in: what a lost
-//! node holds of limits is others' after a time, and then nothing may be left of it at the upstream.
+//! The deadline of a stream.
+//!
+//! An active stream may outlast other requests as long as a majority confirms its node. A lost node's reservations are
+//! released to others after a timeout, and none of its streams may still be running upstream by then.
 
-use engine::board::Board;
+use engine::limit_status::Board;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long the group's word holds.
+/// The time for which a confirmation by the majority extends the deadline.
 const HOLDS: Duration = Duration::from_secs(5);
 
-/// The end of a stream.
+/// The time at which a stream must end.
 #[derive(Clone)]
 pub(crate) struct Deadline {
     at: Instant,
-    /// Says whether there is more time; none where there is not.
+    /// The source of the majority's confirmation, or `None` if the deadline cannot be extended.
     board: Option<Arc<dyn Board>>,
 }
 
@@ -22,12 +24,12 @@ impl Deadline {
         Self { at, board }
     }
 
-    /// The end as it is known.
+    /// Returns the current deadline.
     pub(crate) fn at(&self) -> Instant {
         self.at
     }
 
-    /// Whether it is over now.
+    /// Returns whether the deadline has passed, after extending it if possible.
     pub(crate) fn is_over(&mut self, now: Instant) -> bool {
         if now >= self.at && self.board.as_ref().is_some_and(|board| board.is_confirmed()) {
             self.at = now + HOLDS;
@@ -39,7 +41,7 @@ impl Deadline {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use engine::board::Blank;
+    use engine::limit_status::Blank;
 
     struct Alone;
 
@@ -50,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_goes_on_while_the_group_counts_its_node_in() {
+    fn a_stream_continues_while_the_cluster_confirms_its_node() {
         let now = Instant::now();
         let boards: [(Option<Arc<dyn Board>>, bool); 3] =
             [(None, true), (Some(Arc::new(Alone)), true), (Some(Arc::new(Blank)), false)];

@@ -1,11 +1,12 @@
-//! Relays answers of the kinds that are no chats: in one piece, or sound as it comes. Their events go the way of all streams.
+//! Relays responses of non-chat endpoint types, either buffered or as streamed audio. Their event streams use the
+//! common stream relay.
 
 use super::{Terms, collect, is, screened};
 use crate::settlement::{Call, EndedBy, Ending};
 use axum::body::Body;
 use bytes::Bytes;
+use dialects::endpoints::{Gives, Kind, Told, Unit, with_encoded, without_encoded};
 use dialects::json;
-use dialects::kinds::{Gives, Kind, Told, Unit, with_encoded, without_encoded};
 use engine::error::Error;
 use engine::off_reactor::off_reactor;
 use engine::screening::AnswerRules;
@@ -15,16 +16,19 @@ use http_body_util::BodyExt;
 use simdutf8::basic::from_utf8;
 use tokio::time::Instant;
 
-/// Whether an answer with these headers is sound.
+/// Returns whether a response with these headers contains audio.
 pub(crate) fn is_sound(terms: &Terms, headers: &HeaderMap) -> bool {
     terms.kind.is_some_and(|kind| kind.gives == Gives::Sound)
         && !is(headers, b"application/json")
         && !is(headers, b"text/")
 }
 
-/// Sound goes on as it comes, so that it can be played at once. Where it breaks off, so does the client's connection.
+/// Forwards audio as it arrives, so that playback can start immediately. If the upstream is interrupted, the client's
+/// connection is aborted.
 pub(super) fn sound(client: &Client, call: Call, status: StatusCode, body: reqwest::Body, terms: &Terms) -> Body {
-    let (idle_max, deadline, http_status) = (client.idle_max, terms.deadline, status.as_u16());
+    let idle_max = client.idle_max;
+    let deadline = terms.deadline;
+    let http_status = status.as_u16();
     Body::from_stream(futures_util::stream::try_unfold((call, body), move |(mut call, mut body)| async move {
         let frame = tokio::time::timeout_at(deadline.min(Instant::now() + idle_max), body.frame()).await;
         let frame = frame
@@ -48,7 +52,7 @@ pub(super) fn sound(client: &Client, call: Call, status: StatusCode, body: reqwe
     }))
 }
 
-/// An answer in one piece.
+/// Relays a non-streaming response.
 pub(super) async fn whole(
     client: &Client,
     (mut call, kind): (Call, &'static Kind),
@@ -59,7 +63,7 @@ pub(super) async fn whole(
     let read = async {
         let bytes = collect(client, body, terms.deadline, client.first_byte_max).await?;
         let (is_json, told) = off_reactor(&bytes, move |bytes| (json::is_object(bytes), Told::of(kind, bytes))).await?;
-        // Only what was heard may come as plain text, or as subtitles.
+        // Only transcriptions may be plain text or subtitles.
         if !is_json && kind.unit != Unit::Second {
             return Err(Error::UpstreamBroken("is not a JSON object"));
         }
@@ -72,7 +76,8 @@ pub(super) async fn whole(
             return Err(error);
         }
     };
-    let (http_status, usage) = (status.as_u16(), call.told(&told));
+    let http_status = status.as_u16();
+    let usage = call.told(&told);
     let written = match &terms.screening {
         Some(rules) => Box::pin(texts_screened(rules, bytes, is_json, &mut call)).await,
         None => Ok(bytes),

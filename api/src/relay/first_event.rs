@@ -1,4 +1,5 @@
-//! Listens to a stream until it says anything, so that one which fails before is tried elsewhere like any call that fails.
+//! Reads a stream until its first content, so that a stream that fails earlier can be retried on another target like
+//! any other failed call.
 
 use bytes::Bytes;
 use dialects::chat::{Block, Event, Failure, Keep};
@@ -8,14 +9,14 @@ use engine::upstream::Client;
 use http_body_util::BodyExt;
 use tokio::time::Instant;
 
-/// The beginning of a stream.
+/// The start of a stream.
 #[derive(Debug, Default)]
 pub(crate) struct First {
-    /// What came so far, for the relay.
+    /// The chunks received so far, which the relay must forward.
     pub(crate) chunks: Vec<Bytes>,
-    /// The error that it sent instead of an answer.
+    /// The error that the stream sent instead of content.
     pub(crate) failure: Option<Failure>,
-    /// Whether it broke off.
+    /// Whether the stream was interrupted.
     pub(crate) is_cut: bool,
 }
 
@@ -23,7 +24,7 @@ struct Listener {
     reader: Reader,
     events: Vec<Event>,
     has_said: bool,
-    /// Its events are no chat's: each that is no error says something.
+    /// Whether the stream is not a chat, in which case every event other than an error counts as content.
     is_of_kind: bool,
     failure: Option<Failure>,
 }
@@ -31,7 +32,7 @@ struct Listener {
 impl Judge for Listener {
     fn judge(&mut self, data: &[u8]) -> Keep {
         if !self.is_done() {
-            // What cannot be read is the relay's to report.
+            // The relay reports events that cannot be parsed.
             self.has_said = self.reader.event(data, &mut self.events).is_err();
         }
         for event in self.events.drain(..) {
@@ -51,7 +52,7 @@ impl Judge for Listener {
     }
 }
 
-/// Listens until the stream says anything, fails, or was silent for too long.
+/// Reads the stream until it produces content, fails or times out.
 pub(crate) async fn listen(
     client: &Client,
     (wire, is_of_kind): (Wire, bool),

@@ -1,10 +1,11 @@
-//! A call whose answer comes over a WebSocket is not relayed here: whoever holds the socket takes it out of the reply, and ends it.
+//! Hands over a call whose response arrives on a WebSocket. The socket's owner takes the call from the HTTP response
+//! and is responsible for ending it.
 
 use super::Terms;
 use crate::settlement::Call;
 use axum::body::Body;
 use bytes::Bytes;
-use dialects::kinds::Attached;
+use dialects::endpoints::Attached;
 use engine::routing::{ResolvedModel, Target};
 use engine::screening::AnswerRules;
 use engine::upstream::{Answer, ProviderSocket, take_socket};
@@ -12,37 +13,37 @@ use http::Response;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::Instant;
 
-/// Where a WebSocket to a provider leads. In the extensions of a request it says that this one is to go there.
+/// The destination of a provider WebSocket. As a request extension, it directs the request to that destination.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
-    /// The model that its client has asked for; `found` may stand behind that.
+    /// The model that the client requested. `found` may be a fallback for this model.
     pub(crate) asked: Arc<str>,
     pub(crate) found: ResolvedModel,
-    /// The model that is paid for.
+    /// The model that is charged.
     pub(crate) model: Arc<str>,
     pub(crate) target: Arc<Target>,
-    /// What the provider holds of the conversation.
+    /// The conversation context that the provider has stored.
     pub(crate) attached: Attached,
 }
 
-/// What the pipeline has made of a request on a socket.
+/// The pipeline's output for a request on a WebSocket.
 #[derive(Debug)]
 pub(crate) struct OnLine {
     pub(crate) line: Line,
-    /// The request as the firewall lets it go on.
+    /// The request body after the firewall was applied.
     pub(crate) body: Bytes,
-    /// The cap that it is to get, and what it may write at worst.
+    /// The output cap to send upstream. `output_max` is the worst-case output.
     pub(crate) cap: Option<u64>,
     pub(crate) output_max: u64,
 }
 
-/// A call that has capacity, and is written down.
+/// A call that has been admitted and recorded in the journal.
 pub(crate) struct HeldCall {
     pub(crate) call: Call,
     pub(crate) on: OnLine,
     pub(crate) screening: Option<Arc<AnswerRules>>,
     pub(crate) deadline: Instant,
-    /// The socket, where this call has opened it.
+    /// The socket, if this call opened it.
     pub(crate) socket: Option<ProviderSocket>,
 }
 
@@ -50,7 +51,7 @@ pub(crate) struct HeldCall {
 struct InReply(Arc<Mutex<Option<HeldCall>>>);
 
 impl HeldCall {
-    /// A reply without a body that has the call in it.
+    /// Returns an empty response that carries the call in its extensions.
     pub(super) fn reply(call: Call, on: OnLine, answer: &Answer, terms: Terms) -> Response<Body> {
         let held = Self { call, on, screening: terms.screening, deadline: terms.deadline, socket: take_socket(answer) };
         let mut response = Response::new(Body::empty());
@@ -58,7 +59,7 @@ impl HeldCall {
         response
     }
 
-    /// Takes it out; none of a refusal.
+    /// Takes the call from a response. Returns `None` for a rejection.
     pub(crate) fn take(reply: &mut Response<Body>) -> Option<Self> {
         reply.extensions_mut().remove::<InReply>()?.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }

@@ -1,5 +1,7 @@
-//! Relays a stream: each event goes on as soon as it is whole. Runs inside the connection's task, without one of its
-//! own and without a channel; dropping it (the client is gone) drops the upstream's connection and settles.
+//! Relays a stream, forwarding each event as soon as it is complete.
+//!
+//! The relay runs in the connection's task, without a separate task or channel. When the client disconnects, the relay
+//! is dropped, which closes the upstream connection and settles the call.
 
 use super::deadline::Deadline;
 use super::{LINGER, NO_CALL, Terms};
@@ -7,9 +9,9 @@ use crate::responses::StoredConversation;
 use crate::settlement::{Call, EndedBy, Ending};
 use bytes::Bytes;
 use dialects::chat::{AnswerSummary, Event, Keep, Stop};
+use dialects::endpoints::{self, Kind};
 use dialects::gemini::reply::Framing;
-use dialects::kinds::{self, Kind};
-use dialects::openai::answer;
+use dialects::openai::summary;
 use dialects::responses::reply::error_event;
 use dialects::sse::{Judge, Scanner};
 use dialects::{Family, Wire, Writer};
@@ -29,67 +31,67 @@ use std::time::Duration;
 use store::usage::RequestId;
 use tokio::time::{Instant, Sleep};
 
-/// The body of a streamed reply.
+/// The body of a streaming response.
 pub(super) struct Relay {
-    /// Gone once the stream has ended.
+    /// The upstream body, or `None` once the stream has ended.
     upstream: Option<reqwest::Body>,
-    /// What was read of it already.
+    /// The chunks that were read before the relay started.
     first: std::vec::IntoIter<Bytes>,
-    /// The conversation that the answer is a part of.
+    /// The stored conversation that the response belongs to.
     conversation: Option<Arc<StoredConversation>>,
-    /// Whether the upstream has said anything yet.
+    /// Whether the upstream has sent any data.
     has_begun: bool,
-    /// The last bytes, which wait until the answer is kept.
+    /// The final bytes, which are delayed until the response is stored.
     held: Option<BoxFuture<'static, Bytes>>,
     scanner: Scanner,
     reader: Reader,
-    /// What the firewall does with it.
+    /// The firewall's filter for the stream.
     screening: Option<Box<AnswerStream>>,
     call: Option<Call>,
-    /// Ends the call where filters outside look at what is relayed.
+    /// The hook that ends the call when external guardrails inspect the stream.
     pub(super) late_end: Option<LateEnd>,
     id: RequestId,
     http_status: u16,
     idle_max: Duration,
     last_byte: Instant,
-    /// After so much silence the client gets a ping.
+    /// The idle time after which the client receives a ping.
     ping_after: Duration,
-    /// When the client last got anything.
+    /// The time at which data was last sent to the client.
     last_sent: Instant,
     deadline: Deadline,
     alarm: Pin<Box<Sleep>>,
 }
 
-/// Reads the upstream's events as they pass, and writes the client's where those are others.
+/// Parses upstream events, and translates them if the client uses another format.
 struct Reader {
     seen: AnswerSummary,
     client: Wire,
     family: Family,
     id: RequestId,
     usage_injected: bool,
-    /// None where OpenAI's chat completions only pass.
+    /// The event parser, or `None` when OpenAI chat completions pass through unchanged.
     reader: Option<dialects::Reader>,
-    /// Its kind, where that has events of its own.
+    /// The endpoint type, if it has its own event format.
     kind: Option<&'static Kind>,
     form: Form,
-    /// What of an answer may be held until its end.
+    /// The maximum number of bytes that may be buffered until the response ends.
     held_bytes_max: usize,
     events: Vec<Event>,
-    /// What was written for the client since it was last taken.
+    /// The output that is ready to be sent to the client.
     out: Vec<u8>,
-    /// What is wrong with the upstream's events.
+    /// The reason why the upstream's events are invalid, if they are.
     broken: Option<&'static str>,
-    /// The upstream sent an error of its own.
+    /// Whether the upstream sent an error event.
     failed: bool,
 }
 
-/// What becomes of the upstream's events.
+/// The way in which upstream events are forwarded.
 enum Form {
-    /// They pass.
+    /// Events pass through unchanged.
     Same,
-    /// They pass as the elements of an array.
+    /// Events become the elements of a JSON array.
     Array(Framing),
-    /// They are written anew.
+    /// Events are translated to another API format.
     Other(Box<Writer>),
 }
 
@@ -118,7 +120,7 @@ impl Reader {
         }
     }
 
-    /// Writes the end of a stream that came to it.
+    /// Writes the end of a completed stream.
     fn end(&mut self) {
         match &mut self.form {
             Form::Same => {}
@@ -151,7 +153,7 @@ impl Reader {
         }
     }
 
-    /// Writes the error that a stream ends with: an event, or the last element of an array.
+    /// Writes the error that ends a stream, as an event or as the last element of an array.
     fn put_error(&mut self, error: &str) {
         let is_element = match &mut self.form {
             Form::Array(framing) => {
@@ -167,7 +169,7 @@ impl Reader {
         }
     }
 
-    /// Writes the end of a stream that broke.
+    /// Writes the end of an interrupted stream.
     fn break_off(&mut self, error: &Error) {
         if self.client != Wire::Responses {
             return self.put_error(&envelope::text(error, self.family, self.id));
@@ -182,7 +184,7 @@ impl Reader {
         }
     }
 
-    /// The whole response, where the client's dialect has such a thing.
+    /// Returns the complete response object, if the client's API format has one.
     fn whole(&mut self) -> Option<String> {
         match &mut self.form {
             Form::Other(writer) => writer.whole(),
@@ -190,7 +192,7 @@ impl Reader {
         }
     }
 
-    /// What goes on to the client: the scanned bytes, or what was written instead of them.
+    /// Returns the bytes for the client: either the scanned bytes or their rewritten form.
     fn goes_on(&mut self, passed: Bytes) -> Bytes {
         if matches!(self.form, Form::Same) { passed } else { Bytes::from(std::mem::take(&mut self.out)) }
     }
@@ -202,10 +204,10 @@ impl Judge for Reader {
             return Keep::All;
         }
         if let Some(kind) = self.kind {
-            return kinds::read_event(kind, data, &mut self.seen);
+            return endpoints::read_event(kind, data, &mut self.seen);
         }
         let Some(reader) = &mut self.reader else {
-            return answer::read_event(data, self.usage_injected, &mut self.seen);
+            return summary::read_event(data, self.usage_injected, &mut self.seen);
         };
         let mut events = std::mem::take(&mut self.events);
         let outcome = reader.event(data, &mut events);
@@ -213,7 +215,7 @@ impl Judge for Reader {
             self.seen.note(&event);
             self.write(event);
         }
-        // Its room is used again.
+        // Reuse the allocation.
         self.events = events;
         if let Form::Array(framing) = &mut self.form {
             framing.put(&mut self.out, &String::from_utf8_lossy(data));
@@ -261,12 +263,12 @@ impl Relay {
         }
     }
 
-    /// Takes bytes of the upstream; gives what goes on, if anything.
+    /// Processes an upstream chunk and returns the bytes to forward, if any.
     fn take(&mut self, chunk: Bytes) -> Option<Bytes> {
         self.last_byte = Instant::now();
         self.call.iter_mut().for_each(|call| call.hears_its_supplier(&chunk));
         match self.scanner.push(chunk, &mut self.reader) {
-            Err(_) => Some(self.fail(&Error::UpstreamBroken("holds an event that is too large"))),
+            Err(_) => Some(self.fail(&Error::UpstreamBroken("contains a stream event that is too large"))),
             Ok(passed) => {
                 if let Some(ended) = self.break_off() {
                     return Some(ended);
@@ -293,7 +295,8 @@ impl Relay {
         }
     }
 
-    /// What goes on to the client, as the firewall lets it; else the end of the stream.
+    /// Returns the bytes for the client after applying the firewall. If a rule blocks the stream, `Err` contains its
+    /// final bytes.
     fn screened(&mut self, passed: Bytes, is_last: bool) -> Result<Bytes, Bytes> {
         let out = self.reader.goes_on(passed);
         let Some(screening) = &mut self.screening else { return Ok(out) };
@@ -306,7 +309,7 @@ impl Relay {
             Err(blocked) => blocked,
         };
         let end = screening.blocked(&blocked, self.reader.seen.written.tokens());
-        tracing::warn!(request_id = %self.id, rule = %blocked.rule, "the firewall ends a stream");
+        tracing::warn!(request_id = %self.id, rule = %blocked.rule, "a guardrail stopped a stream");
         self.upstream = None;
         if let Some(findings) = self.call.as_mut().and_then(Call::findings) {
             findings.blocked(&blocked);
@@ -315,7 +318,7 @@ impl Relay {
         Err(Bytes::from(end))
     }
 
-    /// Ends a translated stream whose upstream sent an error, or what nobody can read.
+    /// Ends a translated stream if the upstream sent an error or an unreadable event.
     fn break_off(&mut self) -> Option<Bytes> {
         if matches!(self.reader.form, Form::Same) {
             return None;
@@ -334,7 +337,7 @@ impl Relay {
         None
     }
 
-    /// The upstream closed the stream.
+    /// Handles the upstream closing the stream.
     fn close(&mut self) -> Option<Bytes> {
         self.upstream = None;
         let rest = self.scanner.finish(&mut self.reader);
@@ -355,7 +358,8 @@ impl Relay {
         self.hold(rest)
     }
 
-    /// Holds the last bytes back until the answer is kept; gives them out at once where it is not to be kept.
+    /// Delays the final bytes until the response is stored. Returns them immediately if the response is not to be
+    /// stored.
     fn hold(&mut self, last: Bytes) -> Option<Bytes> {
         let whole = self
             .conversation
@@ -366,7 +370,7 @@ impl Relay {
             let rules = self.screening.as_ref().and_then(|screening| screening.outside());
             self.held = Some(Box::pin(async move {
                 let Some(rules) = rules else { return conversation.keep(whole.into(), last).await };
-                // What a filter outside withholds is not kept either.
+                // A response that an external guardrail blocks is not stored.
                 match rules.screen(&whole, &mut Findings::default()).await {
                     Ok(screened) => conversation.keep(screened.unwrap_or(whole).into(), last).await,
                     Err(_) => last,
@@ -377,18 +381,18 @@ impl Relay {
         (!last.is_empty()).then_some(last)
     }
 
-    /// The whole response, as its client got it.
+    /// Returns the complete response as the client received it.
     fn whole(&mut self) -> Option<String> {
         let whole = self.reader.whole()?;
         let Some(screening) = &self.screening else { return Some(whole) };
         screening.whole(&whole).map(|screened| screened.unwrap_or(whole))
     }
 
-    /// Ends a stream that broke: settles what came, and ends the client's stream with an error.
+    /// Settles the usage of an interrupted stream, and ends the client's stream with an error.
     fn fail(&mut self, error: &Error) -> Bytes {
-        tracing::warn!(request_id = %self.id, %error, "stream broke");
+        tracing::warn!(request_id = %self.id, %error, "a stream was interrupted");
         self.upstream = None;
-        // What still waits of its texts goes first, unless a rule withholds it.
+        // Flush buffered text first, unless a rule blocks it.
         let rest = self.screening.as_mut().and_then(|screening| screening.finish().ok()).unwrap_or_default();
         self.reader.out.extend_from_slice(rest.as_bytes());
         self.settle(Some(EndedBy::of(error)));
@@ -417,7 +421,8 @@ impl Relay {
         });
     }
 
-    /// Reads the rest behind the end mark, which is almost always there already, so that the connection is used again.
+    /// Drains the upstream after the end marker so that the connection can be reused. The remaining bytes have almost
+    /// always arrived already.
     fn linger(&mut self) {
         let Some(mut upstream) = self.upstream.take() else { return };
         let mut cx = Context::from_waker(std::task::Waker::noop());
@@ -430,12 +435,12 @@ impl Relay {
         }
         tokio::spawn(async move {
             let rest = async { while let Some(Ok(_)) = upstream.frame().await {} };
-            // A connection that lingers longer is closed instead of used again.
+            // After the timeout, the connection is closed instead of reused.
             let _ = tokio::time::timeout(LINGER, rest).await;
         });
     }
 
-    /// What the client gets when nothing comes: a ping, or an error after too long.
+    /// Returns the bytes to send while the upstream is idle: a ping, or an error after a timeout.
     fn poll_silence(&mut self, cx: &mut Context<'_>) -> Option<Bytes> {
         while self.alarm.as_mut().poll(cx).is_ready() {
             let now = Instant::now();

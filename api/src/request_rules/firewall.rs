@@ -1,11 +1,11 @@
-//! The firewall's look at a request, by the rules that are in force for its caller and its model.
+//! Screens a request with the firewall rules that apply to its caller and model.
 
 use crate::model_policy::ModelNames;
 use ::firewall::rules::{Mode, Whose};
 use bytes::Bytes;
-use dialects::asked::RequestOutline;
 use dialects::embed::{self, Tokens};
-use dialects::kinds;
+use dialects::endpoints;
+use dialects::request_outline::RequestOutline;
 use dialects::tokens::Tokenizer;
 use dialects::{Route, Wire};
 use engine::app::App;
@@ -16,10 +16,11 @@ use engine::screening::{self, AnswerRules, Outside, Screen};
 use std::sync::Arc;
 use store::identity::Caller;
 
-/// Returns the rules for a request that `model` receives, or `None` if no rule is active. The modes of `others` also apply.
+/// Returns the rules for a request that `model` receives, or `None` if no rule is active. The modes of `others` also
+/// apply.
 ///
 /// # Errors
-/// [`Error::RulesUnavailable`] while this node lacks the cluster's latest rules.
+/// Returns [`Error::RulesUnavailable`] while this node lacks the cluster's latest rules.
 pub(crate) fn screen_for<'a>(
     app: &App,
     caller: &Caller,
@@ -30,11 +31,13 @@ pub(crate) fn screen_for<'a>(
     app.firewall.screen(Whose { key: caller.key_id, team: caller.team, model: model.as_strs(), other_models: &others })
 }
 
-/// Applies `screen` to a request. Returns the request as it may be forwarded, and the rules for its response. The findings replace those of
-/// an earlier screening, and are not counted twice.
+/// Applies `screen` to a request. Returns the request as it may be forwarded, and the rules for its response.
+///
+/// The findings replace the findings of an earlier screening, and are not counted twice.
 ///
 /// # Errors
-/// [`Error::Rule`] if a rule blocks the request, and [`Error::RulesUnavailable`] if an external filter does not respond.
+/// Returns [`Error::Rule`] if a rule blocks the request, and [`Error::RulesUnavailable`] if an external filter does not
+/// respond.
 pub(crate) async fn screened(
     app: &App,
     route: &Route,
@@ -45,7 +48,7 @@ pub(crate) async fn screened(
 ) -> Result<(Arc<RequestOutline>, Bytes, Option<Arc<AnswerRules>>), Error> {
     let earlier = std::mem::take(&mut context.findings);
     let Some(screen) = screen else { return Ok((asked, body, None)) };
-    // Token numbers are looked at as the texts that they stand for, and go on as they are where nothing is found.
+    // Token IDs are decoded to text for screening, and are forwarded unchanged if nothing matches.
     let numbers = match asked.wire == Wire::Embeddings && asked.kind.is_none() {
         true => pass_off_reactor(&body, move |body| embed::readable(body, tokenizer)).await?,
         false => None,
@@ -53,14 +56,16 @@ pub(crate) async fn screened(
     let (readable, is_unreadable) = match numbers {
         Some(Tokens::Readable(text)) => (app.bodies.memory.own(caller.key_id, text.into())?, false),
         Some(Tokens::TooMany) => {
-            let message = "The request has more than 1,000,000 token IDs, which is the most that the firewall scans. Split it into smaller requests.";
+            let message = "The request has more than 1,000,000 token IDs, which is more than guardrails can scan. Split \
+                it into smaller requests.";
             return Err(Error::invalid("input", message));
         }
         Some(Tokens::Unreadable) => (body.clone(), true),
-        None => (body.clone(), kinds::is_unreadable(&asked, &body)),
+        None => (body.clone(), endpoints::is_unreadable(&asked, &body)),
     };
     let screen = if is_unreadable { screen.with_unreadable() } else { screen };
-    let (services, request) = (app.firewall_services.clone(), context.arrival.id);
+    let services = app.firewall_services.clone();
+    let request = context.arrival.id;
     let outside = || Outside { services, caller: caller.clone(), request };
     let findings = &mut context.findings;
     let outcome = Box::pin(screening::screen(screen, asked.wire, &readable, outside, findings)).await;
@@ -68,12 +73,13 @@ pub(crate) async fn screened(
     if let (Err(Error::Rule { .. }), Some((rule, ..))) =
         (&outcome, findings.iter().find(|(_, mode, _)| *mode == Mode::Enforce))
     {
-        tracing::debug!(request_id = %request, rule = %rule, found = %findings, "the firewall refuses a request");
+        tracing::debug!(request_id = %request, rule = %rule, found = %findings, "a guardrail blocked a request");
         app.firewall_counts.refused(rule, caller.team);
     }
     let (changed, answer) = outcome?;
     let Some(changed) = changed else { return Ok((asked, body, answer)) };
-    let (body, route) = (app.bodies.memory.own(caller.key_id, changed.into())?, route.clone());
+    let body = app.bodies.memory.own(caller.key_id, changed.into())?;
+    let route = route.clone();
     let asked = pass_off_reactor(&body, move |body| Wire::head(&route, body)).await??;
     Ok((Arc::new(asked), body, answer))
 }

@@ -1,5 +1,5 @@
-//! The tag of a request, by which usage is reported: a cost centre, a project, a customer. One for each request, so that the sums of all tags
-//! are what all requests cost.
+//! Reads the tag by which a request's usage is reported, such as a cost center, project or customer. A request has at
+//! most one tag, so the totals of all tags add up to the total cost.
 
 use engine::error::Error;
 use engine::request_context::RequestContext;
@@ -9,22 +9,21 @@ use store::identity::{TAG_CHARS_MAX, WrongTag, read_tag};
 
 const HEADER: HeaderName = HeaderName::from_static("x-tokligence-tag");
 
-/// Reads the header when the request comes in.
+/// Reads the tag from the headers of an arriving request.
 pub(crate) fn tag(headers: &HeaderMap) -> Result<Option<Arc<str>>, WrongTag> {
     let Some(value) = headers.get(HEADER) else {
-        // Clients of LiteLLM send several. One that cannot be a tag here is no reason to refuse them.
+        // LiteLLM clients send a list of tags. An invalid tag there is ignored instead of rejecting the request.
         let first = headers.get("x-litellm-tags").and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
         return Ok(first.and_then(|tags| read_tag(tags.split(',').next()?).ok()?));
     };
     read_tag(std::str::from_utf8(value.as_bytes()).map_err(|_| WrongTag)?)
 }
 
-/// Refuses a request whose tag cannot be one.
+/// Rejects a request whose tag is invalid.
 pub(super) fn look(context: &RequestContext) -> Result<(), Error> {
     let problem = || {
-        let text = format!(
-            "the header X-Tokligence-Tag must be text in UTF-8 of at most {TAG_CHARS_MAX} characters that can be seen"
-        );
+        let text =
+            format!("The X-Tokligence-Tag header must be printable UTF-8 text of at most {TAG_CHARS_MAX} characters.");
         Error::invalid("X-Tokligence-Tag", text)
     };
     context.tag.as_ref().map(drop).map_err(|_| problem())
@@ -36,7 +35,7 @@ mod tests {
     use http::HeaderValue;
 
     #[test]
-    fn a_tag_is_text_that_can_be_seen_and_anything_else_is_refused() {
+    fn a_tag_must_be_visible_text() {
         let read = |value: &[u8]| tag(&HeaderMap::from_iter([(HEADER, HeaderValue::from_bytes(value).unwrap())]));
         assert_eq!(tag(&HeaderMap::new()), Ok(None));
         assert_eq!(read(b"  "), Ok(None));

@@ -1,8 +1,8 @@
-//! Notices a model that goes in circles: the call that it made last, made again and again since the user last spoke. Reads
-//! requests of every dialect; off unless `[tool_loops]` turns it on.
+//! Detects tool call loops, in which a model has repeated its last tool call many times since the last user message.
+//! Supports every API format, and is off unless `[tool_loops]` enables it.
 
 use bytes::Bytes;
-use dialects::asked::RequestOutline;
+use dialects::request_outline::RequestOutline;
 use engine::app::App;
 use engine::error::{Error, short};
 use engine::off_reactor::off_reactor;
@@ -11,19 +11,19 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::config::ToolLoops;
 
-/// What is found in a request.
+/// A repeated tool call in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct RepeatedCall {
-    /// The tool.
+    /// The name of the tool.
     name: String,
-    /// How often it was called with the same arguments since the user last spoke.
+    /// The number of calls with the same arguments since the last user message.
     times: u32,
 }
 
-/// Looks for a loop in a request, where that is wanted.
+/// Checks a request for a tool call loop, if detection is enabled.
 ///
 /// # Errors
-/// [`Error::Rule`] when it went round too often.
+/// Returns [`Error::Rule`] if the call was repeated too often.
 pub(super) async fn look(
     app: &App,
     asked: &Arc<RequestOutline>,
@@ -51,10 +51,10 @@ async fn find_out(
     Ok(())
 }
 
-/// Looks for a loop.
+/// Returns the repeated tool call if it has reached the warning threshold.
 ///
 /// # Errors
-/// [`Error::Rule`] when it went round too often.
+/// Returns [`Error::Rule`] if the call was repeated too often.
 fn check(config: &ToolLoops, asked: &RequestOutline, body: &[u8]) -> Result<Option<RepeatedCall>, Error> {
     let Some(found) = find(asked, body) else { return Ok(None) };
     match found.times {
@@ -67,12 +67,14 @@ fn check(config: &ToolLoops, asked: &RequestOutline, body: &[u8]) -> Result<Opti
 fn refused(found: &RepeatedCall) -> Error {
     let RepeatedCall { name, times } = found;
     let name = short(name);
-    let problem =
-        format!("the tool `{name}` was called {times} times with the same arguments since the user last spoke");
+    let problem = format!(
+        "Tool \"{name}\" was called {times} times with the same arguments since the last user message, \
+         which looks like a loop. Send a new user message to continue."
+    );
     Error::Rule { code: "tool_call_loop", problem }
 }
 
-/// The call that was made last, and how often it was made since the user last spoke.
+/// Returns the last tool call and the number of times that it was made since the last user message.
 fn find(asked: &RequestOutline, body: &[u8]) -> Option<RepeatedCall> {
     let turns: Vec<Value> = serde_json::from_str(asked.member(body, asked.wire.turns()?)?).ok()?;
     let mut calls = Vec::new();
@@ -89,12 +91,12 @@ fn find(asked: &RequestOutline, body: &[u8]) -> Option<RepeatedCall> {
     Some(RepeatedCall { name: (*name).to_owned(), times: u32::try_from(times).unwrap_or(u32::MAX) })
 }
 
-/// The parts of a turn. Gemini has them under a name of its own, and its turns need no role.
+/// Returns the content parts of a turn. Gemini stores them in `parts`, and its turns may omit the role.
 fn parts(turn: &Value) -> &[Value] {
     turn.get("parts").unwrap_or(&turn["content"]).as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Whether the user says something, other than what a tool answered.
+/// Returns whether a turn contains user input other than tool results.
 fn is_by_user(turn: &Value) -> bool {
     let is_result = |part: &Value| {
         part["type"] == "tool_result" || part.get("functionResponse").or(part.get("function_response")).is_some()
@@ -103,7 +105,8 @@ fn is_by_user(turn: &Value) -> bool {
     is_users && (parts(turn).is_empty() || !parts(turn).iter().all(is_result))
 }
 
-/// The calls of a turn: names, and arguments in one spelling. Each dialect has a call in a shape that no other has.
+/// Appends the name and arguments of each tool call in a turn. Each API format has a distinct call shape, so all shapes
+/// can be tried.
 fn calls_of<'a>(turn: &'a Value, calls: &mut Vec<(&'a str, &'a Value)>) {
     let functions = turn["tool_calls"].as_array().into_iter().flatten().map(|call| &call["function"]);
     let item = (turn["type"] == "function_call").then_some(turn);
@@ -117,7 +120,7 @@ fn calls_of<'a>(turn: &'a Value, calls: &mut Vec<(&'a str, &'a Value)>) {
     }
 }
 
-/// Arguments as a value, whether they come as one or as text.
+/// Returns the arguments as a JSON value, parsing them if they are a string.
 fn read(arguments: &Value) -> Value {
     let Value::String(text) = arguments else { return arguments.clone() };
     dialects::shape::tree(text).unwrap_or_else(|| arguments.clone())
@@ -135,7 +138,7 @@ mod tests {
         check(&ON, &Wire::head(&Route::of(wire), body).unwrap(), body)
     }
 
-    /// A conversation in which a tool is called with each of these arguments in turn.
+    /// Builds a conversation that calls a tool with each of these arguments in order.
     fn request(wire: Wire, arguments: &[Value]) -> Vec<u8> {
         let mut turns = Vec::new();
         for (id, arguments) in arguments.iter().enumerate() {
@@ -173,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_made_again_is_warned_of_then_refused_in_every_dialect() {
+    fn a_repeated_tool_call_gets_a_warning_then_a_rejection_in_every_format() {
         let same = json!({"a": 1, "b": [2]});
         for wire in [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini] {
             for (times, expected) in [
@@ -198,10 +201,11 @@ mod tests {
     }
 
     #[test]
-    fn what_the_user_says_begins_anew_and_the_spelling_of_arguments_does_not_count() {
+    fn a_user_message_resets_the_count_and_argument_formatting_is_ignored() {
         let call = |arguments: &str| json!({"role": "assistant", "tool_calls": [{"function": {"name": "f", "arguments": arguments}}]});
         let user = json!({"role": "user", "content": "again"});
-        let (a, b) = (call(r#"{"a":1,"b":2}"#), call(r#"{ "b": 2, "a": 1 }"#));
+        let a = call(r#"{"a":1,"b":2}"#);
+        let b = call(r#"{ "b": 2, "a": 1 }"#);
         let body = |turns: &[&Value]| json!({"model": "m", "messages": turns}).to_string().into_bytes();
         let times = |turns: &[&Value]| {
             find(&Wire::head(&Route::of(Wire::Chat), &body(turns)).unwrap(), &body(turns)).map(|found| found.times)

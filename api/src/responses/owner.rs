@@ -5,7 +5,7 @@
 //! remain available to the whole key.
 
 use crate::credential::IN_BODY;
-use engine::sealed_conversations::SealedConversations;
+use engine::encrypted_conversations::SealedConversations;
 use store::conversations::StoredResponse;
 use store::identity::Caller;
 

@@ -1,19 +1,23 @@
-//! What a client reads of a response that could not be kept: `"store": false`, though it was to be.
+//! Sets `"store": false` in a response that should have been stored but could not be.
 
 use bytes::Bytes;
 use std::ops::Range;
 
-/// The end of an answer, which holds the response, without the word that it is kept. What has gone out already stays said.
+/// Returns the final bytes, which contain `response`, with `store` set to false. Bytes that were already sent are not
+/// corrected.
 pub(super) fn without_promise(response: &[u8], last: Bytes) -> Bytes {
     let Some(place) = promise(response) else { return last };
     let Some(begin) = memchr::memmem::find(&last, response) else { return last };
-    let (before, after) = (&last[..begin + place.start], &last[begin + place.end..]);
+    let before = &last[..begin + place.start];
+    let after = &last[begin + place.end..];
     Bytes::from([before, b"false", after].concat())
 }
 
-/// Where a JSON object says `true` for its own member `store`.
+/// Returns the position of the value `true` of a JSON object's top-level `store` field.
 fn promise(json: &[u8]) -> Option<Range<usize>> {
-    let (mut depth, mut at, mut last) = (0usize, 0, &b""[..]);
+    let mut depth = 0usize;
+    let mut at = 0;
+    let mut last = &b""[..];
     while let Some(&byte) = json.get(at) {
         match byte {
             b'{' | b'[' => depth += 1,
@@ -34,7 +38,7 @@ fn promise(json: &[u8]) -> Option<Range<usize>> {
     None
 }
 
-/// Where a text ends whose opening quote was read.
+/// Returns the offset of the closing quote of a JSON string whose opening quote has been read.
 fn end_of_text(rest: &[u8]) -> Option<usize> {
     let mut at = 0;
     loop {
@@ -54,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_responses_own_promise_is_taken_back() {
+    fn only_the_top_level_store_flag_is_cleared() {
         let response =
             r#"{"id":"r","metadata":{"store": true},"output":[{"text":"\"store\": true \\"}],"store" : true,"x":1}"#;
         let event = format!("event: response.completed\ndata: {{\"response\":{response}}}\n\n");

@@ -1,5 +1,5 @@
-//! Where a client is that comes through a proxy: the proxies that the configuration names are believed what they add to `X-Forwarded-For`, and
-//! nobody else.
+//! Determines the address of a client behind a proxy. Only `X-Forwarded-For` entries from configured proxies are
+//! trusted.
 
 use http::{HeaderMap, HeaderName};
 use ipnet::IpNet;
@@ -8,7 +8,7 @@ use store::config::Http;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// The proxies that are believed, as `http.trusted_proxies` has them.
+/// The trusted proxies, from `http.trusted_proxies`.
 pub(super) struct TrustedProxies(Vec<IpNet>);
 
 impl TrustedProxies {
@@ -20,8 +20,10 @@ impl TrustedProxies {
         self.0.iter().any(|network| network.contains(&address))
     }
 
-    /// The client of a request that came over a connection of `peer`. Each proxy adds at the right whom it heard, so that the first from there
-    /// who is no proxy of ours is the client; what stands before it may be made up.
+    /// Returns the client address of a request that arrived from `peer`.
+    ///
+    /// Each proxy appends its own peer, so the client is the rightmost address that is not a trusted proxy. Entries to
+    /// the left of that address may be forged.
     pub(super) fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         if self.0.is_empty() || !self.has(peer) {
             return peer;
@@ -39,7 +41,7 @@ impl TrustedProxies {
     }
 }
 
-/// An address as proxies write it: some add the port.
+/// Parses an `X-Forwarded-For` entry, which may include a port.
 fn address(text: &str) -> Option<IpAddr> {
     let text = text.trim();
     let bare = text.trim_start_matches('[').trim_end_matches(']');
@@ -52,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_client_is_the_first_from_the_right_who_is_no_proxy_of_ours() {
+    fn the_client_is_the_rightmost_address_that_is_not_a_trusted_proxy() {
         let config =
             Http { trusted_proxies: vec!["10.0.0.0/8".into(), "127.0.0.1".into(), "::1".into()], ..Http::default() };
         let client = |peer: &str, lines: &[&'static str]| {

@@ -1,5 +1,5 @@
-//! A word for whose headers are too large. The HTTP library answers them by itself, with a status and nothing else, before anybody
-//! here sees the request.
+//! Adds an error body to the response for oversized headers. The HTTP library rejects such requests with a bare status
+//! before the gateway sees them.
 
 use dialects::Family;
 use engine::app::App;
@@ -9,7 +9,7 @@ use std::str::from_utf8;
 use std::sync::Arc;
 use store::config::Http;
 
-/// What is said to headers that are too large.
+/// The builder of the error response for oversized headers.
 pub(super) struct HeaderRefusal {
     app: Arc<App>,
     bytes: usize,
@@ -21,10 +21,12 @@ impl HeaderRefusal {
         Self { app, bytes: config.max_header_bytes, count: config.max_headers }
     }
 
-    /// The whole reply. `first` is how the client's connection began, which shows its dialect.
+    /// Returns the complete HTTP response. `first` contains the connection's first bytes, which reveal the client's API
+    /// format.
     pub(super) fn reply(&self, first: &[u8]) -> Vec<u8> {
         let path = from_utf8(first).ok().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
-        let (family, id) = (Family::of(path, None, |_| false), self.app.ids.next());
+        let family = Family::of(path, None, |_| false);
+        let id = self.app.ids.next();
         let body = envelope::text(&Error::HeadersTooLarge { bytes: self.bytes, count: self.count }, family, id);
         let length = body.len();
         format!(
@@ -35,7 +37,8 @@ impl HeaderRefusal {
     }
 }
 
-/// Whether a reply is the library's own to headers that are too large: all others have an id.
+/// Returns whether a response is the HTTP library's own rejection of oversized headers. All other responses have a
+/// request ID.
 pub(super) fn is_bare_refusal(reply: &[u8]) -> bool {
     reply.get(9..13) == Some(b"431 ") && memchr::memmem::find(reply, b"x-request-id").is_none()
 }

@@ -26,7 +26,8 @@ pub(super) struct Activity {
     idle_since_us: AtomicU64,
     /// The number of open HTTP/2 streams.
     streams: AtomicUsize,
-    /// Canceled when the connection should close gracefully: it was evicted, or the node is stopping.
+    /// A token that is canceled when the connection should close gracefully, because it was evicted or the node is
+    /// stopping.
     pub(super) closing: CancellationToken,
 }
 
@@ -168,7 +169,7 @@ impl hyper::rt::Timer for RequestTimer {
 struct RequestWait {
     sleep: Pin<Box<Sleep>>,
     activity: Arc<Activity>,
-    /// Taken when the first byte arrives.
+    /// The header timeout, which is taken when the first byte arrives.
     header_timeout: Option<Duration>,
 }
 

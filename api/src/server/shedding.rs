@@ -1,12 +1,12 @@
 //! Passes each client request through the node's overload protection, before its body is read (decision 0054).
 
-use crate::{credential, inference, reply, routes};
+use crate::{credential, inference, response_headers, routes};
 use axum::body::Body;
 use axum::extract::Request;
 use dialects::chat::Service;
 use engine::app::App;
 use engine::error::Error;
-use engine::overload::{self, Class, Verdict};
+use engine::overload::{Class, Stage, Verdict};
 use engine::priority;
 use engine::request_context::Arrival;
 use http::{Method, Response};
@@ -20,18 +20,23 @@ const EXEMPT: [&str; 7] = ["/health", "/metrics", "/api/", "/console", "/externa
 /// Parts of the paths that accept a POST without calling a model. Usage reports do not count these requests.
 const NOT_MODEL_CALLS: [&str; 5] = ["/files", "/batches", "/count_tokens", "/input_tokens", ":countTokens"];
 
-/// Returns whether a request starts now. If it does not, it must [`wait`].
-pub(super) fn try_start(app: &App, request: &Request) -> bool {
+/// Starts a request now, or returns the stage at which it must [`wait`].
+pub(super) fn try_start(app: &App, request: &Request) -> Result<(), Stage> {
     if EXEMPT.iter().any(|prefix| request.uri().path().starts_with(prefix)) {
         app.overload.note_exempt();
-        return true;
+        return Ok(());
     }
-    app.overload.try_start(cost(request))
+    app.overload.try_start(body_bytes(request))
 }
 
 /// Waits for the request's turn. Returns the request, or the response if it was shed.
-pub(super) async fn wait(app: &App, arrival: Arrival, request: Request) -> Result<Request, Box<Response<Body>>> {
-    let cost = cost(&request);
+pub(super) async fn wait(
+    app: &App,
+    arrival: Arrival,
+    request: Request,
+    stage: Stage,
+) -> Result<Request, Box<Response<Body>>> {
+    let body_bytes = body_bytes(&request);
     let (head, body) = request.into_parts();
     // The route reports an invalid key. Here it only means the lowest priority.
     let caller = credential::of_key(&app.identity, &head.headers, &head.uri, arrival.client).await.ok();
@@ -40,21 +45,21 @@ pub(super) async fn wait(app: &App, arrival: Arrival, request: Request) -> Resul
         priority: priority_of(app, caller, &request),
         key: Some(caller.key_id),
     });
-    if app.overload.wait(class, cost).await == Verdict::Start {
+    if app.overload.wait(class, body_bytes, stage).await == Verdict::Start {
         return Ok(request);
     }
     app.overload.count_shed(class, caller.as_ref().map(|caller| caller.key_name.clone()));
     request.extensions_mut().insert(arrival);
     let mut context = inference::context(app, &request, routes::family_of(&request));
     context.caller = caller;
-    let finish = if is_model_call(&request) { inference::finish } else { reply::finish };
+    let finish = if is_model_call(&request) { inference::finish } else { response_headers::finish };
     let mut response = finish(app, &context, Err(Error::Shed));
     routes::close_if_draining(app, request.version(), &mut response);
     Err(Box::new(response))
 }
 
-fn cost(request: &Request) -> u64 {
-    overload::cost_of(request.body().size_hint().lower())
+fn body_bytes(request: &Request) -> u64 {
+    request.body().size_hint().lower()
 }
 
 /// Returns the priority that the key and the headers give. The body's `service_tier` has not been read yet.

@@ -1,6 +1,7 @@
-//! A client's socket that finds out which version of HTTP it speaks, and gives up on a client who does not read, or who says
-//! nothing at first. Without that, an answer nobody takes would hold its permit for ever, and a silent connection its
-//! place: the HTTP library's own timer begins only once the version is known.
+//! A client socket that detects the HTTP version, and times out clients that stop reading or send nothing at first.
+//!
+//! Without these timeouts, an unread response would keep its permit indefinitely and a silent connection would keep its
+//! slot. The HTTP library's own timer starts only once the version is known.
 
 use super::headers::{HeaderRefusal, is_bare_refusal};
 use super::idle::Activity;
@@ -14,41 +15,41 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::time::Sleep;
 
-/// What a connection of HTTP/2 begins with. Source: RFC 9113, 3.4.
+/// The HTTP/2 connection preface. Source: RFC 9113, 3.4.
 const PREFACE: [u8; 24] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// How long a client may take.
+/// The timeouts for a client socket.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
-    /// Until it has said which version of HTTP it speaks.
+    /// The timeout for the first bytes, which reveal the HTTP version.
     pub(super) first_bytes: Duration,
-    /// Until a write moves on.
+    /// The timeout for a write to make progress.
     pub(super) write: Duration,
 }
 
-/// The versions of HTTP that are spoken here.
+/// The supported HTTP versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Version {
-    /// Any of 1.
+    /// HTTP/1.x.
     One,
-    /// 2, without TLS, by prior knowledge.
+    /// HTTP/2 without TLS, by prior knowledge.
     Two,
 }
 
-/// A socket whose first bytes have to come, and whose writes have to move on, within a time.
+/// A socket with timeouts on its first bytes and on stalled writes.
 pub(super) struct Socket {
     stream: TcpStream,
     patience: Patience,
-    /// The first bytes, read to find out the version, to be read again from `given` to `filled`.
+    /// The bytes that were read to detect the version. The range from `given` to `filled` has yet to be replayed.
     first: [u8; PREFACE.len()],
     filled: usize,
     given: usize,
-    /// Set while a write waits; made at the first such wait.
+    /// The write timer, which is created when a write blocks and cleared when it proceeds.
     stalled: Option<Pin<Box<Sleep>>>,
     refusal: Arc<HeaderRefusal>,
-    /// Written in the place of what the library says, and how much of it is.
+    /// The replacement for the HTTP library's response, and the number of its bytes that have been written.
     instead: Option<(Vec<u8>, usize)>,
-    /// Marked as busy whenever bytes arrive.
+    /// The connection state, which is marked as busy whenever bytes arrive.
     activity: Option<Arc<Activity>>,
 }
 
@@ -63,10 +64,10 @@ impl Socket {
         self.activity = Some(activity);
     }
 
-    /// Has another runtime wake whoever waits for it.
+    /// Registers the socket with another runtime's reactor.
     ///
     /// # Errors
-    /// When the system lets go of it here, and does not take it there.
+    /// Returns an error if the socket cannot be deregistered from this runtime or registered with the new one.
     pub(super) fn move_to(mut self, runtime: &Handle) -> io::Result<Self> {
         let stream = self.stream.into_std()?;
         let _there = runtime.enter();
@@ -74,10 +75,10 @@ impl Socket {
         Ok(self)
     }
 
-    /// Waits until the first bytes show the version.
+    /// Waits until the first bytes reveal the HTTP version.
     ///
     /// # Errors
-    /// When they do not come in time, or the connection breaks.
+    /// Returns an error if the bytes do not arrive in time or the connection fails.
     pub(super) async fn version(&mut self) -> io::Result<Version> {
         tokio::time::timeout(self.patience.first_bytes, self.listen()).await?
     }
@@ -93,7 +94,7 @@ impl Socket {
         Ok(Version::Two)
     }
 
-    /// Writes what stands in the place of `reply`, if anything does, and says that `reply` was written.
+    /// Writes the replacement for `reply`, if there is one, and reports `reply` as written.
     fn poll_instead(&mut self, cx: &mut Context<'_>, reply: &[u8]) -> Option<Poll<io::Result<usize>>> {
         if self.instead.is_none() && is_bare_refusal(reply) {
             self.instead = Some((self.refusal.reply(&self.first[..self.filled]), 0));
@@ -118,7 +119,7 @@ impl Socket {
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
-    /// Reads the first bytes again, and then from the stream.
+    /// Replays the first bytes, and then reads from the stream.
     fn poll_bytes(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.given == self.filled {
             return Pin::new(&mut self.stream).poll_read(cx, buf);
@@ -126,7 +127,7 @@ impl Socket {
         let room = buf.remaining().min(self.filled - self.given);
         buf.put_slice(&self.first[self.given..self.given + room]);
         self.given += room;
-        // What follows comes along: hyper doubles its buffer for a head that comes in pieces, and keeps it that large.
+        // Also read what follows. hyper doubles its buffer if the headers arrive in pieces, and never shrinks it.
         match Pin::new(&mut self.stream).poll_read(cx, buf) {
             Poll::Ready(Err(broken)) => Poll::Ready(Err(broken)),
             Poll::Ready(Ok(())) | Poll::Pending => Poll::Ready(Ok(())),
@@ -175,7 +176,7 @@ impl AsyncWrite for Socket {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.instead.is_some() {
-            // Headers that nobody has read would break the connection, and the reply with it.
+            // Closing with unread headers would reset the connection and lose the response.
             let mut rest = vec![0; 64 << 10];
             while self.stream.try_read(&mut rest).is_ok_and(|read| read > 0) {}
         }

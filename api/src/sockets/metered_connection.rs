@@ -1,4 +1,5 @@
-//! A client's connection below its WebSocket, which takes room among the bodies of its key for what is read of a message.
+//! The connection beneath a client's WebSocket. It counts the bytes of each incoming message against the API key's
+//! memory budget.
 
 use engine::body::ArrivingMemory;
 use engine::error::Error;
@@ -12,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(super) struct Counted {
     pub(super) io: TokioIo<Upgraded>,
     pub(super) memory: ArrivingMemory,
-    /// Why reading has failed, where there was no room.
+    /// The reason why reading failed, if the memory budget was exhausted.
     pub(super) refused: Option<Error>,
 }
 

@@ -1,22 +1,24 @@
-//! Conversations by voice: a client's WebSocket and one to a provider, with events passing between them. Opening it is a request, and so is each
-//! answer before it is made, and each transcription: all go through the pipeline.
+//! Realtime voice sessions, which relay events between a client's WebSocket and a provider's WebSocket.
 //!
-//! This file opens and ends one; `events.rs` says what becomes of each event.
+//! Opening the session, each response and each transcription are separate requests that go through the pipeline. A
+//! response is admitted before it is generated.
+//!
+//! This file opens and closes a session. `events.rs` handles the individual events.
 
 mod client_event;
 mod events;
 mod policy;
-mod running;
+mod running_response;
 mod settings;
 mod transcripts;
 
 use super::{Asker, ClientSocket, Handshake, Heard};
 use crate::relay::{HeldCall, Line};
 use crate::settlement::{EndedBy, Ending};
-use crate::{inference, reply};
+use crate::{inference, response_headers};
 use axum::body::Body;
 use dialects::chat::Usage;
-use dialects::kinds::REALTIME;
+use dialects::endpoints::REALTIME;
 use dialects::{Family, Route};
 use engine::app::App;
 use engine::envelope;
@@ -26,7 +28,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{SinkExt, StreamExt};
 use http::{Request, Response};
-use running::Running;
+use running_response::Running;
 use serde_json::{Value, json};
 use settings::Settings;
 use std::collections::{HashMap, VecDeque};
@@ -44,14 +46,14 @@ const BEGUN_WITHIN: Duration = Duration::from_secs(10);
 /// connection, at most 400 ms at the largest supported distance.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Takes up a client's wish for one. What refuses a request refuses the handshake, with its status.
+/// Opens a realtime session. If the request is rejected, the handshake fails with the rejection's status.
 pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body> {
     let context = inference::context(&app, &request, Family::Openai);
     let named = request.uri().query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("model="));
     let model = percent_encoding::percent_decode_str(named.unwrap_or_default()).decode_utf8_lossy().into_owned();
     let handshake = match Handshake::of(app.clone(), request) {
         Ok(handshake) => handshake,
-        Err(error) => return reply::finish(&app, &context, Err(error)),
+        Err(error) => return response_headers::finish(&app, &context, Err(error)),
     };
     let request = handshake.asker.request(json!({ "model": model }).to_string().into());
     let mut opened = handshake.asker.ask(Route::of_kind(&REALTIME), request).await;
@@ -60,25 +62,25 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
     };
     call.end(Ending::Answered { http_status: 200, usage: Usage::default() });
     if screening.as_ref().is_some_and(|rules| rules.outside.is_some()) {
-        return reply::finish(&app, &context, Err(Error::NotScreened));
+        return response_headers::finish(&app, &context, Err(Error::NotScreened));
     }
     handshake.accept(RouteGroup::Audio, opened.into_parts().0.headers, move |asker, client| {
         Conversation::new(asker, client, provider, on.line, Transcripts::new(screening)).serve()
     })
 }
 
-/// Why a conversation ends.
+/// The reason why a session ends.
 #[derive(Debug)]
 enum End {
     ClientLeft,
     ProviderLeft,
-    /// The client was told why.
+    /// A request was rejected, and the client has received the error.
     Refused,
-    /// The node stops.
+    /// The node is stopping, or the socket has reached its maximum age.
     Due,
 }
 
-/// An answer that was asked for: the event that asks, and what the pipeline said.
+/// The admission of a requested response. It resolves to the requesting event and the pipeline's result.
 type Admission = BoxFuture<'static, (Value, Response<Body>)>;
 
 struct Conversation {
@@ -88,25 +90,28 @@ struct Conversation {
     line: Line,
     settings: Settings,
     transcripts: Transcripts,
-    /// The provider has said that the session is there, and has yet to answer the gateway's own update.
+    /// Whether the provider has created the session. `awaits_update` is set until it acknowledges the gateway's own
+    /// update.
     has_begun: bool,
     awaits_update: bool,
-    /// Answers that wait for capacity; that were asked for, by the ids of their events; and that run, by their own.
+    /// The responses that are waiting for capacity. They move to `asked`, by event ID, once they are sent, and to
+    /// `running`, by response ID, once they start.
     admitting: FuturesOrdered<Admission>,
     asked: VecDeque<(Value, Running)>,
     running: HashMap<String, Running>,
-    /// By the item that is written down.
+    /// The running transcriptions by item ID.
     transcribing: HashMap<String, HeldCall>,
-    /// Tokens of the conversation: as the provider last told them, and what was added since.
+    /// The conversation's tokens as last reported by the provider. `new_tokens` counts the tokens added since.
     known_tokens: u64,
     new_tokens: u64,
-    /// Letters of base64 in the provider's buffer; where speech began in it, and how long that was.
+    /// The number of base64 characters in the provider's audio buffer. The next two fields are the start and duration
+    /// of the speech in that buffer.
     buffered: u64,
     speech_began_ms: u64,
     speech_ms: Option<u64>,
-    /// Something is used up: it ends behind the answers that run.
+    /// Whether a rejection was final, e.g. for an exhausted quota. The session then ends after the running responses.
     is_spent: bool,
-    /// Nothing more goes to the client.
+    /// Whether the session is ending, so that no more events are sent to the client.
     is_ending: bool,
 }
 
@@ -148,9 +153,9 @@ impl Conversation {
         let _ = tokio::time::timeout(SETTLED_WITHIN, self.provider.close(None)).await;
         let (code, reason) = match end {
             End::ClientLeft => (CloseCode::Normal, ""),
-            End::ProviderLeft => (CloseCode::Error, "the provider has ended the session"),
-            End::Refused => (CloseCode::Policy, "refused: the last error says why"),
-            End::Due => (CloseCode::Restart, "open a new connection"),
+            End::ProviderLeft => (CloseCode::Error, "The provider closed the session."),
+            End::Refused => (CloseCode::Policy, "Request rejected. See the last error event for details."),
+            End::Due => (CloseCode::Restart, "Open a new connection to continue."),
         };
         self.client.close(code, reason).await;
     }
@@ -167,7 +172,7 @@ impl Conversation {
             self.refuse(&Error::SocketEnds, &Value::Null).await;
             return Err(End::Due);
         }
-        // What a client says behind its wish for an answer stays behind it.
+        // Preserve event order by not reading from the client while its response request awaits admission.
         let listens = self.has_begun && self.admitting.is_empty();
         tokio::select! {
             Some((event, reply)) = self.admitting.next() => self.admitted(event, reply).await,
@@ -196,7 +201,8 @@ impl Conversation {
         if self.client.keep_open().await { Ok(()) } else { Err(End::ClientLeft) }
     }
 
-    /// Stops what runs, and hears from the provider what it has used; what it does not say counts as it was counted here.
+    /// Cancels the running responses and waits for the provider to report their usage. Unreported usage is charged as
+    /// counted by the gateway.
     async fn settle(&mut self, end: &End) {
         (self.is_ending, self.admitting) = (true, FuturesOrdered::new());
         let heard_out = async {
@@ -230,13 +236,13 @@ impl Conversation {
         if self.is_ending || self.client.send(event).await { Ok(()) } else { Err(End::ClientLeft) }
     }
 
-    /// Tells the client of an error, which is about its event of this id.
+    /// Sends the client an error about its event with the ID `about`.
     async fn refuse(&mut self, error: &Error, about: &Value) {
         let reply = envelope::respond(error, Family::Openai, self.asker.app.ids.next());
         self.pass_refusal(reply, about).await;
     }
 
-    /// The same with a reply of the pipeline; says whether no later answer would fare better.
+    /// Sends the client a rejection from the pipeline. Returns whether later responses would also be rejected.
     async fn pass_refusal(&mut self, reply: Response<Body>, about: &Value) -> bool {
         let mut event = envelope::as_socket_event(reply).await;
         event["event_id"] = self.asker.app.ids.next().to_string().replace("req_", "event_").into();
@@ -244,7 +250,7 @@ impl Conversation {
         let is_final = matches!(event["status"].as_u64(), Some(401..=404))
             || event["error"]["type"] == "insufficient_quota"
             || event["error"]["code"] == "model_without_price";
-        // A client that is gone is found out by the next step.
+        // The next step detects a disconnected client.
         let _ = self.tell_client(event.to_string()).await;
         is_final
     }

@@ -1,9 +1,11 @@
-//! Responses over a WebSocket. Each `response.create` is a request like one over HTTP, so that every provider serves it. The connection
-//! remembers the last response of each lane, from which the next may go on although nothing is stored.
+//! Serves the Responses API over a WebSocket.
+//!
+//! Each `response.create` is handled like an HTTP request, so every provider can serve it. The connection remembers the
+//! last response of each lane, so the next request can continue from it even if nothing is stored.
 
 use super::{Asker, ClientSocket, Events, Handshake, Heard};
 use crate::inference::CountedBody;
-use crate::{inference, pipeline, reply};
+use crate::{inference, pipeline, response_headers};
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::responses::socket::{self, Create, Meaning};
@@ -23,17 +25,18 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
-/// So many responses run on one connection at a time, so many more wait, and so many are remembered.
+/// The maximum number of concurrent responses per connection. The next two constants limit the queued and remembered
+/// responses.
 const RUNNING_MAX: usize = 16;
 const WAITING_MAX: usize = 16;
 const REMEMBERED_MAX: usize = 32;
 
-/// What names the WebSocket's version in `openai-beta`, which is not for a provider over HTTP.
+/// The `openai-beta` value that selects the WebSocket version. It must not be sent to a provider over HTTP.
 const BETA: &str = "responses_websockets";
 
 type Lane = Option<String>;
 
-/// Takes up a client's wish for one.
+/// Authenticates the client and accepts its WebSocket handshake.
 pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body> {
     let mut context = inference::context(&app, &request, Family::Openai);
     let opened = async {
@@ -43,7 +46,7 @@ pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body
         Ok(handshake.accept(RouteGroup::Chat, HeaderMap::new(), serve))
     };
     let outcome = opened.await;
-    reply::finish(&app, &context, outcome)
+    response_headers::finish(&app, &context, outcome)
 }
 
 fn without_beta(headers: &mut HeaderMap) {
@@ -60,12 +63,12 @@ fn without_beta(headers: &mut HeaderMap) {
 struct Remembered {
     lane: Lane,
     id: String,
-    /// All items of its conversation since the response that is `kept`, as a JSON array.
+    /// All conversation items after the stored response `kept`, as a JSON array.
     items: Bytes,
     kept: Option<String>,
 }
 
-/// What an answer that runs has for the connection.
+/// A message from a running response to its connection.
 enum Said {
     Event(String),
     Over(Lane, Option<Remembered>),
@@ -73,10 +76,10 @@ enum Said {
 
 struct Connection {
     asker: Asker,
-    /// Dropping them ends their calls.
+    /// The tasks of the running responses. Dropping them ends their calls.
     answers: JoinSet<()>,
     running: HashSet<Lane>,
-    /// Each with the room that it takes among the bodies of its key.
+    /// The queued requests, each with a body that counts against the API key's memory budget.
     waiting: VecDeque<(Create, Bytes)>,
     remembered: VecDeque<Remembered>,
     says: mpsc::Sender<Said>,
@@ -93,11 +96,11 @@ async fn serve(asker: Asker, mut client: ClientSocket) {
         if !client.is_due() {
             connection.begin_waiting();
         } else if connection.running.is_empty() {
-            // Clients know this code, and ask again on a new connection.
+            // Clients recognize this error code and retry on a new connection.
             for (create, _) in std::mem::take(&mut connection.waiting) {
                 client.send(connection.refusal(&Error::SocketEnds, create.lane.as_deref())).await;
             }
-            break (CloseCode::Restart, "open a new connection");
+            break (CloseCode::Restart, "Open a new connection to continue.");
         }
         let is_there = tokio::select! {
             () = stopping.cancelled(), if !stopping.is_cancelled() => true,
@@ -116,13 +119,13 @@ async fn serve(asker: Asker, mut client: ClientSocket) {
                 Heard::Look => match connection.asker.has_ended(RouteGroup::Chat).await {
                     Some(error) => {
                         client.send(connection.refusal(&error, None)).await;
-                        break (CloseCode::Policy, "the key is good no more");
+                        break (CloseCode::Policy, "The API key is no longer valid.");
                     }
                     None => client.keep_open().await,
                 },
                 Heard::TooLarge(error) => {
                     client.send(connection.refusal(&error, None)).await;
-                    break (CloseCode::Size, "the event is too large");
+                    break (CloseCode::Size, "The event is too large.");
                 }
                 Heard::Gone => false,
             },
@@ -149,7 +152,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Begins those whose lanes are free, in their order.
+    /// Starts the queued requests whose lanes are free, in order.
     fn begin_waiting(&mut self) {
         while self.running.len() < RUNNING_MAX
             && let Some(at) = self.waiting.iter().position(|(create, _)| !self.running.contains(&create.lane))
@@ -183,7 +186,7 @@ impl Connection {
     }
 }
 
-/// One response on its way.
+/// A response in progress.
 struct Answer {
     asker: Asker,
     says: mpsc::Sender<Said>,
@@ -235,17 +238,18 @@ impl Answer {
             }
             false => Some(self.warm_up(&create).await?),
         };
-        // What the gateway stores anyway is found there.
+        // A response that the gateway stores does not need to be remembered.
         let is_stored = create.generates && create.store && app.responses_config.store;
         let Some((id, output)) = end.filter(|_| !is_stored) else { return Ok(None) };
         let items = engine::off_reactor::off_reactor(&body, move |body| socket::conversation(body, &output)).await?;
-        // Without room for it, the client is told that the response is unknown, and says all again.
+        // If the conversation does not fit, the client is told that the response is unknown and resends everything.
         let items = items.filter(|items| items.len() <= app.bodies.bytes_max);
         let items = items.and_then(|items| app.bodies.memory.own(self.key_id, items.into()).ok());
         Ok(items.map(|items| Remembered { lane: self.lane.clone(), id, items, kept: create.previous }))
     }
 
-    /// Agents say their instructions ahead. No provider is asked, and nothing is charged.
+    /// Handles a warm-up request, with which agents send their instructions in advance. No provider is called and
+    /// nothing is charged.
     async fn warm_up(&self, create: &Create) -> Result<(String, Vec<String>), Error> {
         let caller = self.asker.caller(RouteGroup::Chat).await?;
         pipeline::find(&self.asker.app, &caller, &create.model)?;
@@ -256,13 +260,16 @@ impl Answer {
         Ok((id, Vec::new()))
     }
 
-    /// Sends a reply on, event by event; gives the id and the items of its response, if it came to one.
+    /// Forwards a response event by event. Returns its ID and output items if it completed.
     async fn relay(&self, reply: Response<Body>) -> Option<(String, Vec<String>)> {
         if !crate::relay::is_stream_of(reply.headers()) {
             self.say(envelope::as_socket_event(reply).await.to_string()).await;
             return None;
         }
-        let (mut body, mut events, mut items, mut end) = (reply.into_body(), Events::new(), Vec::new(), None);
+        let mut body = reply.into_body();
+        let mut events = Events::new();
+        let mut items = Vec::new();
+        let mut end = None;
         while let Some(Ok(frame)) = body.frame().await {
             for mut event in events.of(frame.into_data().unwrap_or_default()) {
                 match socket::meaning(&event) {
@@ -270,7 +277,8 @@ impl Answer {
                     Meaning::End(id, output) => {
                         end = Some((id, if output.is_empty() { std::mem::take(&mut items) } else { output }));
                     }
-                    // A stream over HTTP ends behind it; here Codex would wait for more, unless it has a status.
+                    // An HTTP stream closes after an error. On a socket, Codex keeps waiting unless the error has a
+                    // status.
                     Meaning::Error => event.insert_str(1, "\"status\":502,"),
                     Meaning::Other => {}
                 }
@@ -281,7 +289,7 @@ impl Answer {
     }
 
     async fn say(&self, event: String) {
-        // A connection that is gone ends this task.
+        // If the connection is gone, this task is aborted.
         let _ = self.says.send(Said::Event(socket::in_lane(event, self.lane.as_deref()))).await;
     }
 }

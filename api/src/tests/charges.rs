@@ -1,4 +1,4 @@
-//! What a call is charged however it ends, and what its row says of that.
+//! Tests the charge and the usage record for each way in which a call can end.
 
 use super::fixture::Gateway;
 use crate::counted_spend;
@@ -14,7 +14,7 @@ use store::usage::{CallId, Intent, RequestId};
 const RESERVED: u64 = 100;
 const WORST: u64 = 7_000_000;
 
-/// A thousand nano-dollars for a token that is read, two thousand for one that is written.
+/// Returns a price of 1,000 nano-USD per input token and 2,000 per output token.
 fn price() -> Price {
     Price { input_nano_usd_per_1k: 1_000_000, output_nano_usd_per_1k: 2_000_000, ..Price::default() }
 }
@@ -43,7 +43,8 @@ fn intent(number: u8) -> Intent {
 }
 
 async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
-    let (app, pool) = (gateway.app(), gateway.app().pools.find("plain").unwrap().pool);
+    let app = gateway.app();
+    let pool = gateway.app().pools.find("plain").unwrap().pool;
     let request = Request {
         pool: PoolId::default(),
         tenant: None,
@@ -54,7 +55,8 @@ async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
         replica: None,
     };
     let ask = Ask { pool: pool.label.clone(), max_wait: Duration::ZERO, waited: Duration::ZERO, request, renews: None };
-    let (admitted, open) = (app.admission.admit(ask).await.unwrap(), app.journal.intent(intent(number)).unwrap());
+    let admitted = app.admission.admit(ask).await.unwrap();
+    let open = app.journal.intent(intent(number)).unwrap();
     let terms =
         CallTerms { prompt_tokens: 10, used_max: RESERVED, price: price(), cache_write_percent: [100; 2], ..terms };
     let call = Call::new(admitted, open, app, (&pool.targets[0], None), Box::new(terms));
@@ -63,7 +65,7 @@ async fn begin(gateway: &Gateway, number: u8, terms: CallTerms) -> Call {
 }
 
 #[tokio::test]
-async fn a_call_is_charged_what_is_known_of_it_and_its_row_says_what_is_not() {
+async fn a_call_is_charged_its_known_usage_and_its_record_marks_what_is_unknown() {
     let gateway = Gateway::start().await;
     let used = Usage { prompt: 10, completion: 5, ..Usage::default() };
     let answered = |usage| Ending::Answered { http_status: 200, usage };
@@ -77,7 +79,7 @@ async fn a_call_is_charged_what_is_known_of_it_and_its_row_says_what_is_not() {
         (answered(Usage { hosted: searched, ..used.clone() }), None, 20_000, Some("unpriced")),
         (answered(Usage { billed_as: BilledAs::Flex, ..used.clone() }), None, 20_000, Some("unpriced")),
         (answered(Usage { is_incomplete: true, ..used.clone() }), None, 20_000, Some("unpriced")),
-        // 10 read, and the rest of what was reserved written.
+        // 10 input tokens, with the rest of the reservation charged as output.
         (implausible.clone(), None, 190_000, Some("implausible")),
         (implausible, Some(WORST), WORST, Some("implausible")),
         (unknown.clone(), None, 190_000, Some("estimated")),
@@ -96,11 +98,12 @@ async fn a_call_is_charged_what_is_known_of_it_and_its_row_says_what_is_not() {
 }
 
 #[tokio::test]
-async fn a_pool_learns_how_much_of_our_own_count_its_limits_count_in_the_end() {
+async fn a_pool_learns_the_ratio_of_limit_usage_to_the_gateways_token_count() {
     let gateway = Gateway::start().await;
     let pool = gateway.app().pools.find("plain").unwrap().pool;
     for number in 0..3 {
-        let (learns, cached_percent) = (Some(Learns { pool: pool.clone(), choices: Some(1) }), Some(100));
+        let learns = Some(Learns { pool: pool.clone(), choices: Some(1) });
+        let cached_percent = Some(100);
         let call = begin(&gateway, number, CallTerms { learns, cached_percent, ..CallTerms::default() }).await;
         call.end(Ending::Answered { http_status: 200, usage: Usage { prompt: 6, completion: 5, ..Usage::default() } });
     }

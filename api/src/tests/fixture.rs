@@ -1,4 +1,5 @@
-//! A gateway on a free port, with one key, in front of an upstream that does what the model's name says.
+//! A test gateway on a free port with one API key, in front of an upstream whose behavior is selected by the model
+//! name.
 
 use crate::{Drained, router, serve};
 use axum::Router;
@@ -8,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use engine::admission::Admission;
 use engine::metrics::Metrics;
-use engine::{App, Cores, Parts, board};
+use engine::{App, Cores, Parts, limit_status};
 use http::HeaderMap;
 use ledger::model::NodeId;
 use std::sync::{Arc, Mutex};
@@ -19,13 +20,13 @@ use store::usage::{Journal, JournalOptions, Period, Shipper, UsageQuery, UsageRo
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 
-/// Models that the upstream acts on.
+/// The model names that select the upstream's behavior.
 const MODELS: [&str; 12] =
     ["plain", "stream", "cut", "endless", "hang", "refuse", "billed", "html", "garbage", "redirect", "slow", "late"];
 const EVENT: &str = "data: {\"choices\":[{\"delta\":{\"content\":\"hi\"}}]}\n\n";
 const USAGE: &str = "data: {\"choices\":[],\"usage\":{\"prompt_tokens\":7,\"completion_tokens\":1}}\n\n";
 
-/// A chat request for a model.
+/// Builds a chat request for a model.
 pub(super) fn chat(model: &str) -> String {
     format!(r#"{{"model":"{model}", "messages":[{{"role":"user","content":"hello"}}],"x_unknown":{{"kept":true}}}}"#)
 }
@@ -63,12 +64,12 @@ impl Gateway {
             admission: Admission::off(),
             identity,
             journal: Journal::open(&dir.path().join("usage"), &JournalOptions::default()).unwrap(),
-            board: Arc::new(board::Blank),
+            board: Arc::new(limit_status::Blank),
             circuits: engine::Circuits::off(),
             uploads: dir.path().to_owned(),
             answers: engine::Answers::off(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
-            doubles: engine::doubles::Doubles::default(),
+            doubles: engine::duplicate_instances::Doubles::default(),
             webhook: None,
         };
         let app = App::new(&config, parts).unwrap();
@@ -114,17 +115,17 @@ impl Gateway {
         &self.app
     }
 
-    /// What the upstream got so far.
+    /// Returns the requests that the upstream has received so far.
     pub(super) fn sent(&self) -> Vec<(HeaderMap, Vec<u8>)> {
         self.notes.sent.lock().unwrap().clone()
     }
 
-    /// Waits until the upstream sees its client gone.
+    /// Waits until the upstream notices that its client disconnected.
     pub(super) async fn upstream_closed(&self) {
         tokio::time::timeout(Duration::from_secs(5), self.notes.closed.notified()).await.unwrap();
     }
 
-    /// Waits until no call is open any more.
+    /// Waits until no call is in flight.
     pub(super) async fn idle(&self) {
         let idle = async {
             while self.app.metrics.in_flight.get() > 0.0 {
@@ -134,7 +135,7 @@ impl Gateway {
         tokio::time::timeout(Duration::from_secs(5), idle).await.unwrap();
     }
 
-    /// The usage rows so far.
+    /// Returns the usage records written so far.
     pub(super) async fn rows(&self) -> Vec<UsageRow> {
         let database = self.app.identity.database().clone();
         Shipper::new(self.app.journal.clone(), database.clone()).ship().await.unwrap();
@@ -142,7 +143,7 @@ impl Gateway {
         usage_page(&database, &query).await.unwrap()
     }
 
-    /// Breaks the journal, as a sync that failed would.
+    /// Puts the journal into the failed state, as a failed sync would.
     pub(super) fn break_journal(&self) {
         self.app.journal.fail();
     }
@@ -232,7 +233,7 @@ enum End {
     Late,
 }
 
-/// Tells when it is dropped.
+/// A guard that notifies `closed` when it is dropped.
 struct Held(Arc<Notes>);
 
 impl Drop for Held {
@@ -251,7 +252,7 @@ fn events(events: Vec<&'static str>, end: End, notes: Arc<Notes>) -> Response {
             match end? {
                 End::Close => None,
                 End::Break => {
-                    // Lets the server write out what it has, before the connection breaks.
+                    // Let the server flush its output before the connection breaks.
                     tokio::task::yield_now().await;
                     Some((Err(std::io::Error::other("cut")), (left, None, held)))
                 }

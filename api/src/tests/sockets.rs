@@ -1,4 +1,4 @@
-//! Clients that do not keep to HTTP: raw bytes on a socket, and what the gateway makes of them.
+//! Tests how the gateway handles misbehaving clients, using raw bytes on a socket.
 
 use super::fixture::{Gateway, chat};
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn head(gateway: &Gateway, more: &str) -> String {
 }
 
 #[tokio::test]
-async fn header_bombs_are_refused() {
+async fn header_bombs_are_rejected() {
     let gateway = Gateway::start().await;
     let many = head(&gateway, &"a: b\r\n".repeat(500));
     let got = talk(&gateway, many.as_bytes()).await;
@@ -32,7 +32,7 @@ async fn header_bombs_are_refused() {
 }
 
 #[tokio::test]
-async fn garbage_is_refused() {
+async fn garbage_is_rejected() {
     let gateway = Gateway::start().await;
     let got = talk(&gateway, b"\x16\x03\x01 garbage\r\n\r\n").await;
     assert!(got.starts_with("HTTP/1.1 400"), "{got}");
@@ -41,7 +41,7 @@ async fn garbage_is_refused() {
 }
 
 #[tokio::test]
-async fn a_body_that_stops_coming_is_given_up() {
+async fn a_stalled_body_times_out() {
     let gateway = Gateway::start().await;
     let slow = head(&gateway, "content-length: 1000\r\n") + "{";
     let got = talk(&gateway, slow.as_bytes()).await;
@@ -49,7 +49,7 @@ async fn a_body_that_stops_coming_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_body_over_the_limit_is_refused_before_and_while_it_comes() {
+async fn an_oversized_body_is_rejected_before_and_during_upload() {
     let gateway = Gateway::start().await;
     let stated = head(&gateway, "content-length: 50000000\r\n") + "{";
     assert!(talk(&gateway, stated.as_bytes()).await.starts_with("HTTP/1.1 413"));
@@ -74,7 +74,7 @@ async fn a_half_closed_client_frees_everything() {
 }
 
 #[tokio::test]
-async fn the_version_is_told_from_first_bytes_that_come_in_pieces() {
+async fn the_http_version_is_detected_from_fragmented_first_bytes() {
     let gateway = Gateway::start().await;
     let mut answers = Vec::new();
     let http2 = [&b"PRI * HT"[..], b"TP/2.0\r\n\r\nSM\r\n\r\n", b"\0\0\0\x04\0\0\0\0\0"];
@@ -84,7 +84,7 @@ async fn the_version_is_told_from_first_bytes_that_come_in_pieces() {
         socket.set_nodelay(true).unwrap();
         for piece in pieces {
             socket.write_all(piece).await.unwrap();
-            // A whole exchange in between, so that each piece is read on its own.
+            // Complete another request in between, so that each piece is read separately.
             gateway.get("/health/live").await;
         }
         let mut answer = [0; 12];

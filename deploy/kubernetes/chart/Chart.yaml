@@ -1,8 +1,8 @@
 apiVersion: v2
 name: tokligence-gateway
-description: An LLM gateway whose nodes share their limits
+description: An LLM gateway with cluster-wide rate limits and budgets
 type: application
 version: 0.1.0
 appVersion: "0.1.0"
-# StatefulSets whose pods are counted from 1.
+# Required for StatefulSet ordinals that start at 1.
 kubeVersion: ">=1.27.0-0"

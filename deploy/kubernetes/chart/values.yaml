@@ -1,36 +1,38 @@
-# The image that the Dockerfile builds.
+# Container image, built from the project's Dockerfile.
 image: tokligence-gateway:0.1.0
 imagePullSecrets: []
 
-# Pods. Three or five; growing and shrinking needs commands as well: docs/deploy.md.
+# Number of pods, usually 3 or 5. Scaling also requires cluster commands. See docs/operations/kubernetes.md.
 replicas: 3
-# How many pods there were when the group was made. Never changed afterwards.
+# Number of pods when the cluster was first created. Do not change it afterward.
 firstMembers: 3
-# A pod whose disk was lost is a new node, by an id that was never used: {"2": 4} says that pod 2 is node 4 now.
+# New node IDs for pods that lost their disk. Each ID must be unused. For example, {"2": 4} makes pod 2 node 4.
 newIds: {}
 
-# A Secret whose keys are environment variables: TOKLIGENCE_ADMIN_KEY, DATABASE_URL (Postgres), and the keys of providers that
-# `config` names as env:NAME.
+# Name of a Secret with environment variables: TOKLIGENCE_ADMIN_KEY, DATABASE_URL (PostgreSQL), and any provider API
+# keys that `config` refers to as env:NAME.
 secret: gateway
-# A Secret with node-1.pem, node-1.key and so on, and ca.pem: config/cluster/certificates.sh makes them.
+# Name of a Secret with ca.pem and each node's certificate and key (node-1.pem, node-1.key and so on). Generate them
+# with config/cluster/certificates.sh.
 certificates: gateway-certificates
 
-# gateway.toml, without what the chart sets: node, http.listen, http.drain_*, peer, cluster.initial_members, identity.database_url
-# and identity.admin_key. `gatewayd config default` prints every key.
+# Contents of gateway.toml. Omit the keys that the chart sets: node, http.listen, http.drain_*, peer,
+# cluster.initial_members, identity.database_url and identity.admin_key. Run `gatewayd config default` to see all keys.
 config: |
-  # A model that answers by itself: put your own here.
+  # The built-in test model. Replace it with your own models.
   [provider.local.loopback]
   dialect = "loopback"
   max_rps = 100
   max_concurrent = 50
 
-# A stopping pod takes requests for so long while others learn that it stops, then lets running ones finish. No stream is cut before.
+# A terminating pod keeps accepting requests for drainNoticeSeconds while it is removed from load balancing. It then
+# waits up to drainSeconds for in-flight requests and streams to finish.
 drainNoticeSeconds: 10
 drainSeconds: 600
 
 storage:
   size: 10Gi
-  # Empty: the cluster's default class. The log is synced at every decision: take a fast disk.
+  # Storage class. Leave empty for the default. Use a fast disk, because the Raft log is synced on every write.
   className: ""
 
 resources:

@@ -1,29 +1,30 @@
-//! The arrival curve of every bucket: no interval of arrivals at the upstream holds more than B + R (t + d).
+//! The arrival curve checker, which verifies for every token bucket that no interval of length t contains more than B +
+//! R (t + d) units of upstream arrivals.
 //!
-//! For arrivals at `t_1 <= t_2 <= ..` of amounts `a_k`, with `C_k` their sum so far, the excess of the interval i..=j is
-//! `(C_j - R t_j) - (C_{i-1} - R t_i) - B`; keeping the smallest right part seen makes one pass of all intervals. The
-//! excess over R is the d that the history needs: it is measured and told, and judged against what is promised (100 ms
-//! between the last look at the clock and the write) plus the largest stall of this machine.
+//! For arrivals at `t_1 <= t_2 <= ..` with amounts `a_k` and running total `C_k`, the excess of the interval i..=j is
+//! `(C_j - R t_j) - (C_{i-1} - R t_i) - B`. Tracking the minimum of the second term covers all intervals in one pass.
+//! The excess divided by R is the d that the history requires. The checker reports this d and compares it with the
+//! guaranteed delay (100 ms between the last clock read and the write) plus the machine's longest stall.
 //!
-//! Buckets are those of pools, and of keys, users and teams over all pools.
+//! The checker covers the buckets of pools, and the buckets of keys, users and teams across all pools.
 //!
-//! One request may be larger than B, up to one minute of the rate. The largest such request then takes the place of B. A request above that
-//! size must never arrive, however few tokens it ends up using.
+//! One request may be larger than B, up to one minute of the rate. The largest such request then takes the place of B.
+//! A request above that size must never arrive, however few tokens it ends up using.
 //!
-//! What an upstream says that it used beyond the request's own cap nobody could know before: it is not counted. A pool in
-//! `fail_open` has its limits in calm only.
+//! Usage that an upstream reports beyond the request's own cap is not counted, because it could not be known in
+//! advance. The limits of a `fail_open` pool apply only in fault-free periods.
 //!
-//! A node that stands still between that look and the write sends late, one request for each of its threads. So many
-//! arrivals of the node right after its pause are not counted against it.
+//! A node that is paused between the clock read and the write sends up to one late request per thread. That many
+//! arrivals from the node are ignored immediately after its pause.
 
 use super::{Checker, Finding, Verdict};
 use crate::db::PROMPT_TOKENS;
 use crate::history::{Arrival, Bucket, Call, Folded, Limits};
 use std::collections::BTreeSet;
 
-/// Promised between the last look at the clock and the write of the request's head.
+/// The guaranteed maximum delay between the last clock read and the write of the request head.
 const DELTA_US: u64 = 100_000;
-/// What a stopped node had in hand arrives so soon after it goes on.
+/// The time after a paused node resumes within which the requests that it was about to send arrive.
 const AFTER_PAUSE_US: u64 = 250_000;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -32,13 +33,13 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-/// The interval that used most of what it was allowed.
+/// The interval with the largest excess over its allowance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Worst {
     from_us: u64,
     to_us: u64,
     amount: u64,
-    /// Units times 1,000,000 above B + R t.
+    /// The amount above B + R t, in units multiplied by 1,000,000.
     excess: i128,
 }
 
@@ -92,7 +93,7 @@ fn of_bucket(history: &Folded, limits: &Limits<'_>, dimension: &str, limit: Buck
     Finding::new(name, verdict, said)
 }
 
-/// What an arrival took from the bucket of tokens.
+/// Returns the number of tokens that an arrival consumed from the token bucket.
 fn tokens(history: &Folded, arrival: &Arrival) -> u64 {
     arrival.tokens(PROMPT_TOKENS).min(requested_tokens(history, arrival).unwrap_or(u64::MAX))
 }
@@ -105,7 +106,8 @@ fn requested_tokens(history: &Folded, arrival: &Arrival) -> Option<u64> {
     }
 }
 
-/// Places of the arrivals that a stopped node had in hand: the first ones after it went on, one for each thread.
+/// Returns the indexes of the arrivals that a paused node was about to send. These are the first arrivals after the
+/// node resumed, up to one per thread.
 fn late_arrivals(history: &Folded) -> BTreeSet<usize> {
     let mut late = BTreeSet::new();
     for fault in history.faults.iter().filter(|fault| fault.nemesis.starts_with("pause") && fault.struck_us.is_some()) {
@@ -142,7 +144,7 @@ fn worst(limit: Bucket, events: &[(u64, u64)]) -> Option<Worst> {
     worst
 }
 
-/// The smallest d with which the limit held, rounded up.
+/// Returns the smallest d for which the limit was respected, rounded up.
 fn needed_us(limit: Bucket, worst: &Worst) -> u64 {
     let per_sec = i128::from(limit.per_sec.max(1));
     u64::try_from(worst.excess.max(0).div_euclid(per_sec) + i128::from(worst.excess.max(0) % per_sec > 0))
@@ -152,8 +154,8 @@ fn needed_us(limit: Bucket, worst: &Worst) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chance::Chance;
     use crate::history::{Chat, Header, Op, Outcome, Pool, Tenant};
+    use crate::rng::Chance;
 
     fn run(arrivals: &[(u64, u64)]) -> Finding {
         let pool = Pool { name: "m".into(), tokens_per_sec: 100, burst_tokens: 50, ..Pool::default() };
@@ -172,12 +174,12 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_and_what_refills_are_valid_and_twice_the_burst_is_not() {
+    fn a_burst_plus_refill_is_valid_and_twice_the_burst_is_not() {
         assert_eq!(run(&[(0, 50), (1_000_000, 50)]).verdict, Verdict::Valid);
         let broken = run(&[(0, 50), (1_000, 50)]);
         assert_eq!(broken.verdict, Verdict::Invalid, "{}", broken.said);
         assert!(broken.said.contains("held 100 in 0.001 s"), "{}", broken.said);
-        // 10 units above are 100 ms of this rate: just what is promised.
+        // An excess of 10 units equals 100 ms at this rate, which is exactly the guaranteed delay.
         assert_eq!(run(&[(0, 60)]).verdict, Verdict::Valid);
         assert_eq!(run(&[(0, 61)]).verdict, Verdict::Invalid);
         assert_eq!(run(&[]).verdict, Verdict::Skipped);
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn one_pass_finds_what_all_intervals_show() {
+    fn the_single_pass_agrees_with_checking_all_intervals() {
         let mut chance = Chance::of(1, "curve");
         for _ in 0..200 {
             let limit = Bucket { per_sec: chance.within(0, 3_000_000), burst: chance.within(0, 100) };
@@ -232,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_is_held_to_its_rate_over_all_its_keys_and_pools() {
+    fn a_tenants_rate_applies_across_all_its_keys_and_pools() {
         let verdict = |keys: &[&str]| {
             let op = |(id, key): (usize, &&str)| Op {
                 id: id as u64,

@@ -1,11 +1,14 @@
-//! Availability: the longest time without one whole reply, in calm and by fault. On one node it is told, not judged: a
-//! node that is down serves nobody. A run in which nothing is served at all proves nothing.
+//! The availability checker, which measures the longest time without a complete response, per fault and in fault-free
+//! periods.
+//!
+//! Gaps are reported but not judged, because a single node that is down cannot serve any client. A run that serves no
+//! request at all proves nothing.
 
 use super::{Checker, Finding, Verdict};
 use crate::history::{Call, Chat, Fault, Folded, Op, Tenant};
 use std::collections::BTreeMap;
 
-/// A gap belongs to a fault that ended at most this long before it.
+/// The time after the end of a fault during which a gap is still attributed to that fault.
 const AFTERMATH_US: u64 = 3_000_000;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -24,7 +27,7 @@ fn check(history: &Folded) -> Vec<Finding> {
     std::iter::once(all).chain(ample.map(of)).collect()
 }
 
-/// Of the requests that count.
+/// Reports the longest gaps between responses to the requests that `counts` selects.
 fn longest_gaps(history: &Folded, name: String, counts: impl Fn(&Chat) -> bool) -> Finding {
     let began_us = history.began_us();
     let ended_us = history.stage_us("mend").unwrap_or(u64::MAX);
@@ -67,7 +70,7 @@ mod tests {
     use crate::history::{Answer, Header, Outcome, Value};
 
     #[test]
-    fn a_gap_belongs_to_the_faults_that_it_touches() {
+    fn a_gap_is_attributed_to_the_faults_that_it_overlaps() {
         let fault = Fault {
             nemesis: "kill".into(),
             nodes: vec![1],
@@ -84,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_of_a_key_with_ample_limits_shows_while_others_are_served() {
+    fn a_gap_for_a_key_with_ample_limits_is_reported_while_others_are_served() {
         let op = |(id, (at_s, key)): (usize, &(u64, &str))| Op {
             id: id as u64,
             node: 1,
@@ -94,7 +97,9 @@ mod tests {
             outcome: Outcome::Ok(Value::Chat(Answer::default())),
         };
         let ops = [(1, "k"), (2, "other"), (3, "other"), (4, "k")].iter().enumerate().map(op).collect();
-        let (kind, name, keys) = ("key".to_owned(), "k".to_owned(), vec!["k".to_owned()]);
+        let kind = "key".to_owned();
+        let name = "k".to_owned();
+        let keys = vec!["k".to_owned()];
         let ample = Tenant { kind, name, keys, is_ample: true, ..Tenant::default() };
         let header = Header { tenants: vec![ample], ..Header::default() };
         let said: Vec<String> = check(&Folded { header, ops, ..Folded::default() })

@@ -1,5 +1,7 @@
-//! Coverage: every nemesis that was asked for struck at least once. A fault that never struck proves nothing. Some faults
-//! see for themselves what must not be, such as a member that serves from an empty disk.
+//! The coverage checker, which verifies that every requested nemesis took effect at least once.
+//!
+//! A fault that never took effect proves nothing. The checker also reports violations that a nemesis detected itself,
+//! such as a member that serves from an empty disk.
 
 use super::{Checker, Finding, Verdict};
 use crate::history::{Fault, Folded};
@@ -55,7 +57,7 @@ mod tests {
     use crate::history::Header;
 
     #[test]
-    fn a_fault_that_never_struck_is_no_pass_and_what_cannot_work_here_is_skipped() {
+    fn a_fault_that_never_took_effect_is_not_a_pass_and_unsupported_ones_are_skipped() {
         let fault = |nemesis: &str, struck_us| Fault {
             nemesis: nemesis.into(),
             nodes: Vec::new(),

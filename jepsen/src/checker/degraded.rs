@@ -1,12 +1,14 @@
-//! Degraded modes: a node says in its replies that it serves without a majority, in the mode that the pool has, and says so only
-//! when a fault may have cut it off. What a pool in `fail_closed` or `fair_share` lets through meanwhile is held to its limits by
-//! the curve and the permits, as ever; `fail_open` has no limits then.
+//! The degraded mode checker, which verifies that a node serves without a majority only in its pool's mode, and only
+//! when a fault may have cut the node off.
+//!
+//! Responses indicate the mode. The curve and permits checkers still enforce the limits of `fail_closed` and
+//! `fair_share` pools during that time. A `fail_open` pool has no limits while it is degraded.
 
 use super::{Checker, Finding, Verdict};
 use crate::history::{Call, Folded, Pool};
 use std::collections::BTreeMap;
 
-/// What a reply says before the mode.
+/// The prefix that precedes the mode in the response header.
 const SAYS: &str = "scheduling_";
 
 pub(super) const CHECKER: Checker = Checker {
@@ -21,14 +23,16 @@ fn check(history: &Folded) -> Vec<Finding> {
 }
 
 fn of_pool(history: &Folded, pool: &Pool) -> Finding {
-    let (mut problems, mut by_node, mut served) = (Vec::new(), BTreeMap::new(), 0);
+    let mut problems = Vec::new();
+    let mut by_node = BTreeMap::new();
+    let mut served = 0;
     for op in &history.ops {
         let Some(answer) = op.answer() else { continue };
         if !matches!(&op.call, Call::Chat(chat) if chat.model == pool.name) {
             continue;
         }
         served += 1;
-        // Keys may come from a snapshot; that is another matter.
+        // The header can also indicate that keys come from a snapshot, which this checker ignores.
         let said = answer.degraded.as_deref();
         let Some((said, mode)) = said.and_then(|said| Some((said, said.strip_prefix(SAYS)?))) else { continue };
         *by_node.entry(op.node).or_insert(0_u64) += 1;
@@ -64,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn who_serves_in_another_mode_or_in_calm_is_found() {
+    fn serving_in_the_wrong_mode_or_without_a_fault_is_detected() {
         assert_eq!(verdict("fail_open", "scheduling_fail_open", false), Verdict::Valid);
         assert_eq!(verdict("fail_open", "scheduling_fail_open", true), Verdict::Invalid);
         assert_eq!(verdict("fair_share", "scheduling_fail_open", false), Verdict::Invalid);

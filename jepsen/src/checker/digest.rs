@@ -1,4 +1,4 @@
-//! Digests: two nodes that are equally far have the same ledger.
+//! The digest checker, which verifies that nodes have the same ledger at the same log index.
 
 use super::{Checker, Finding, Verdict};
 use crate::history::Folded;
@@ -9,7 +9,8 @@ pub(super) const CHECKER: Checker =
 
 fn check(history: &Folded) -> Vec<Finding> {
     let mut seen: BTreeMap<u64, (u64, &str)> = BTreeMap::new();
-    let (mut compared, mut problems) = (0_u64, Vec::new());
+    let mut compared = 0_u64;
+    let mut problems = Vec::new();
     for (_, state) in &history.states {
         let Some(digest) = &state.digest else { continue };
         match seen.get(&state.digest_index) {

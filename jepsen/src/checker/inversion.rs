@@ -1,14 +1,19 @@
-//! Priority inversions: how long a request waited on after a less urgent one of its pool was admitted that it had waited
-//! beside, by the times that replies tell. A request rises by one priority for each quantum that it waits, never into 0.
-//! Requests that waited while a fault was at work, or soon after, are left out: what a fault costs is another number.
+//! The priority inversion checker, which measures how long a request kept waiting after a less urgent request in the
+//! same pool was admitted ahead of it.
+//!
+//! The times come from the responses. A request gains one priority level for each aging quantum that it waits, but
+//! never reaches priority 0. Requests that waited during or shortly after a fault are excluded, because the cost of
+//! faults is measured separately.
 
 use super::{Checker, Finding, Verdict};
 use crate::db::AGING_QUANTUM_MS;
 use crate::history::{Call, Folded};
 
-/// Of real processes, at the 99th percentile; the machine's stall and the network time of one decision come on top.
+/// The bound on the 99th percentile of inversions with real processes. The machine's stall and the network time of one
+/// decision are added to the bound.
 const BOUND_US: u64 = 10_000;
-/// Requests in calm, below which the percentile is told and not judged.
+/// The minimum number of fault-free requests needed to judge the percentile. With fewer requests, the percentile is
+/// only reported.
 const JUDGED_FROM: usize = 300;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -17,7 +22,7 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-/// A request as its reply tells of it.
+/// The priority and timing of a served request, derived from its response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Served {
     pub(super) priority: u8,
@@ -26,7 +31,7 @@ pub(super) struct Served {
 }
 
 impl Served {
-    /// How urgent it is at a time, with what it gained by waiting.
+    /// Returns the request's effective priority at the given time, including aging.
     pub(super) fn priority_at(self, at_us: u64) -> u64 {
         let gained = at_us.saturating_sub(self.came_us) / (AGING_QUANTUM_MS * 1_000);
         u64::from(self.priority).saturating_sub(gained).max(u64::from(self.priority.min(1)))
@@ -56,7 +61,7 @@ fn of_pool(pool: &str, served: &[Served], history: &Folded) -> Finding {
     };
     let p99_us = inversions[(inversions.len() - 1) * 99 / 100];
     let verdict = match inversions.len() {
-        // The 99th percentile of a few is only their worst.
+        // The 99th percentile of a small sample is just its worst case.
         ..JUDGED_FROM => Verdict::Skipped,
         _ if p99_us <= BOUND_US + history.stall_us + history.header.distances.decision_us() => Verdict::Valid,
         _ => Verdict::Invalid,
@@ -82,7 +87,7 @@ pub(super) fn served(history: &Folded, pool: &str) -> Vec<Served> {
     history.ops.iter().filter_map(one).collect()
 }
 
-/// `all` in order of admission.
+/// Returns the longest inversion that `passed` experienced. `all` must be sorted by admission time.
 fn inversion_us(passed: Served, all: &[Served]) -> u64 {
     let from = all.partition_point(|other| other.admitted_us <= passed.came_us);
     let beside = all[from..].iter().take_while(|other| other.admitted_us < passed.admitted_us);
@@ -100,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_passed_by_a_less_urgent_one_shows_for_how_long() {
+    fn a_request_overtaken_by_a_less_urgent_one_reports_the_duration() {
         let urgent = one(0, 100, 500);
         assert_eq!(inversion_us(urgent, &[one(5, 0, 200), urgent]), 100_000);
         assert_eq!(inversion_us(urgent, &[one(0, 0, 200), urgent]), 0);
@@ -108,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_has_aged_past_another_inverts_nothing() {
+    fn a_request_that_has_aged_past_another_is_not_an_inversion() {
         let quantum = AGING_QUANTUM_MS;
         let urgent = one(4, 2 * quantum - 10, 3 * quantum);
         assert_eq!(inversion_us(urgent, &[one(5, 0, 2 * quantum + 10), urgent]), 0);

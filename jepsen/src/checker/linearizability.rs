@@ -1,20 +1,24 @@
-//! Linearizability of one object: each operation takes effect at one moment between its begin and its end.
+//! Linearizability checking for a single object: each operation must take effect at one instant between its start and
+//! its end.
 //!
-//! First the order that the gateway itself tells, if it does: when that order explains every reply and no operation comes
-//! before one that had ended when it began, it is the proof. Else a search for any such order, Wing and Gong's in Lowe's
-//! form: events in order of time, and the set of configurations (the state, and which open operations have taken effect
-//! already) that could have led here. When an operation ends, those survive in which it has taken effect. An operation
-//! whose end is unknown stays open for ever: it may take effect at any time or never.
+//! The order that the gateway reports, if any, is tried first. That order proves linearizability if it explains every
+//! response and places no operation before another that had already ended when it started.
+//!
+//! Otherwise, the checker searches for a valid order with Lowe's variant of the Wing and Gong algorithm. The search
+//! processes events in time order and tracks the set of reachable configurations. A configuration consists of the state
+//! and the open operations that have already taken effect. When an operation ends, only the configurations in which it
+//! has taken effect survive. An operation with an unknown outcome stays open indefinitely, so it may take effect at any
+//! time or never.
 //!
 //! Source: G. Lowe, Testing for linearizability, Concurrency and Computation 29(4), 2017.
 
 use std::collections::{BTreeSet, HashSet};
 use std::hash::Hash;
 
-/// More configurations than this are not searched: the verdict is unknown.
+/// The maximum number of configurations to search. Beyond this number, the verdict is unknown.
 const CONFIGURATIONS_MAX: usize = 200_000;
 
-/// An operation; `to_us` is none when its end is unknown.
+/// An operation and its time span. `to_us` is `None` if the end of the operation is unknown.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span<E> {
     pub(super) id: u64,
@@ -26,15 +30,18 @@ pub(super) struct Span<E> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Found {
     Linearizable,
-    /// The operation that could not have taken effect.
+    /// The history is not linearizable. Contains the ID of the operation that could not have taken effect.
     Broken(u64),
     TooMany,
 }
 
-/// Whether these operations, in this order, explain every reply, and none comes before one that had ended when it began.
-/// `step` gives the state after an effect, or nothing when the effect cannot be in that state.
+/// Returns whether this order explains every response and places no operation before another that had already ended
+/// when it started.
+///
+/// `step` returns the state after an effect, or `None` if the effect is impossible in that state.
 pub(super) fn explains<S, E>(initial: S, order: &[&Span<E>], step: impl Fn(&S, &E) -> Option<S>) -> bool {
-    let (mut state, mut latest_begin_us) = (initial, 0);
+    let mut state = initial;
+    let mut latest_begin_us = 0;
     for span in order {
         latest_begin_us = latest_begin_us.max(span.from_us);
         if span.to_us.is_some_and(|to_us| to_us < latest_begin_us) {
@@ -48,12 +55,12 @@ pub(super) fn explains<S, E>(initial: S, order: &[&Span<E>], step: impl Fn(&S, &
     true
 }
 
-/// Looks for an order in which all operations could have taken effect. `step` as in [`explains`].
+/// Searches for an order in which all operations could have taken effect. See [`explains`] for `step`.
 pub(super) fn search<S, E>(initial: S, spans: &[Span<E>], step: impl Fn(&S, &E) -> Option<S>) -> Found
 where
     S: Clone + Eq + Hash,
 {
-    // Ends come after begins of the same microsecond: that allows more orders, never fewer.
+    // Within one microsecond, ends sort after starts. This can only allow more orders, never fewer.
     let begins = spans.iter().enumerate().map(|(place, span)| (span.from_us, false, place));
     let ends = spans.iter().enumerate().filter_map(|(place, span)| Some((span.to_us?, true, place)));
     let mut events: Vec<(u64, bool, usize)> = begins.chain(ends).collect();
@@ -97,10 +104,10 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chance::Chance;
+    use crate::rng::Chance;
     use todc_utils::{Action, History, Specification, WGLChecker};
 
-    /// A purse and a register in one: enough to tell searches apart.
+    /// An operation on a combined quota and register, which is enough to expose differences between search algorithms.
     #[derive(Clone, Copy, Debug)]
     enum Effect {
         Write(i64),
@@ -133,7 +140,8 @@ mod tests {
         }
     }
 
-    /// By the checker of the crate `todc-utils`. What never ended ends last of all: whatever it does then, nobody sees.
+    /// Checks linearizability with the `todc-utils` crate. Operations that never ended are made to end last, where
+    /// their effect cannot be observed.
     fn published(spans: &[Span<Effect>]) -> bool {
         let begins = spans.iter().enumerate().map(|(place, span)| (span.from_us, false, place));
         let ends = spans.iter().enumerate().map(|(place, span)| (span.to_us.unwrap_or(u64::MAX), true, place));
@@ -175,9 +183,10 @@ mod tests {
     }
 
     #[test]
-    fn an_order_is_a_proof_only_if_it_keeps_to_time_and_explains_every_reply() {
+    fn an_order_is_a_proof_only_if_it_respects_real_time_and_explains_every_reply() {
         let span = |id, effect, from_us, to_us| Span { id, effect, from_us, to_us: Some(to_us) };
-        let (write, read) = (span(1, Effect::Write(5), 10, 20), span(2, Effect::Read(5), 15, 30));
+        let write = span(1, Effect::Write(5), 10, 20);
+        let read = span(2, Effect::Read(5), 15, 30);
         assert!(explains(0, &[&write, &read], step));
         assert!(!explains(0, &[&read, &write], step));
         let stale = span(3, Effect::Read(0), 25, 30);

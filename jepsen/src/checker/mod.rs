@@ -1,46 +1,46 @@
-//! Checkers: each judges one promise by the history alone, and says what it measured.
+//! The checkers. Each checker verifies one guarantee from the history alone and reports its measurements.
 
+mod arrival_curve;
 mod availability;
 mod coverage;
-mod curve;
 mod degraded;
 mod digest;
 mod inversion;
-mod linear;
+mod linearizability;
 mod order;
 mod permits;
 mod probes;
-mod purse;
-mod quiet;
+mod quiescence;
 mod quota;
+mod quota_linearizability;
 mod register;
-mod returned;
+mod returning_nodes;
 mod revocation;
 mod serving;
 mod shares;
 mod slots;
 mod starvation;
 mod usage;
-mod useful;
+mod utilization;
 
 pub(crate) use shares::Kind;
-pub(crate) use useful::{Phase, Share, shares as shares_served};
+pub(crate) use utilization::{Phase, Share, shares as shares_served};
 
 use crate::history::Folded;
 use serde::Serialize;
 
-/// What a checker came to. The worse one comes later.
+/// The result of a check. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verdict {
-    /// There was nothing for it to judge in this run.
+    /// The run contained nothing for the checker to judge.
     Skipped,
-    /// The promise held.
+    /// The guarantee was met.
     Valid,
     /// A bound on latency or throughput was missed, which a busy machine can cause. It ranks below `Unknown`, so a run has this
     /// verdict only if nothing else went wrong. It is the only failure that CI reruns.
     TimingMiss,
-    /// Nobody can say.
+    /// The result could not be determined.
     Unknown,
     /// A safety property was violated. Every failed check has this verdict unless its checker is in [`TIMING_CHECKERS`].
     Invalid,
@@ -58,14 +58,14 @@ impl Verdict {
     }
 }
 
-/// What a checker says.
+/// A checker's result for one subject.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Finding {
-    /// Which checker, and on what.
+    /// The name of the checker and the subject that it checked.
     pub(crate) checker: String,
-    /// What it came to.
+    /// The result of the check.
     pub(crate) verdict: Verdict,
-    /// In one sentence, with what was measured.
+    /// A one-sentence description that includes the measurements.
     pub(crate) said: String,
 }
 
@@ -74,7 +74,7 @@ impl Finding {
         Self { checker: checker.into(), verdict, said: said.into() }
     }
 
-    /// Valid unless there are problems, the first of which are told.
+    /// Returns an invalid finding that lists the first few problems, or a valid finding if there are no problems.
     fn unless(checker: impl Into<String>, problems: &[String], otherwise: impl Into<String>) -> Self {
         match problems {
             [] => Self::new(checker, Verdict::Valid, otherwise),
@@ -86,13 +86,13 @@ impl Finding {
     }
 }
 
-/// One checker: the promise, and the function that judges it.
+/// A guarantee and the function that verifies it.
 pub(crate) struct Checker {
-    /// Its name.
+    /// The name of the checker.
     pub(crate) name: &'static str,
-    /// What it claims.
+    /// The guarantee that the checker verifies.
     pub(crate) claim: &'static str,
-    /// Judges a history.
+    /// The function that checks a history.
     check: fn(&Folded) -> Vec<Finding>,
 }
 
@@ -107,7 +107,7 @@ pub(crate) enum Property {
 
 /// The checkers of timing bounds. All others check safety, including those with a deadline whose miss grants access, such as
 /// `curve` and `revocation`.
-const TIMING_CHECKERS: [&str; 2] = [inversion::CHECKER.name, useful::CHECKER.name];
+const TIMING_CHECKERS: [&str; 2] = [inversion::CHECKER.name, utilization::CHECKER.name];
 
 impl Checker {
     /// Returns the kind of property that this checker verifies.
@@ -125,13 +125,13 @@ impl Checker {
     }
 }
 
-/// Every checker. A new one is a file here and a row in this table.
+/// All checkers. To add a checker, create a file in this folder and add a row to this table.
 pub(crate) const CHECKERS: [Checker; 19] = [
-    curve::CHECKER,
+    arrival_curve::CHECKER,
     permits::CHECKER,
     usage::CHECKER,
     quota::CHECKER,
-    purse::CHECKER,
+    quota_linearizability::CHECKER,
     inversion::CHECKER,
     order::CHECKER,
     starvation::CHECKER,
@@ -140,20 +140,21 @@ pub(crate) const CHECKERS: [Checker; 19] = [
     register::CHECKER,
     revocation::CHECKER,
     digest::CHECKER,
-    returned::CHECKER,
-    quiet::CHECKER,
+    returning_nodes::CHECKER,
+    quiescence::CHECKER,
     serving::CHECKER,
-    useful::CHECKER,
+    utilization::CHECKER,
     availability::CHECKER,
     coverage::CHECKER,
 ];
 
-/// What each cluster of a run promises for itself: after a loss of the majority there is a new one, and the old one may come back. All
-/// else holds for the run.
+/// The checkers whose guarantees apply to each cluster separately. All other guarantees apply to the whole run.
+///
+/// A run has several clusters if the majority is lost: recovery creates a new cluster, and the old cluster may return.
 const OF_A_CLUSTER: [&str; 8] = [
-    curve::CHECKER.name,
+    arrival_curve::CHECKER.name,
     permits::CHECKER.name,
-    purse::CHECKER.name,
+    quota_linearizability::CHECKER.name,
     probes::CHECKER.name,
     degraded::CHECKER.name,
     register::CHECKER.name,
@@ -161,10 +162,10 @@ const OF_A_CLUSTER: [&str; 8] = [
     digest::CHECKER.name,
 ];
 
-/// Judges a history by every checker.
+/// Runs every checker on a history.
 pub(crate) fn judge(history: &Folded) -> Vec<Finding> {
     if let Some((error, ended)) = &history.unmended {
-        // Without every node nothing could be collected that others judge by.
+        // The data that the checkers need can be collected only when every node is running.
         let verdict = if *ended { Verdict::Invalid } else { Verdict::Unknown };
         return vec![Finding::new("mend", verdict, error.lines().next().unwrap_or_default())];
     }
@@ -175,7 +176,8 @@ pub(crate) fn judge(history: &Folded) -> Vec<Finding> {
     findings
 }
 
-/// What checkers say of each cluster's history: of the one that lives, unless another one shows something worse.
+/// Runs the checkers on each cluster's history. Returns the findings for the surviving cluster, except where another
+/// cluster has a worse finding.
 fn by_cluster(history: &Folded, checkers: &[&Checker]) -> Vec<Finding> {
     let mut findings: Vec<Finding> = Vec::new();
     for (place, cluster) in history.clusters().iter().enumerate().rev() {
@@ -193,7 +195,7 @@ fn by_cluster(history: &Folded, checkers: &[&Checker]) -> Vec<Finding> {
     findings
 }
 
-/// The worst of them; unknown when nothing was judged.
+/// Returns the worst verdict among the findings, or `Unknown` if nothing was judged.
 pub(crate) fn verdict(findings: &[Finding]) -> Verdict {
     match findings.iter().map(|finding| finding.verdict).max() {
         None | Some(Verdict::Skipped) => Verdict::Unknown,
@@ -207,7 +209,7 @@ mod tests {
     use crate::history::{Arrival, Call, Chat, Header, Op, Outcome, Pool, Recovery};
 
     #[test]
-    fn the_worst_finding_is_the_verdict_and_nothing_judged_is_no_pass() {
+    fn the_worst_finding_is_the_verdict_and_checking_nothing_is_not_a_pass() {
         let finding = |verdict| Finding::new("c", verdict, "");
         assert_eq!(verdict(&[finding(Verdict::Valid), finding(Verdict::Skipped)]), Verdict::Valid);
         assert_eq!(verdict(&[finding(Verdict::Valid), finding(Verdict::Unknown)]), Verdict::Unknown);
@@ -235,8 +237,8 @@ mod tests {
         assert_eq!(with(Verdict::Invalid).exit_code(), 1);
     }
 
-    /// Verdict on a bucket of 50 of which a node takes 50 at each of these seconds. Node 1 was lost, and node 3 went on alone at 20; 1 is a
-    /// new member at 30.
+    /// Returns the verdict for a bucket of 50 tokens, given the node and second of each 50-token arrival. Node 1 is
+    /// lost, node 3 recovers alone at 20 s, and node 1 rejoins as a new member at 30 s.
     fn of_a_recovery(arrivals: &[(u64, u64)]) -> Verdict {
         const S: u64 = 1_000_000;
         let pool = Pool { name: "m".into(), tokens_per_sec: 1, burst_tokens: 50, ..Pool::default() };
@@ -250,7 +252,8 @@ mod tests {
         };
         let ops: Vec<Op> = arrivals.iter().enumerate().map(op).collect();
         let arrival = |op: &Op| {
-            let (prompt_tokens, completion_tokens) = (Some(0), Some(50));
+            let prompt_tokens = Some(0);
+            let completion_tokens = Some(50);
             let arrival =
                 Arrival { op: Some(op.id), model: "m".into(), prompt_tokens, completion_tokens, ..Arrival::default() };
             (op.invoked_us, arrival)
@@ -265,12 +268,13 @@ mod tests {
 
     #[test]
     fn after_a_recovery_limits_hold_in_each_cluster() {
-        // What the lost node did last the survivor may not know; and the old cluster may spend once more what it has.
+        // The survivor may have missed the lost node's last actions, and the old cluster may spend its remaining tokens
+        // again.
         assert_eq!(of_a_recovery(&[(1, 16), (3, 21)]), Verdict::Valid);
         assert_eq!(of_a_recovery(&[(3, 21), (1, 22)]), Verdict::Valid);
-        // The survivor knows what was acknowledged long before.
+        // The survivor has everything that was acknowledged long before the loss.
         assert_eq!(of_a_recovery(&[(1, 14), (3, 21)]), Verdict::Invalid);
-        // The old cluster knows what it has spent itself, and so does the new one.
+        // Both the old and the new cluster account for their own usage.
         assert_eq!(of_a_recovery(&[(1, 16), (1, 22)]), Verdict::Invalid);
         assert_eq!(of_a_recovery(&[(3, 21), (1, 31)]), Verdict::Invalid);
     }

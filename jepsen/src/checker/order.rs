@@ -128,7 +128,7 @@ fn is_connected(history: &Folded, request: &Wait) -> bool {
     let states = history.states.iter().filter(|(at_us, _)| (from_us..=to_us).contains(at_us));
     let mut leaders = states.map(|(_, state)| (state.leader, state.term));
     let Some(first @ (Some(leader), _)) = leaders.next() else { return false };
-    // A fault that missed does not name its nodes.
+    // A fault that missed does not list its nodes.
     let is_involved = |fault: &Fault| {
         fault.struck_us.is_none() || fault.nodes.contains(&request.node) || fault.nodes.contains(&leader)
     };
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_cut_off_can_be_passed_by_other_nodes() {
+    fn a_partitioned_node_can_be_overtaken_by_other_nodes() {
         assert_eq!(verdict(&history(2, urgent(1, 50).chain(urgent(2, 3_000)))), Verdict::Valid);
     }
 

@@ -1,4 +1,5 @@
-//! Permits: at no moment are more requests of a pool, a key, a user or a team at the upstream than it allows.
+//! The permits checker, which verifies that a pool, key, user or team never has more concurrent upstream requests than
+//! its limit allows.
 
 use super::{Checker, Finding, Verdict};
 use crate::history::{Arrival, Folded, Limits};
@@ -17,14 +18,16 @@ fn of(history: &Folded, limits: &Limits<'_>) -> Finding {
     let limit = limits.concurrent;
     let counts =
         |at_us: u64, arrival: &Arrival| history.counts(limits, arrival, (at_us, arrival.ended_us.unwrap_or(u64::MAX)));
-    // An end before a begin at the same microsecond: the upstream notes an end before the client can know of it.
+    // Within one microsecond, ends sort before starts, because the upstream records an end before the client sees it.
     let mut edges: Vec<(u64, i64)> = Vec::new();
     for (at_us, arrival) in history.arrivals.iter().filter(|(at_us, arrival)| counts(*at_us, arrival)) {
         edges.push((*at_us, 1));
         edges.extend(arrival.ended_us.map(|ended_us| (ended_us, -1)));
     }
     edges.sort_unstable();
-    let (mut now, mut peak, mut peak_us) = (0, 0, 0);
+    let mut now = 0;
+    let mut peak = 0;
+    let mut peak_us = 0;
     for (at_us, change) in &edges {
         now += change;
         if now > peak {
@@ -45,7 +48,7 @@ mod tests {
     use crate::history::{Header, Pool};
 
     #[test]
-    fn one_more_than_allowed_at_one_moment_is_invalid() {
+    fn exceeding_the_concurrency_limit_by_one_is_invalid() {
         let arrival = |from: u64, to| (from, Arrival { model: "m".into(), ended_us: to, ..Arrival::default() });
         let verdict = |arrivals| {
             let pool = Pool { name: "m".into(), concurrent: 2, ..Pool::default() };

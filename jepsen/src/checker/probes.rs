@@ -1,22 +1,26 @@
-//! Probes: while a circuit is open, at most one request at a time is at the target, over all nodes.
+//! The probe checker, which verifies that at most one request at a time reaches a target while its circuit breaker is
+//! open, across all nodes.
 //!
-//! When a circuit is open is told by the nodes themselves: once a majority of them has refused calls as `circuit_open`, each
-//! after the target's last success had ended and enough failures since, it is open until the next success has ended. (One
-//! node's word is not enough: it may be cut off, and speak of an earlier time. And right after a probe's success all may.) A node that has not refused yet may not have heard, and call as before; so
-//! only calls of those are judged that have refused, and had no fault of their own since.
+//! The open periods are inferred from the nodes' responses. A circuit breaker counts as open once a majority of nodes
+//! has rejected requests with `circuit_open`, each after the target's last success and enough subsequent failures. It
+//! stays open until the next successful request completes. A rejection from one node is not enough, because that node
+//! may be cut off and have stale state. Immediately after a successful probe, all nodes may have stale state.
+//!
+//! A node that has not rejected a request yet may be unaware of the open circuit breaker and still call the target. The
+//! checker therefore only judges requests from nodes that have rejected a request and have had no fault since.
 
 use super::{Checker, Finding, Verdict};
 use crate::history::{Arrival, Call, Folded, Op, Outcome};
 use std::collections::BTreeMap;
 
 const REFUSED: &str = "503 circuit_open";
-/// Failures in a row that open a circuit, by default.
+/// The default number of consecutive failures that opens a circuit breaker.
 const FAILURES: usize = 3;
 
 pub(super) const CHECKER: Checker =
     Checker { name: "probes", claim: "at most one probe at a time while a circuit is open, over all nodes", check };
 
-/// From when to when a circuit was open for a majority, and by when which node had refused a call.
+/// A period in which a circuit breaker was open on a majority of nodes, with the time of each node's first rejection.
 #[derive(Clone, Debug, Default)]
 struct Spell {
     from_us: u64,
@@ -31,14 +35,16 @@ fn check(history: &Folded) -> Vec<Finding> {
 
 fn of_pool(history: &Folded, pool: &str) -> Finding {
     let arrivals: Vec<&(u64, Arrival)> = history.arrivals.iter().filter(|(_, arrival)| arrival.model == pool).collect();
-    let (mut problems, mut probes, mut open_us) = (Vec::new(), 0, 0);
+    let mut problems = Vec::new();
+    let mut probes = 0;
+    let mut open_us = 0;
     let spells = spells(history, pool, &arrivals);
     for spell in &spells {
         open_us += spell.to_us - spell.from_us;
         let mut busy: Option<(u64, u64)> = None;
         for (at_us, arrival) in arrivals.iter().filter(|(at_us, _)| (spell.from_us..=spell.to_us).contains(at_us)) {
             let Some(op) = arrival.op.and_then(|op| history.op(op)) else { continue };
-            // What began before may have been on its way to the target when the circuit opened.
+            // A request that started earlier may already have been in flight when the circuit breaker opened.
             let knew = spell.refused_us.get(&op.node).filter(|refused_us| **refused_us <= op.invoked_us);
             if knew.is_none_or(|refused_us| history.had_fault(op.node, *refused_us, *at_us)) {
                 continue;
@@ -68,7 +74,7 @@ fn spells(history: &Folded, pool: &str, arrivals: &[&(u64, Arrival)]) -> Vec<Spe
     let failed = arrivals.iter().filter(|(_, arrival)| arrival.status != 200);
     let mut failures: Vec<u64> = failed.filter_map(|(_, arrival)| arrival.ended_us).collect();
     failures.sort_unstable();
-    // By the number of successes before: when each node first refused.
+    // The time of each node's first rejection, keyed by the number of preceding successes.
     let mut refusals: BTreeMap<usize, BTreeMap<u64, u64>> = BTreeMap::new();
     let is_refusal = |op: &&Op| {
         matches!(&op.call, Call::Chat(chat) if chat.model == pool) && op.outcome == Outcome::Fail(REFUSED.to_owned())
@@ -112,7 +118,8 @@ mod tests {
         (from_us, Arrival { op: Some(op), model: "m".into(), ended_us: Some(to_us), status, ..Arrival::default() })
     }
 
-    /// Each arrival is of an operation of its own, which begins then, on the node of the one that it names.
+    /// Returns the verdict after creating a separate operation for each arrival. The operation starts at the arrival
+    /// time, on the node of the operation that the arrival refers to.
     fn verdict(mut ops: Vec<Op>, mut arrivals: Vec<(u64, Arrival)>) -> Verdict {
         for (number, (at_us, arrival)) in (100..).zip(&mut arrivals) {
             let node = ops.iter().find(|op| Some(op.id) == arrival.op).map_or(0, |op| op.node);
@@ -126,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn two_probes_side_by_side_are_invalid_and_one_after_the_other_are_not() {
+    fn concurrent_probes_are_invalid_and_sequential_probes_are_valid() {
         let failures = |rest| [(0..3).map(|at| arrival(1, at, at + 1, 500)).collect(), rest].concat();
         let verdict = |ops, arrivals| verdict(ops, failures(arrivals));
         let open = || vec![refused(1, 1, 2 * S), refused(2, 2, 2 * S + 50)];
@@ -135,16 +142,16 @@ mod tests {
         assert_eq!(verdict(open(), after), Verdict::Valid);
         let beside = |op| vec![arrival(1, 6 * S, 7 * S, 500), arrival(op, 6 * S + 1, 9 * S, 500), success()];
         assert_eq!(verdict(open(), beside(2)), Verdict::Invalid);
-        // One node may speak of another time.
+        // A single node may have stale state.
         assert_eq!(verdict(vec![refused(1, 1, 2 * S), refused(2, 1, 3 * S)], beside(2)), Verdict::Skipped);
-        // The third node has not heard yet.
+        // The third node does not know yet that the circuit breaker is open.
         let third = [open(), vec![refused(3, 3, 7 * S)]].concat();
         assert_eq!(verdict(third, beside(3)), Verdict::Valid);
     }
 
     #[test]
-    fn after_a_success_a_circuit_is_open_only_once_enough_has_failed_again() {
-        // All nodes refuse still, since they have not heard yet that the probe went well.
+    fn after_a_success_a_circuit_reopens_only_after_enough_new_failures() {
+        // All nodes still reject requests, because they do not know yet that the probe succeeded.
         let refusals = vec![refused(1, 1, 2 * S), refused(2, 2, 2 * S)];
         let after = vec![arrival(1, S, 2 * S - 1, 200), arrival(1, 3 * S, 4 * S, 200), arrival(2, 3 * S, 5 * S, 200)];
         assert_eq!(verdict(refusals, after), Verdict::Skipped);

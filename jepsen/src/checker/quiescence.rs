@@ -1,4 +1,5 @@
-//! Rest: after the last client has gone and every fault is mended, nothing is taken, nothing waits, on any node.
+//! The quiescence checker, which verifies that no node has reserved capacity or queued requests after all clients have
+//! stopped and all faults are repaired.
 
 use super::{Checker, Finding, Verdict};
 use crate::history::Folded;
@@ -28,7 +29,7 @@ mod tests {
     use crate::history::{Header, NodeState};
 
     #[test]
-    fn a_permit_that_never_comes_back_is_invalid_and_a_silent_node_is_unknown() {
+    fn a_leaked_permit_is_invalid_and_an_unresponsive_node_is_unknown() {
         let state = |outstanding: &[&str]| {
             let outstanding = outstanding.iter().map(|&line| line.to_owned()).collect();
             (0, NodeState { node: 1, is_final: true, outstanding, ..NodeState::default() })

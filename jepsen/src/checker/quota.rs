@@ -1,4 +1,5 @@
-//! Quotas and budgets: what the rows of a key, a user or a team charge is what its day has lost, token for token, and never more than the day allows.
+//! The quota and budget checker, which verifies that the usage records of a key, user or team add up exactly to the
+//! consumed part of its daily limit, and never exceed that limit.
 
 use super::{Checker, Finding, Verdict};
 use crate::client::ONE_REQUEST;
@@ -19,8 +20,8 @@ fn of_key(history: &Folded, quota: &Quota) -> Finding {
     let rows = history.rows.iter().filter(|row| keys.contains(&row.key_id));
     let charged = rows.map(|row| row.charged_tokens).sum::<u64>() * price;
     let beyond = beyond(history, keys) * price;
-    // What a power loss takes from a journal is charged, and has no row of its key; what a full disk keeps from it
-    // has a row in full, while the ledger knows better.
+    // A journal record that is lost in a power failure is charged but has no usage record for its key. If a full disk
+    // blocks a record, the usage record charges the full amount while the ledger has the actual amount.
     let failed = history.journals_failed();
     let (is_so, rest) = match left {
         _ if failed => (true, format!("{left:?} are left; not judged, since disks have failed")),
@@ -39,12 +40,15 @@ fn of_key(history: &Folded, quota: &Quota) -> Finding {
     Finding::new(format!("quota {key}"), verdict, format!("the rows charge {charged} of {limit} {unit}, {rest}"))
 }
 
-/// What the keys' requests were charged beyond their own caps, since an upstream said so, or said nothing and the gateway
-/// counted. Their rows have all of it; the ledger only what the node could tell before it died, and it can refuse nobody for it.
+/// Returns the tokens that the keys' requests were charged beyond their own caps.
+///
+/// This happens if the upstream reports more, or if it reports nothing and the gateway counts the tokens itself. The
+/// usage records contain the full amount. The ledger contains only what the node could report before it died, and
+/// cannot reject requests because of the excess.
 fn beyond(history: &Folded, keys: &[String]) -> u64 {
     let mut rows: BTreeMap<&str, u64> = BTreeMap::new();
     for row in history.rows.iter().filter(|row| keys.contains(&row.key_id)) {
-        // The calls of one request share its id up to the dot.
+        // All attempts of a request share the part of the ID before the dot.
         *rows.entry(row.request_id.split('.').next().unwrap_or_default()).or_default() += row.charged_tokens;
     }
     let untold: BTreeSet<u64> =
@@ -55,7 +59,7 @@ fn beyond(history: &Folded, keys: &[String]) -> u64 {
         match op.answer() {
             _ if !keys.contains(&chat.key) => 0,
             Some(answer) => rows.get(answer.request_id.as_str()).map_or(0, |charged| charged.saturating_sub(cap)),
-            // Nobody knows which row it has. More than ten times the cap is never charged.
+            // The request's usage record cannot be identified. The charge never exceeds ten times the cap.
             None if untold.contains(&op.id) => 9 * cap,
             None => 0,
         }
@@ -69,7 +73,7 @@ mod tests {
     use crate::history::Row;
 
     #[test]
-    fn a_token_lost_or_doubled_is_invalid() {
+    fn a_lost_or_double_counted_token_is_invalid() {
         let verdict = |charged_tokens, left| {
             let rows = vec![Row { key_id: "k".into(), charged_tokens, ..Row::default() }];
             let quota = Quota { key: "k".into(), keys: vec!["k".into()], limit: 100, left, ..Quota::default() };
@@ -85,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_teams_quota_has_lost_what_all_its_keys_used() {
+    fn a_team_quota_is_charged_for_the_usage_of_all_its_keys() {
         let row = |key: &str| Row { key_id: key.into(), charged_tokens: 30, ..Row::default() };
         let verdict = |left| {
             let keys = vec!["a".into(), "b".into()];

@@ -1,11 +1,12 @@
-//! Linearizability of each quota: requests that take from a purse, refusals, and what is put back, in one order of events in
-//! which each grant found enough and each refusal too little.
+//! The quota linearizability checker. Grants, rejections and refills of each quota (purse) must fit one order in which
+//! every grant found enough tokens and every rejection found too few.
 //!
-//! Every request takes the same amount and uses all of it. One that failed, or of which nobody knows, may have held its
-//! amount for a while or for good; and of some refills nobody knows whether they were made. So a refusal is right if too little
-//! would be left with all of those requests and none of those refills, and a grant if enough would be left the other way round.
+//! Every request reserves the same amount and uses all of it. A request that failed or has an unknown outcome may have
+//! reserved its amount temporarily or permanently. Some refills also have an unknown outcome. A rejection is therefore
+//! valid if too few tokens would remain with all uncertain requests and no uncertain refills. A grant is valid if
+//! enough tokens would remain in the opposite case.
 
-use super::linear::{Found, Span, search};
+use super::linearizability::{Found, Span, search};
 use super::{Checker, Finding, Verdict};
 use crate::client::{PURSE, PURSE_TAKE};
 use crate::history::{Call, Folded, Op, Outcome};
@@ -19,16 +20,16 @@ pub(super) const CHECKER: Checker =
 
 #[derive(Clone, Copy, Debug)]
 enum Effect {
-    /// With so many tokens that may have been put back.
+    /// A granted request. Contains the number of tokens that uncertain refills may have added.
     Take(i64),
-    /// With so many tokens that may have been taken.
+    /// A rejected request. Contains the number of tokens that uncertain requests may have consumed.
     Refuse(i64),
     Refill(i64),
 }
 
 const TAKE: i64 = PURSE_TAKE.cast_signed();
 
-/// `left` is what is left if all that is unsure never happened.
+/// Applies an effect to the balance. `left` is the balance if no uncertain operation took effect.
 fn step(left: &i64, effect: &Effect) -> Option<i64> {
     match *effect {
         Effect::Take(unsure) => (left + unsure >= TAKE).then_some(left - TAKE),
@@ -50,7 +51,10 @@ fn check(history: &Folded) -> Vec<Finding> {
     if purses.is_empty() {
         return Vec::new();
     }
-    let (mut problems, mut searched, mut refused, mut granted) = (Vec::new(), 0, 0, 0);
+    let mut problems = Vec::new();
+    let mut searched = 0;
+    let mut refused = 0;
+    let mut granted = 0;
     for (key, ops) in &purses {
         let spans = spans(ops);
         searched += spans.len();
@@ -79,7 +83,7 @@ fn spans(ops: &[&Op]) -> Vec<Span<Effect>> {
         _ => 0,
     };
     let unsure: Vec<(u64, i64)> = ops.iter().map(|op| (op.invoked_us, tokens(op))).filter(|(_, it)| *it != 0).collect();
-    // What had begun when the operation ended, of one sign.
+    // Sums the uncertain amounts with the given sign that had started by the time the operation ended.
     let before = |op: &Op, sign: i64| {
         let begun = unsure.iter().take_while(|(at_us, _)| Some(*at_us) <= op.ended_us);
         begun.map(|(_, tokens)| (tokens * sign).max(0)).sum::<i64>()
@@ -116,8 +120,9 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_too_many_and_a_refusal_too_early_are_invalid() {
-        let (granted, refused) = (Outcome::Ok(Value::Chat(Answer::default())), Outcome::Fail(REFUSED.into()));
+    fn an_excess_grant_and_a_premature_rejection_are_invalid() {
+        let granted = Outcome::Ok(Value::Chat(Answer::default()));
+        let refused = Outcome::Fail(REFUSED.into());
         let full = usize::try_from(PURSE / PURSE_TAKE).unwrap();
         let mut outcomes = vec![granted.clone(); full];
         outcomes.push(refused.clone());
@@ -127,7 +132,7 @@ mod tests {
         let mut early = vec![granted; full - 1];
         early.push(refused.clone());
         assert_eq!(verdict(&early), Verdict::Invalid);
-        // One that nobody knows of may have taken the last.
+        // A request with an unknown outcome may have consumed the last tokens.
         early.insert(0, Outcome::Unknown("timeout".into()));
         assert_eq!(verdict(&early), Verdict::Valid);
     }

@@ -1,9 +1,13 @@
-//! Linearizability of the admin registers. A write whose outcome is unknown may take effect at any time or never; a read that
-//! failed says nothing. A compare-and-set names a version; since each value is set once only, the value that was read with
-//! it stands for it. (Of two limits of one pool each has its own history: that a version was refused since the other limit
-//! changed is no fault, so a refusal is not judged.) The versions that replies tell are the order that is tried first.
+//! The linearizability checker for admin registers.
+//!
+//! A write with an unknown outcome may take effect at any time or never. A failed read is ignored. A compare-and-set
+//! specifies a version. Each value is written only once, so the value that was read with a version represents that
+//! version. The order of the versions in the responses is tried first.
+//!
+//! Each limit of a pool has a separate history. A rejected compare-and-set is not judged, because a change to the
+//! pool's other limit is a valid reason for the rejection.
 
-use super::linear::{Found, Span, explains, search};
+use super::linearizability::{Found, Span, explains, search};
 use super::{Checker, Finding, Verdict};
 use crate::history::{Call, Folded, Op, Outcome, Register, Value};
 use std::collections::{BTreeSet, HashSet};
@@ -15,11 +19,11 @@ pub(super) const CHECKER: Checker =
 enum Effect {
     Write(u64),
     Read(u64),
-    /// From one value to another.
+    /// A compare-and-set from the first value to the second.
     Swap(u64, u64),
 }
 
-/// What an operation did, and by which version it is known.
+/// The effect of an operation, and the version in its response.
 #[derive(Clone, Copy, Debug)]
 struct Known {
     effect: Effect,
@@ -34,7 +38,7 @@ fn step(value: &u64, known: &Known) -> Option<u64> {
     }
 }
 
-/// By the versions that replies told, if all did.
+/// Returns whether every response has a version and the version order is a valid linearization.
 fn in_order_of_versions(initial: u64, spans: &[Span<Known>]) -> bool {
     let mut order: Vec<&Span<Known>> = spans.iter().collect();
     // A write comes before the reads that saw its version.
@@ -107,8 +111,8 @@ fn spans(history: &Folded, register: &Register) -> Vec<Span<Known>> {
     observed(history.ops.iter().filter_map(span).collect())
 }
 
-/// Without the writes of unknown outcome whose value nobody has seen: they may as well never have happened, and each that
-/// stays open doubles the configurations.
+/// Removes writes with an unknown outcome whose value was never observed. Such writes can be treated as never having
+/// happened, and each open write doubles the number of configurations.
 fn observed(spans: Vec<Span<Known>>) -> Vec<Span<Known>> {
     let seen: HashSet<u64> = spans
         .iter()
@@ -137,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_broken_and_a_concurrent_one_is_not() {
+    fn a_stale_read_is_invalid_and_a_concurrent_read_is_valid() {
         let write = span(1, Effect::Write(5), 10, 20);
         assert_eq!(search(0, &[write, span(2, Effect::Read(0), 30, 40)]), Found::Broken(2));
         assert_eq!(search(0, &[write, span(2, Effect::Read(0), 15, 40)]), Found::Linearizable);
@@ -158,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_swaps_from_one_value_only_one_succeeds() {
+    fn only_one_of_two_swaps_from_the_same_value_succeeds() {
         let write = span(1, Effect::Write(5), 10, 20);
         let one = span(2, Effect::Swap(5, 6), 30, 50);
         assert_eq!(search(0, &[write, one, span(3, Effect::Read(6), 60, 70)]), Found::Linearizable);
@@ -168,11 +172,12 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_the_proof_where_every_reply_tells_one() {
+    fn versions_prove_the_order_when_every_reply_has_one() {
         let with =
             |version, span: Span<Known>| Span { effect: Known { version: Some(version), ..span.effect }, ..span };
         let write = with(7, span(1, Effect::Write(5), 10, 40));
-        let (old, new) = (with(3, span(2, Effect::Read(0), 15, 20)), with(7, span(3, Effect::Read(5), 12, 18)));
+        let old = with(3, span(2, Effect::Read(0), 15, 20));
+        let new = with(7, span(3, Effect::Read(5), 12, 18));
         assert!(in_order_of_versions(0, &[write, old]));
         // The new value was seen before the old one.
         assert!(!in_order_of_versions(0, &[write, with(3, span(2, Effect::Read(0), 25, 30)), new]));

@@ -1,6 +1,8 @@
-//! After a recovery the old cluster is over: a node of it that comes back ends within 2 s of reaching the database or a node of the new
-//! cluster. It reaches them before it answers anybody, and opens its port long before that: so what counts is its first answer. The machine's
-//! stall comes on top.
+//! The checker for nodes that return after a recovery has replaced their cluster.
+//!
+//! Such a node must exit within 2 s, plus the machine's stall, of reaching the database or a node of the new cluster.
+//! The node reaches them before it responds to any client, but opens its port much earlier. The time is therefore
+//! measured from its first response.
 
 use super::{Checker, Finding};
 use crate::history::{Folded, Op, Outcome, Returned};
@@ -17,7 +19,10 @@ fn check(history: &Folded) -> Vec<Finding> {
     if history.returned.is_empty() {
         return Vec::new();
     }
-    let (mut problems, mut longest_us, mut answered, mut served) = (Vec::new(), 0, 0, 0);
+    let mut problems = Vec::new();
+    let mut longest_us = 0;
+    let mut answered = 0;
+    let mut served = 0;
     for returned in &history.returned {
         let answers: Vec<&Op> = history.ops.iter().filter(|op| is_answer(returned, op)).collect();
         let Some(first_us) = answers.iter().filter_map(|op| op.ended_us).min() else { continue };
@@ -29,14 +34,15 @@ fn check(history: &Folded) -> Vec<Finding> {
             problems.push(format!("node {} answered for {:.2} s", returned.node, took_us as f64 / 1e6));
         }
     }
-    let (count, longest) = (history.returned.len(), longest_us as f64 / 1e6);
+    let count = history.returned.len();
+    let longest = longest_us as f64 / 1e6;
     let said = format!(
         "{count} came back and ended, {answered} of them after an answer, {longest:.2} s later at the most; {served} requests served"
     );
     vec![Finding::unless("returned", &problems, said)]
 }
 
-/// Whether the node answered this while it was back, be it with a refusal.
+/// Returns whether the returned node responded to the operation. A rejection counts as a response.
 fn is_answer(returned: &Returned, op: &Op) -> bool {
     let is_reply = match &op.outcome {
         Outcome::Ok(_) => true,
@@ -54,7 +60,7 @@ mod tests {
     use crate::history::{Call, Chat};
 
     #[test]
-    fn a_node_of_the_old_cluster_that_goes_on_to_answer_is_found() {
+    fn an_old_cluster_node_that_keeps_responding_is_detected() {
         let verdict = |outcome: Outcome, ended_us| {
             let call = Call::Chat(Chat::default());
             let op = Op { id: 1, node: 1, call, invoked_us: 900_000, ended_us: Some(1_000_000), outcome };
@@ -64,7 +70,7 @@ mod tests {
         let refused = || Outcome::Fail("503 unavailable".into());
         assert_eq!(verdict(refused(), 3_010_000), Verdict::Valid);
         assert_eq!(verdict(refused(), 3_010_001), Verdict::Invalid);
-        // It was still starting.
+        // The node was still starting.
         assert_eq!(verdict(Outcome::Fail("not connected".into()), 9_000_000), Verdict::Valid);
         assert!(check(&Folded::default()).is_empty());
     }

@@ -1,11 +1,15 @@
-//! Revocations: the node that acknowledged one serves the key no more; a node that has refused a key never serves it again;
-//! and in calm every node has heard of it soon. A node that is cut off may serve on until it hears.
+//! The key revocation checker.
+//!
+//! A node must stop serving a key once it has acknowledged the revocation or has rejected the key. Without faults,
+//! every node must learn of the revocation quickly. A node that is cut off may keep serving the key until it learns of
+//! the revocation.
 
 use super::{Checker, Finding};
 use crate::history::{Call, Folded, Op, Outcome};
 use std::collections::BTreeMap;
 
-/// So soon every node refuses, when no fault keeps it from hearing; the machine's stall comes on top.
+/// The time within which every node must reject a revoked key if there is no fault. The machine's stall is added to
+/// this time.
 const HEARD_US: u64 = 2_000_000;
 const REFUSED: &str = "401 invalid_api_key";
 
@@ -28,7 +32,8 @@ fn check(history: &Folded) -> Vec<Finding> {
     if revoked.is_empty() {
         return Vec::new();
     }
-    let (mut problems, mut longest_us) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut longest_us = 0;
     for (key, revocation) in &revoked {
         let Some(acknowledged_us) = revocation.ended_us else { continue };
         let mut refused_us: BTreeMap<u64, u64> = BTreeMap::new();
@@ -88,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn who_revoked_a_key_or_refused_it_once_serves_it_no_more() {
+    fn a_node_that_revoked_or_rejected_a_key_must_not_serve_it_again() {
         assert_eq!(verdict(vec![used(2, 1, (50, 60), true), used(3, 1, (210, 220), false)]), Verdict::Valid);
         assert_eq!(verdict(vec![used(2, 1, (150, 260), true)]), Verdict::Valid);
         assert_eq!(verdict(vec![used(2, 1, (210, 220), true)]), Verdict::Invalid);

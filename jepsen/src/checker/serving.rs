@@ -1,5 +1,8 @@
-//! Serving: once every fault is mended and nothing is under way, each pool serves. What a lost node owned of one for ever would show here:
-//! no limit is broken by a pool that refuses everybody.
+//! The serving checker, which verifies that every pool serves requests once all faults are repaired and the cluster is
+//! idle.
+//!
+//! This detects capacity that a lost node owns permanently. The limit checkers would miss that, because a pool that
+//! rejects every request violates no limit.
 
 use super::{Checker, Finding};
 use crate::history::{AFTERWARDS, Call, Folded, Op};
@@ -12,7 +15,8 @@ pub(super) const CHECKER: Checker = Checker {
 
 fn check(history: &Folded) -> Vec<Finding> {
     let Some(after_us) = history.stage_us(AFTERWARDS) else { return Vec::new() };
-    let (mut served, mut problems) = (0, Vec::new());
+    let mut served = 0;
+    let mut problems = Vec::new();
     for pool in &history.header.pools {
         let of_pool = |op: &&Op| matches!(&op.call, Call::Chat(chat) if chat.model == pool.name);
         let (before, after): (Vec<&Op>, Vec<&Op>) =
@@ -34,7 +38,7 @@ mod tests {
     use crate::history::{Answer, Chat, Header, Outcome, Pool, Value};
 
     #[test]
-    fn a_pool_that_refuses_a_lone_request_is_found() {
+    fn a_pool_that_rejects_a_lone_request_is_detected() {
         let served = || Outcome::Ok(Value::Chat(Answer::default()));
         let refused = || Outcome::Fail("429 rate_limit_exceeded".into());
         let verdict = |outcomes: Vec<Outcome>| {
@@ -42,7 +46,7 @@ mod tests {
                 id: id as u64,
                 node: 1,
                 call: Call::Chat(Chat { model: "m".into(), ..Chat::default() }),
-                // The first one is of the run.
+                // The first operation belongs to the main run.
                 invoked_us: 10 * id as u64,
                 ended_us: None,
                 outcome,

@@ -1,10 +1,11 @@
-//! What share of a limit was served between two moments, by what the upstream saw and what clients asked for.
+//! Measures the share of a limit that was served in a time window, from upstream arrivals and client requests.
 //!
-//! Only time counts in which somebody wanted more than there was: a request waited, or was refused. A bucket of R units each second
-//! allows R t then, a limit of C slots C t. What was saved up before comes on top, so that a share may be more than 100 %. Urgent
-//! requests ask for less than there is, and nobody goes before them: of them all that ask are to be served.
+//! Only time in which demand exceeded capacity counts, meaning that a request waited or was rejected. In that time t, a
+//! bucket with a rate of R units per second allows R t, and a limit of C slots allows C t. Previously accumulated
+//! tokens are served in addition, so a share can exceed 100%. Urgent requests demand less than the capacity and have
+//! the highest priority, so all of them must be served.
 //!
-//! Who asks a node that a fault is about asks in vain, and does not count.
+//! Requests to a node that is affected by a fault are not expected to succeed and do not count.
 
 use super::slots::{Way, held};
 use crate::db::PROMPT_TOKENS;
@@ -12,35 +13,36 @@ use crate::history::{Arrival, Call, Chat, Folded, Limits, Op};
 use serde::Serialize;
 use std::collections::HashMap;
 
-/// Who waits longer waits for capacity, not for the machine.
+/// The delay above which a request is considered to be waiting for capacity rather than for the machine.
 const WAITS_US: u64 = 100_000;
-/// What a bucket gains between two requests that want more is still in it when the second one comes.
+/// The longest gap between two waiting requests for which the bucket retains the tokens that it gains in between.
 const SAVED_US: u64 = 1_000_000;
-/// Between the end of an answer and the next request of the same clients a slot is free by right.
+/// The time for which a slot may legitimately be idle between a response and the same clients' next request.
 const TURN_US: u64 = 100_000;
-/// Less time, or fewer urgent requests, tell no share of which 5 % matter.
+/// The shortest window in which a share can be measured to within 5%. `FEWEST` is the equivalent minimum number of
+/// urgent requests.
 const SHORTEST_US: u64 = 4_000_000;
 const FEWEST: usize = 20;
-/// What is limited.
+/// The resource that a limit applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Kind {
-    /// Requests each second.
+    /// Requests per second.
     Requests,
-    /// Tokens each second.
+    /// Tokens per second.
     Tokens,
-    /// Requests in flight.
+    /// Concurrent requests.
     Slots,
-    /// Nothing: requests of the first priority.
+    /// Requests with the highest priority. This kind has no limit.
     Urgent,
 }
 
 impl Kind {
-    /// All of them.
+    /// All limit kinds.
     pub(crate) const ALL: [Self; 4] = [Self::Requests, Self::Tokens, Self::Slots, Self::Urgent];
 }
 
-/// So many units, from one moment until another. Those of a rate are taken at once.
+/// A number of units that were in use during a time span. For rate limits, the span is a single instant.
 #[derive(Clone, Copy, Debug)]
 struct Taken {
     from_us: u64,
@@ -48,24 +50,24 @@ struct Taken {
     units: u64,
 }
 
-/// A limit, what was served of it, and when more was wanted.
+/// A limit, its usage, and the periods in which demand exceeded it.
 #[derive(Debug)]
 pub(super) struct Measured {
     pub(super) name: String,
     pub(super) kind: Kind,
-    /// Units each second, or slots.
+    /// The limit, in units per second or in slots.
     limit: u64,
-    /// In order, none in another.
+    /// The usage, as sorted, non-overlapping spans.
     taken: Vec<Taken>,
-    /// In order, none in another.
+    /// The periods of excess demand, as sorted, non-overlapping spans.
     wanted: Vec<(u64, u64)>,
-    /// Of urgent requests: when each came.
+    /// The start time of each urgent request. Empty for other kinds.
     asked: Vec<u64>,
     way: Way,
 }
 
 impl Measured {
-    /// Every limit that is contended, and the urgent requests of its pool, if there are some among others.
+    /// Measures every contended limit, and also its urgent requests if they are mixed with other priorities.
     pub(super) fn all(history: &Folded) -> Vec<Self> {
         let arrived: HashMap<u64, u64> =
             history.arrivals.iter().filter_map(|(at_us, arrival)| Some((arrival.op?, *at_us))).collect();
@@ -131,7 +133,8 @@ impl Measured {
         })
     }
 
-    /// The share in percent that was served of what was allowed, but for so long; `None`: it cannot be told.
+    /// Returns the served percentage of the allowance in a window, after deducting `off_us` from the window. Returns
+    /// `None` if the share cannot be measured.
     pub(super) fn percent(&self, (from_us, to_us): (u64, u64), off_us: u64) -> Option<f64> {
         if self.kind == Kind::Urgent {
             let asked = self.asked.iter().filter(|at_us| (from_us..to_us).contains(at_us)).count();
@@ -141,7 +144,7 @@ impl Measured {
         let spans: Vec<(u64, u64)> = clipped.filter(|(from, to)| from < to).collect();
         let wanted_us: u64 = spans.iter().map(|(from, to)| to - from).sum();
         let counted_us = wanted_us.saturating_sub(off_us);
-        // A window in which demand comes and goes tells less than its length.
+        // A window with intermittent demand carries less information than its length suggests.
         if counted_us < SHORTEST_US || wanted_us * 10 < (to_us - from_us) * 8 {
             return None;
         }
@@ -152,7 +155,8 @@ impl Measured {
         Some(100.0 * served / (self.limit as f64 * counted_us as f64 / 1e6))
     }
 
-    /// What the largest request is worth of such a window, in percent: whether it comes just before its end or just after is chance.
+    /// Returns the size of the largest request as a percentage of the window's allowance. Whether that request arrives
+    /// just before or just after the end of the window is a matter of chance.
     pub(super) fn largest(&self, (from_us, to_us): (u64, u64)) -> f64 {
         if !matches!(self.kind, Kind::Requests | Kind::Tokens) {
             return 0.0;
@@ -163,7 +167,7 @@ impl Measured {
         100.0 * largest as f64 / (self.limit as f64 * (to_us - from_us) as f64 / 1e6)
     }
 
-    /// Units, or slots times seconds.
+    /// Returns the amount served between two times, in units or in slot-seconds.
     fn served(&self, from_us: u64, to_us: u64) -> f64 {
         let first = self.taken.partition_point(|taken| taken.to_us < from_us);
         let within = self.taken[first..].iter().take_while(|taken| taken.from_us < to_us);
@@ -178,16 +182,17 @@ impl Measured {
     }
 }
 
-/// What clients ask of a limit at nodes that could serve them.
+/// The client demand for a limit on nodes that were able to serve it.
 struct Asking<'a> {
     ops: Vec<(&'a Op, &'a Chat)>,
-    /// From when to when each waited that did not get at once what it wanted.
+    /// The start and end of the wait of each request that was not served immediately.
     waits: Vec<(u64, u64)>,
 }
 
 impl<'a> Asking<'a> {
     fn of(history: &'a Folded, limits: &Limits<'_>, arrived: &HashMap<u64, u64>) -> Self {
-        let (mut ops, mut waits) = (Vec::new(), Vec::new());
+        let mut ops = Vec::new();
+        let mut waits = Vec::new();
         let until_us = history.stage_us("mend").unwrap_or(u64::MAX);
         for op in history.ops.iter().take_while(|op| op.invoked_us < until_us) {
             let (Call::Chat(chat), Some(ended_us)) = (&op.call, op.ended_us) else { continue };
@@ -205,7 +210,7 @@ impl<'a> Asking<'a> {
     }
 }
 
-/// Spans in order, and as one where no more than this lies between two.
+/// Sorts the spans and merges neighbors that are at most `gap_us` apart.
 fn merged(mut spans: Vec<(u64, u64)>, gap_us: u64) -> Vec<(u64, u64)> {
     spans.sort_unstable();
     let mut merged: Vec<(u64, u64)> = Vec::new();
@@ -226,7 +231,7 @@ mod tests {
     const S: u64 = 1_000_000;
     const REFUSED: &str = "429 rate_limit_exceeded";
 
-    /// Node and priority of a call, and from when to when it is at the upstream, if it comes there.
+    /// The node and priority of a request, and its time span at the upstream if it arrived there.
     type Asked = (u64, u8, Option<(u64, u64)>);
 
     fn history(pool: Pool, calls: &[Asked]) -> Folded {
@@ -240,7 +245,9 @@ mod tests {
         };
         let arrival = |(id, (_, _, at)): (usize, &Asked)| {
             let (from_us, to_us) = (*at)?;
-            let (op, ended_us, model) = (Some(id as u64), Some(to_us), "m".into());
+            let op = Some(id as u64);
+            let ended_us = Some(to_us);
+            let model = "m".into();
             Some((from_us, Arrival { op, model, ended_us, ..Arrival::default() }))
         };
         Folded {
@@ -258,8 +265,8 @@ mod tests {
     }
 
     #[test]
-    fn slots_count_by_the_time_that_they_are_taken() {
-        // Two slots: one is taken all the time, the other one half of it. Others wait from 0 to 11 s.
+    fn slot_usage_is_weighted_by_time_in_use() {
+        // One of the two slots is always in use, and the other half of the time. Other requests wait from 0 to 11 s.
         let mut calls: Vec<_> = (0..21).map(|_| (1, 5, None)).collect();
         calls.extend([(2, 5, Some((0, 10 * S))), (3, 5, Some((0, 5 * S)))]);
         let mut history = history(Pool { concurrent: 2, ..Pool::default() }, &calls);
@@ -269,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_told_only_while_more_is_wanted() {
+    fn a_share_is_reported_only_while_demand_exceeds_the_limit() {
         let calls: Vec<_> = (0..21).map(|_| (1, 5, None)).collect();
         let history = history(Pool { rps: 10, ..Pool::default() }, &calls);
         assert_eq!(percent(&history, Kind::Requests, (0, 10 * S)), Some(0));
@@ -278,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn urgent_requests_are_all_to_be_served() {
+    fn all_urgent_requests_must_be_served() {
         let mut calls: Vec<_> = (0..20).map(|at| (1, 0, Some((at * S / 2, at * S / 2 + 1)))).collect();
         calls.push((1, 5, None));
         let pool = || Pool { rps: 10, ..Pool::default() };

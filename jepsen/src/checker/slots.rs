@@ -1,26 +1,29 @@
-//! When slots were taken, by the calls that the upstream saw, for [`super::shares`].
+//! Derives concurrency slot usage from upstream arrivals, for [`super::shares`].
 //!
-//! A slot is taken a little longer than its call runs: whoever waits gets it by messages, which on a busy machine take their time. How long
-//! they take is seen in requests that wait for nobody, and no more than that is granted. A slot whose node is lost or cut off stays taken
-//! until the node is back: nobody else can know that the call has ended. That of a machine without power stays taken for as long as a
-//! call may last: nothing closed its connections, and an upstream may go on. At a distance, a slot also stays taken while
-//! the response returns and the leader grants the slot again.
+//! A slot stays in use slightly longer than its request runs, because handing it to a waiting request takes messages,
+//! which are slow on a busy machine. The allowance for this delay is limited to the latency of requests that did not
+//! queue. With network distance, a slot also stays in use while the response returns and the leader grants the slot
+//! again.
+//!
+//! The slot of a node that is lost or cut off stays in use until the node returns, because no other node can know that
+//! the request has completed. After a power loss, the slot stays in use for the maximum request duration, because the
+//! connections were never closed and the upstream may still be working.
 
 use crate::db::REQUEST_MS_MAX;
 use crate::history::{Arrival, Folded, POWER_LOSS};
 use std::collections::BTreeMap;
 
-/// A node that was cut off hears and tells of ends so soon after it is back.
+/// The time that a reconnected node needs to detect and report completed requests.
 const HEARD_US: u64 = 500_000;
-/// A call may begin until its node's lease ends. While a majority has no power the ledger's time stands still, so that all of a lease is left
-/// when it is back.
+/// The lease duration, during which a node may still start requests. Ledger time stops while a majority has no power,
+/// so the whole lease remains when the majority returns.
 const LEASE_US: u64 = 2_500_000;
-/// The way of a request is told for spans of this length.
+/// The length of the spans for which request latency is measured.
 const SPAN_US: u64 = 5_000_000;
-/// A machine on which a request that waits for nobody takes longer says nothing of slots.
+/// The latency of unqueued requests above which the machine is too slow for slot usage to be measured.
 const BEHIND_US: u64 = 250_000;
 
-/// So many slots are taken, from one moment until another.
+/// The number of slots in use during a time span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Held {
     pub(super) from_us: u64,
@@ -28,7 +31,7 @@ pub(super) struct Held {
     pub(super) slots: u64,
 }
 
-/// How long requests that wait for nobody take from client to upstream: the median, by span.
+/// The median latency from client to upstream of requests that did not queue, for each time span.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Way(BTreeMap<u64, u64>);
 
@@ -48,7 +51,7 @@ impl Way {
         Self(all.into_iter().map(|(span, ways)| (span, median(ways))).collect())
     }
 
-    /// Whether the machine kept up between two moments.
+    /// Returns whether the machine kept up with the load between two times.
     pub(super) fn is_short(&self, from_us: u64, to_us: u64) -> bool {
         self.0.range(from_us / SPAN_US..=to_us / SPAN_US).all(|(_, way_us)| *way_us <= BEHIND_US)
     }
@@ -58,7 +61,7 @@ impl Way {
     }
 }
 
-/// How many of so many slots were taken when.
+/// Returns the number of slots in use over time, capped at `slots`.
 pub(super) fn held<'a>(
     history: &Folded,
     way: &Way,
@@ -79,7 +82,7 @@ pub(super) fn held<'a>(
     between.filter(|held| held.slots > 0 && held.from_us < held.to_us).collect()
 }
 
-/// When the group can know that a call has ended.
+/// Returns the earliest time at which the cluster can know that an upstream request has completed.
 fn free_us(history: &Folded, call: &Arrival) -> u64 {
     let ended_us = call.ended_us.unwrap_or(u64::MAX);
     let Some(op) = call.op.and_then(|op| history.op(op)) else { return ended_us };
@@ -102,7 +105,8 @@ mod tests {
     use super::*;
     use crate::history::{Answer, Call, Chat, Fault, Op, Outcome, Value};
 
-    /// Calls from when to when, of an operation each at node 1 that waited for nobody and took so long to come.
+    /// Builds a history with one upstream request per time span. Each belongs to an operation on node 1 that did not
+    /// queue and took `way_us` to arrive.
     fn history(way_us: u64, calls: &[(u64, u64)]) -> Folded {
         let op = |(id, (from_us, to_us)): (usize, &(u64, u64))| Op {
             id: id as u64,
@@ -128,13 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_taken_while_calls_run_and_no_more_than_there_are() {
+    fn slots_are_in_use_while_requests_run_up_to_the_limit() {
         let calls = history(0, &[(10, 40), (20, 30), (25, 50)]);
         assert_eq!(taken(&calls, 2), [(10, 20, 1), (20, 25, 2), (25, 30, 2), (30, 40, 2), (40, 50, 1)]);
     }
 
     #[test]
-    fn a_slot_is_given_away_as_fast_as_requests_travel() {
+    fn a_slot_handover_takes_the_request_transit_time() {
         assert_eq!(taken(&history(5, &[(10, 40)]), 2), [(10, 45, 1)]);
         let behind = history(BEHIND_US + 1, &[(1_000_000, 2_000_000)]);
         assert_eq!(taken(&behind, 2), [(1_000_000, 2_000_000 + BEHIND_US, 1)]);

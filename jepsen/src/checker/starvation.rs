@@ -1,6 +1,9 @@
-//! Starvation: a request that waits rises by one priority each quantum, up to the first one below 0. From then on nobody goes
-//! before it who came later, but for priority 0. So one that was refused since its time was over may not have been passed by
-//! such a one: by the times that replies tell, faults aside.
+//! The starvation checker.
+//!
+//! A waiting request gains one priority level per aging quantum, up to priority 1. After that, only requests of
+//! priority 0 may overtake it. A request that timed out in the queue must therefore not have been overtaken by any
+//! other request that arrived after that point. The times come from the responses, and periods with faults are
+//! excluded.
 
 use super::inversion::served;
 use super::{Checker, Finding, Verdict};
@@ -8,7 +11,8 @@ use crate::db::AGING_QUANTUM_MS;
 use crate::history::{Call, Folded, Outcome, Pool};
 
 const REFUSED: &str = "429 rate_limit_exceeded";
-/// What nodes admit from slices that they have not given back yet, and the times of two machines; the stall comes on top.
+/// The allowance for admissions from slices that nodes have not released yet, and for timing differences between two
+/// machines. The machine's stall is added to the allowance.
 const SLACK_US: u64 = 500_000;
 
 pub(super) const CHECKER: Checker = Checker {
@@ -19,8 +23,9 @@ pub(super) const CHECKER: Checker = Checker {
 
 fn check(history: &Folded) -> Vec<Finding> {
     let slack_us = SLACK_US + history.stall_us;
-    let (mut refused, mut problems) = (0, Vec::new());
-    // Nobody waits for a model without limits: who is refused there has reached a limit of its key.
+    let mut refused = 0;
+    let mut problems = Vec::new();
+    // A model without limits has no queue, so a rejection there means that the key reached a limit.
     let has_queue = |pool: &&Pool| pool.tokens_per_sec + pool.rps + pool.concurrent > 0;
     let pools = history.header.pools.iter().filter(|pool| pool.mode.is_empty()).filter(has_queue);
     for pool in pools {
@@ -71,10 +76,10 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_in_vain_is_passed_by_the_most_urgent_ones_alone() {
+    fn only_top_priority_requests_may_overtake_a_request_that_times_out() {
         assert_eq!(verdict(1, 4 * S), Verdict::Invalid);
         assert_eq!(verdict(0, 4 * S), Verdict::Valid);
-        // It had not risen yet.
+        // The waiting request had not finished aging yet.
         assert_eq!(verdict(1, 2 * S), Verdict::Valid);
     }
 }

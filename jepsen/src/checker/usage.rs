@@ -1,5 +1,8 @@
-//! Usage: every reply that a client saw whole has exactly one row of status ok with the upstream's own tokens; no row
-//! comes twice; and all rows together charge no less than what the upstream wrote.
+//! The usage checker.
+//!
+//! Every response that a client received completely must have exactly one usage record with status `ok` and the
+//! upstream's token counts. No record may be duplicated, and the total charge must be at least the upstream's total
+//! usage.
 
 use super::{Checker, Finding, Verdict};
 use crate::db::PROMPT_TOKENS;
@@ -18,7 +21,7 @@ fn check(history: &Folded) -> Vec<Finding> {
     }
     let mut rows: BTreeMap<&str, Vec<&Row>> = BTreeMap::new();
     for row in &history.rows {
-        // The calls of one request share its id up to the dot.
+        // All attempts of a request share the part of the ID before the dot.
         rows.entry(row.request_id.split('.').next().unwrap_or_default()).or_default().push(row);
     }
     let mut arrivals: BTreeMap<u64, Vec<&Arrival>> = BTreeMap::new();
@@ -26,7 +29,8 @@ fn check(history: &Folded) -> Vec<Finding> {
         arrivals.entry(arrival.op.unwrap_or(0)).or_default().push(arrival);
     }
     let mut problems = twice(history);
-    let (mut acknowledged, mut excused) = (0, 0);
+    let mut acknowledged = 0;
+    let mut excused = 0;
     let lost_rows = history.lost_rows();
     for op in &history.ops {
         let Some(answer) = op.answer() else { continue };
@@ -42,7 +46,7 @@ fn check(history: &Folded) -> Vec<Finding> {
         if history.disk_failed(op.node, op.ended_us.unwrap_or(0))
             && lost.is_some_and(|charged| wrote.is_some_and(|wrote| wrote.tokens(PROMPT_TOKENS) <= charged))
         {
-            // A journal that takes no more records: the next start charges the call in full.
+            // If the journal accepts no more records, the next start charges the attempt in full.
             excused += 1;
             continue;
         }
@@ -50,7 +54,7 @@ fn check(history: &Folded) -> Vec<Finding> {
         match (ok.as_slice(), wrote) {
             ([row], Some(wrote)) => {
                 let tokens = wrote.tokens(PROMPT_TOKENS);
-                // Without a word of the upstream the gateway goes by its own count, which is another one.
+                // If the upstream reports no usage, the gateway uses its own count, which differs.
                 if wrote.tells_usage() && row.charged_tokens != tokens || row.charged_tokens < PROMPT_TOKENS {
                     let id = &answer.request_id;
                     problems.push(format!("{id} is charged {} tokens, the upstream used {tokens}", row.charged_tokens));
@@ -67,7 +71,7 @@ fn check(history: &Folded) -> Vec<Finding> {
             (_, None) => problems.push(format!("operation {} was answered but never arrived upstream", op.id)),
         }
     }
-    // What a power loss takes from the journal the ledger has charged; the rows may come to less.
+    // The ledger has charged the journal records that a power failure loses, so the usage records may total less.
     let lost_rows = !lost_rows.is_empty();
     let charged: u64 = history.rows.iter().map(|row| row.charged_tokens).sum();
     let used: u64 = history.arrivals.iter().map(|(_, arrival)| known_tokens(arrival)).sum();
@@ -89,7 +93,8 @@ fn check(history: &Folded) -> Vec<Finding> {
     vec![Finding::unless("usage", &problems, said)]
 }
 
-/// What the upstream certainly used: of a call that broke off only what it told, since what it wrote may not have come.
+/// Returns the tokens that the upstream certainly used. Interrupted and failed requests count as zero, because their
+/// output may not have been delivered.
 fn known_tokens(arrival: &Arrival) -> u64 {
     if arrival.closed_early || arrival.status >= 400 { 0 } else { arrival.tokens(0) }
 }
@@ -142,13 +147,13 @@ mod tests {
     }
 
     #[test]
-    fn exactly_one_ok_row_with_the_upstreams_tokens_is_valid() {
+    fn exactly_one_ok_record_with_the_upstream_token_counts_is_valid() {
         assert_eq!(verdict(vec![row("r1", "ok", 30)]), Verdict::Valid);
         assert_eq!(verdict(vec![row("r1", "cut", 5), row("r1.1", "ok", 30)]), Verdict::Valid);
     }
 
     #[test]
-    fn a_missing_a_double_a_wrong_and_a_repeated_row_are_invalid() {
+    fn missing_double_wrong_and_repeated_records_are_invalid() {
         assert_eq!(verdict(vec![]), Verdict::Invalid);
         assert_eq!(verdict(vec![row("r1", "lost", 30)]), Verdict::Invalid);
         assert_eq!(verdict(vec![row("r1", "ok", 30), row("r1.1", "ok", 30)]), Verdict::Invalid);

@@ -1,29 +1,34 @@
-//! Usefulness: while more is asked for than a limit allows, at least 95 % of what it allows is served. Before a fault; during one that a
-//! majority survives, and until five seconds after it; and from five seconds after every fault on.
+//! The utilization checker, which verifies that at least 95% of a limit is served while demand exceeds the limit.
 //!
-//! What a node held when it was struck is lost with it, since nobody can know whether it was sent; and a leader that starts again and leads on
-//! does not know how long it was away, so that limits fill up from where it ended. A second's worth is taken off for both. A new leader costs
-//! a second. Buckets fill up meanwhile, but slots stay free, so that a second of theirs is taken off for each. What a window cannot tell (too
-//! short, too little asked for, another fault at work) is unknown, and counts for nothing. One request at the end of a window is nobody's fault.
+//! The guarantee applies before a fault and from five seconds after every fault. If a majority survives the fault, the
+//! guarantee also applies during the fault and the following five seconds.
+//!
+//! Capacity that a node had leased when the fault hit is lost, because there is no way to know whether it was used. A
+//! leader that restarts and remains the leader does not know how long it was down, so buckets refill from the time at
+//! which it stopped. One second of capacity is deducted for these two effects together. An election takes one second.
+//! Buckets refill during that time but slots stay idle, so one second of slot capacity is deducted per election.
+//!
+//! A window is unknown and ignored if it is too short, has too little demand, or overlaps another fault. A shortfall of
+//! one request at the end of a window is tolerated.
 
 use super::shares::{Kind, Measured};
 use super::{Checker, Finding, Verdict};
 use crate::history::{DISTANCE, Fault, Folded};
 use std::collections::BTreeMap;
 
-/// So much is promised, in percent.
+/// The guaranteed utilization, in percent.
 const PROMISED: f64 = 95.0;
-/// After so long a fault has no effect any more.
+/// The time after which a repaired fault must have no more effect.
 const OVER_US: u64 = 5_000_000;
-/// What is served later or earlier says nothing of a fault.
+/// The maximum length of the windows before and after a fault. Traffic outside them is unrelated to the fault.
 const LONGEST_US: u64 = 20_000_000;
-/// Clients come one after another when a run begins, and buckets are full.
+/// The warm-up time at the start of a run, during which clients start one by one and buckets are full.
 const COMING_US: u64 = 4_000_000;
-/// Without a leader nothing is granted.
+/// The duration of an election, during which no capacity is granted.
 const ELECTION_US: u64 = 1_000_000;
-/// What a node held of a limit when it was struck, and the time in which it was away.
+/// The allowance for the capacity that a node had leased when a fault hit, and for the node's downtime.
 const LOST_US: u64 = 1_000_000;
-/// How the names of nemeses begin under which no gateway could serve.
+/// The name prefix of the nemeses under which no gateway could serve requests.
 const UPSTREAM: &str = "upstream";
 
 pub(super) const CHECKER: Checker = Checker {
@@ -32,7 +37,7 @@ pub(super) const CHECKER: Checker = Checker {
     check,
 };
 
-/// What was served around a strike.
+/// The position of a measurement window relative to a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
     Before,
@@ -41,7 +46,7 @@ pub(crate) enum Phase {
 }
 
 impl Phase {
-    /// All of them.
+    /// All phases, in chronological order.
     pub(crate) const ALL: [Self; 3] = [Self::Before, Self::During, Self::After];
 }
 
@@ -51,13 +56,13 @@ pub(crate) struct Share {
     pub(crate) nemesis: String,
     pub(crate) phase: Phase,
     pub(crate) kind: Kind,
-    /// Whose limit.
+    /// The name of the pool or tenant that has the limit.
     limit: String,
     window: (u64, u64),
     pub(crate) percent: Option<f64>,
-    /// The same, less what a fault may cost, and one request more.
+    /// The served percentage after allowing for the cost of the fault and for one more request.
     judged: Option<f64>,
-    /// Whether the promise holds for it.
+    /// Whether the utilization guarantee applies to this window.
     is_promised: bool,
 }
 
@@ -89,7 +94,7 @@ fn check(history: &Folded) -> Vec<Finding> {
 }
 
 fn of_limit(name: &str, shares: &[Share]) -> Finding {
-    // The calm after one fault is that before the next.
+    // The window after one fault can be the same as the window before the next fault.
     let is_new = |place: usize| shares[..place].iter().all(|other| other.window != shares[place].window);
     let promised = shares.iter().enumerate().filter(|(place, share)| share.is_promised && is_new(*place));
     let promised = promised.map(|(_, share)| share);
@@ -99,7 +104,8 @@ fn of_limit(name: &str, shares: &[Share]) -> Finding {
         return Finding::new(name, Verdict::Skipped, format!("unknown: none of {unknown} windows tells a share"));
     };
     let problem = |(share, percent): &(&Share, f64)| {
-        let (phase, (from_us, to_us)) = (format!("{:?}", share.phase).to_lowercase(), share.window);
+        let phase = format!("{:?}", share.phase).to_lowercase();
+        let (from_us, to_us) = share.window;
         let length_s = (to_us - from_us) as f64 / 1e6;
         format!("{percent:.0} % {phase} {} ({length_s:.1} s from {from_us} us)", share.nemesis)
     };
@@ -111,7 +117,8 @@ fn of_limit(name: &str, shares: &[Share]) -> Finding {
     )
 }
 
-/// What was served of each contended limit before, during and after each fault; of a run without any, all the time.
+/// Returns the served share of each contended limit before, during and after each fault. For a run without faults,
+/// returns the share over the whole run.
 pub(crate) fn shares(history: &Folded) -> Vec<Share> {
     let limits = Measured::all(history);
     let mut shares = Vec::new();
@@ -152,7 +159,7 @@ pub(crate) fn shares(history: &Folded) -> Vec<Share> {
     shares
 }
 
-/// The calm before a fault, or of the whole run.
+/// Returns the fault-free window before a fault, or the window for the whole run if `fault` is `None`.
 fn before(history: &Folded, fault: Option<&Fault>) -> Option<(u64, u64)> {
     let until_us = fault.map_or_else(|| end_us(history), |fault| fault.from_us);
     let earlier = others(history, fault).filter(|other| other.from_us <= until_us);
@@ -161,7 +168,7 @@ fn before(history: &Folded, fault: Option<&Fault>) -> Option<(u64, u64)> {
     Some((from_us, until_us))
 }
 
-/// From its begin until it is over or another one begins.
+/// Returns the window from the start of a fault until its effects are over or another fault starts.
 fn during(history: &Folded, fault: &Fault) -> Option<(u64, u64)> {
     let is_earlier = |other: &&Fault| other.from_us <= fault.from_us;
     if others(history, Some(fault)).filter(is_earlier).any(|other| over_us(other) > fault.from_us) {
@@ -171,7 +178,7 @@ fn during(history: &Folded, fault: &Fault) -> Option<(u64, u64)> {
     Some((fault.from_us, over_us(fault).min(next_us.unwrap_or(u64::MAX)).min(end_us(history))))
 }
 
-/// From when it is over until the next one begins.
+/// Returns the window from the end of a fault's effects until the next fault starts.
 fn after(history: &Folded, fault: &Fault) -> Option<(u64, u64)> {
     let from_us = over_us(fault);
     let others = others(history, Some(fault)).filter(|other| over_us(other) > from_us);
@@ -179,7 +186,8 @@ fn after(history: &Folded, fault: &Fault) -> Option<(u64, u64)> {
     Some((from_us, end_us(history).min(from_us.saturating_add(LONGEST_US)).min(next_us)))
 }
 
-/// All other faults but those that no node feels, as that of a database. One that missed says nothing of its nodes, and may have been felt.
+/// Returns all other faults, except those that affect no node, such as database faults. A fault that missed does not
+/// list its nodes and is included, because it may have had an effect.
 fn others<'a>(history: &'a Folded, fault: Option<&'a Fault>) -> impl Iterator<Item = &'a Fault> {
     let is_other = move |other: &&Fault| fault.is_none_or(|fault| !std::ptr::eq(*other, fault));
     let is_felt = |other: &&Fault| !other.nodes.is_empty() || other.struck_us.is_none() || !is_survived(history, other);
@@ -190,14 +198,14 @@ fn over_us(fault: &Fault) -> u64 {
     fault.to_us.map_or(u64::MAX, |to_us| to_us + OVER_US)
 }
 
-/// Whether a majority goes on as if nothing had happened.
+/// Returns whether a majority of nodes keeps working normally during the fault.
 fn is_survived(history: &Folded, fault: &Fault) -> bool {
     let nodes = history.header.nodes;
     let affects_all = fault.nemesis.starts_with(UPSTREAM) || fault.nemesis == DISTANCE;
     nodes >= 3 && (fault.nodes.len() as u64) < nodes.div_ceil(2) && !affects_all
 }
 
-/// How many leaders were made between two moments, by the terms that nodes told.
+/// Returns the number of elections between two times, based on the terms that the nodes reported.
 fn elections(history: &Folded, (from_us, to_us): (u64, u64)) -> u64 {
     let term = |until_us| {
         let told = history.states.iter().take_while(|(at_us, _)| *at_us <= until_us);
@@ -206,7 +214,7 @@ fn elections(history: &Folded, (from_us, to_us): (u64, u64)) -> u64 {
     term(to_us) - term(from_us)
 }
 
-/// When clients ended.
+/// Returns the time at which the clients stopped.
 fn end_us(history: &Folded) -> u64 {
     history.stage_us("mend").unwrap_or_else(|| history.ops.last().map_or(0, |op| op.invoked_us))
 }
@@ -218,8 +226,8 @@ mod tests {
 
     const S: u64 = 1_000_000;
 
-    /// 60 s in which somebody always waits for a model with ten requests each second, and a fault from 20 to 22. Requests come as `is_served`
-    /// says of each tenth of a second.
+    /// Builds a 60 s history with constant demand for a model that allows ten requests per second, and a fault from 20
+    /// to 22 s. `is_served` decides for each tenth of a second whether a request arrives.
     fn history(nodes: u64, struck: &[u64], is_served: impl Fn(u64) -> bool) -> Folded {
         let pool = Pool { name: "m".into(), rps: 10, concurrent: 10, is_contended: true, ..Pool::default() };
         let chat = || Call::Chat(Chat { model: "m".into(), priority: 5, ..Chat::default() });
@@ -261,19 +269,19 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_is_served_is_useful_and_one_that_no_longer_fills_up_is_not() {
+    fn a_fully_served_limit_is_valid_and_an_underused_limit_is_not() {
         assert_eq!(verdict(&history(3, &[1], |_| true)), Verdict::Valid);
-        // From the fault on nothing comes for 15 s.
+        // No request arrives for 15 s after the fault starts.
         let stuck = history(3, &[1, 2, 3], |id| !(190..350).contains(&id));
         let finding = check(&stuck).remove(0);
         assert_eq!(finding.verdict, Verdict::Invalid);
         assert!(finding.said.contains("% after kill"), "{}", finding.said);
-        // A tenth is missing all the time.
+        // A tenth of the requests is missing throughout the run.
         assert_eq!(verdict(&history(3, &[1], |id| id % 10 != 0)), Verdict::Invalid);
     }
 
     #[test]
-    fn a_minority_may_cost_nothing_and_a_majority_five_seconds() {
+    fn a_minority_fault_may_cost_nothing_and_a_majority_fault_five_seconds() {
         let is_back = |id| !(190..250).contains(&id);
         assert_eq!(verdict(&history(3, &[1], is_back)), Verdict::Invalid);
         assert_eq!(verdict(&history(3, &[1, 2], is_back)), Verdict::Valid);
@@ -281,13 +289,13 @@ mod tests {
     }
 
     #[test]
-    fn slots_lose_a_second_with_each_leader() {
+    fn slots_may_lose_one_second_per_leader_change() {
         let mut history = history(3, &[1], |id| !(190..208).contains(&id));
         assert_eq!(verdict_on(&history, "useful m slots"), Verdict::Invalid);
         let state = |at_s: u64, term| (at_s * S, NodeState { term, ..NodeState::default() });
         history.states = vec![state(1, 1), state(21, 2)];
         assert_eq!(verdict_on(&history, "useful m slots"), Verdict::Valid);
-        // What a bucket gained meanwhile was to be served.
+        // The tokens that the bucket gained during the election should have been served.
         assert_eq!(verdict(&history), Verdict::Invalid);
     }
 
@@ -305,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn without_demand_nothing_is_told() {
+    fn no_share_is_reported_without_demand() {
         let mut history = history(3, &[1], |id| id % 10 == 0);
         history.ops.retain(|op| op.id % 100 == 0);
         assert_eq!(verdict(&history), Verdict::Skipped);

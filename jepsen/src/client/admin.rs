@@ -1,4 +1,4 @@
-//! The admin routes and the metrics: keys, limits, usage rows, the group's state.
+//! A client for the admin API and metrics: keys, limits, usage records and cluster state.
 
 use crate::db::{ADMIN_KEY, Node};
 use crate::history::{NodeState, Outcome, Register, Row, Tenant, Value as Held};
@@ -10,39 +10,39 @@ use tokio::time::{Instant, sleep};
 
 const AGAIN: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a database that has just been sent everything may have no time for a question.
+/// The time for which a database may be too busy to respond to a query after it has received all pending writes.
 const BUSY: Duration = Duration::from_secs(40);
 const ROWS_OF_A_PAGE: usize = 1_000;
 
-/// What is zero when nothing is under way.
+/// The metrics that must be zero when a node is idle.
 const OUTSTANDING: [&str; 3] =
     ["tokligence_capacity_usage{", "tokligence_scheduling_queue_depth{", "tokligence_requests_in_flight"];
 
-/// A key as its maker knows it.
+/// A newly created API key and its ID.
 #[derive(Clone, Debug)]
 pub(crate) struct Secret {
-    /// What callers present.
+    /// The secret that clients present.
     pub(crate) key: String,
-    /// What the admin routes call it.
+    /// The ID of the key in the admin API.
     pub(crate) id: String,
 }
 
-/// Speaks to whichever node answers.
+/// A client for the admin API of a cluster's nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Admin {
     nodes: Vec<Arc<Node>>,
 }
 
 impl Admin {
-    /// Of these nodes, asked in this order.
+    /// Creates a client for the given nodes, in order of preference.
     pub(crate) fn new(nodes: Vec<Arc<Node>>) -> Self {
         Self { nodes }
     }
 
-    /// One request to one node; an error status is no error.
+    /// Sends one request to one node and returns the status and body, even if the status is an error.
     ///
     /// # Errors
-    /// When no complete reply comes.
+    /// Returns an error if no complete response arrives.
     pub(crate) async fn ask(
         &self,
         node: &Node,
@@ -61,10 +61,10 @@ impl Admin {
         Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
     }
 
-    /// Reads from the first node what stands in the database.
+    /// Reads data from the database through the first node.
     ///
     /// # Errors
-    /// When that does not answer for long, or refuses.
+    /// Returns an error if the database stays unavailable or the request is rejected.
     pub(crate) async fn read(&self, path: &str) -> anyhow::Result<Value> {
         let node = self.nodes.first().context("there is no node")?;
         let until = Instant::now() + BUSY;
@@ -78,19 +78,19 @@ impl Admin {
         }
     }
 
-    /// Makes an API key.
+    /// Creates an API key.
     ///
     /// # Errors
-    /// When it is refused, or the reply holds no key.
+    /// Returns an error if the request is rejected or the response contains no key.
     pub(crate) async fn create_key(&self, fields: &Value) -> anyhow::Result<Secret> {
         let node = self.nodes.first().context("there is no node")?;
         self.create_key_at(node, fields).await
     }
 
-    /// Makes an API key at a node.
+    /// Creates an API key on a specific node.
     ///
     /// # Errors
-    /// As [`Admin::create_key`].
+    /// Returns an error if [`Admin::create_key`] would.
     pub(crate) async fn create_key_at(&self, node: &Node, fields: &Value) -> anyhow::Result<Secret> {
         let (status, reply) = self.ask(node, reqwest::Method::POST, "/keys", Some(fields)).await?;
         anyhow::ensure!((200..300).contains(&status), "no key was made: {status} {reply}");
@@ -99,10 +99,10 @@ impl Admin {
         Ok(Secret { key, id })
     }
 
-    /// Makes a user or a team with limits.
+    /// Creates a user or a team with limits.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Returns an error if the request is rejected.
     pub(crate) async fn create_owner(&self, owner: &Tenant) -> anyhow::Result<()> {
         let node = self.nodes.first().context("there is no node")?;
         let mut fields = serde_json::json!({"name": owner.name});
@@ -113,7 +113,7 @@ impl Admin {
         Ok(())
     }
 
-    /// Adds to what is used of a key's tokens of the day, or takes from it.
+    /// Adjusts a key's daily token usage by `delta`, which can be negative.
     pub(crate) async fn adjust(&self, node: &Node, key: &str, delta: i64) -> Outcome {
         let body = serde_json::json!({"quota": "tokens_per_day", "delta": delta});
         match self.ask(node, reqwest::Method::POST, &format!("/quotas/key:{key}/adjust"), Some(&body)).await {
@@ -136,7 +136,8 @@ impl Admin {
         }
     }
 
-    /// Sets one limit of a pool; with a version, only over the limits of that version.
+    /// Sets one limit of a pool. If `version` is given, the write succeeds only if the pool's limits still have that
+    /// version.
     pub(crate) async fn set_limit(
         &self,
         node: &Node,
@@ -153,7 +154,7 @@ impl Admin {
                 Outcome::Ok(reply["version"].as_u64().map_or(Held::Set, |version| Held::Written { version }))
             }
             Ok((412, _)) if version.is_some() => Outcome::Ok(Held::Unswapped),
-            // Refused for what it says, before anything was decided.
+            // The request was rejected because of its content, before any change was made.
             Ok((status @ 400..=499, _)) => Outcome::Fail(status.to_string()),
             Ok((status, _)) => Outcome::Unknown(status.to_string()),
             Err(error) if error.is_connect() => Outcome::Fail("not connected".to_owned()),
@@ -161,7 +162,7 @@ impl Admin {
         }
     }
 
-    /// Reads one limit of a pool; a read that failed changed nothing.
+    /// Reads one limit of a pool. A failed read is a definite failure, because reads change nothing.
     pub(crate) async fn limit(&self, node: &Node, register: &Register) -> Outcome {
         match self.ask(node, reqwest::Method::GET, &format!("/pools/{}", register.pool), None).await {
             Ok((200, reply)) => match reply["version"].as_u64() {
@@ -177,10 +178,10 @@ impl Admin {
         }
     }
 
-    /// Every usage row.
+    /// Returns all usage records.
     ///
     /// # Errors
-    /// When the rows cannot be read.
+    /// Returns an error if the records cannot be read.
     pub(crate) async fn usage_rows(&self) -> anyhow::Result<Vec<Row>> {
         let mut rows: Vec<Row> = Vec::new();
         loop {
@@ -197,10 +198,10 @@ impl Admin {
         }
     }
 
-    /// What a node says of the group and of itself.
+    /// Returns a node's view of the cluster and of its own state.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the node does not respond.
     pub(crate) async fn state(&self, node: &Node) -> anyhow::Result<NodeState> {
         let (status, reply) = self.ask(node, reqwest::Method::GET, "/cluster", None).await?;
         anyhow::ensure!(status == 200, "no state of the group: {status} {reply}");
@@ -219,16 +220,17 @@ impl Admin {
         })
     }
 
-    /// Whether a balancer would send requests to a node.
+    /// Returns whether a load balancer would send requests to the node.
     pub(crate) async fn is_ready(&self, node: &Node) -> bool {
         let Ok(http) = once() else { return false };
         http.get(format!("http://{}/health/ready", node.http)).send().await.is_ok_and(|reply| reply.status() == 200)
     }
 
-    /// What is taken or waits on a node, by its metrics; empty: nothing.
+    /// Returns the metric lines that show reserved capacity or waiting requests on a node. The list is empty if the
+    /// node is idle.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the node does not respond.
     pub(crate) async fn outstanding(&self, node: &Node) -> anyhow::Result<Vec<String>> {
         let text =
             once()?.get(format!("http://{}/metrics", node.http)).send().await?.error_for_status()?.text().await?;
@@ -240,7 +242,7 @@ impl Admin {
     }
 }
 
-/// Puts limits into the fields of whoever is made.
+/// Adds a tenant's limits to the fields of a request that creates a key, user or team.
 pub(crate) fn set_limits(fields: &mut Value, tenant: &Tenant) {
     for (field, value) in [
         ("rpm", tenant.rps * 60),
@@ -255,8 +257,10 @@ pub(crate) fn set_limits(fields: &mut Value, tenant: &Tenant) {
     }
 }
 
-/// The client of all these requests: to make one reads every root certificate of the machine. Each request has a connection of its own, so
-/// that none meets one of a node's earlier life.
+/// Returns the shared HTTP client for admin requests.
+///
+/// The client is shared because building one reads all of the machine's root certificates. Each request opens a new
+/// connection, so it never reuses a connection from before a node's restart.
 fn once() -> Result<&'static reqwest::Client, reqwest::Error> {
     static HTTP: OnceLock<reqwest::Client> = OnceLock::new();
     if let Some(http) = HTTP.get() {
@@ -266,10 +270,10 @@ fn once() -> Result<&'static reqwest::Client, reqwest::Error> {
     Ok(HTTP.get_or_init(|| http))
 }
 
-/// The first string in the reply that looks like an API key.
+/// Returns the first string in the response that looks like an API key.
 fn find_key(value: &Value) -> Option<String> {
     match value {
-        // A prefix alone, as lists show it, is shorter than 32 bytes of key.
+        // A key prefix, as shown in lists, is shorter than the 32 bytes of a full key.
         Value::String(text) if text.starts_with("tok_") && text.len() > 32 => Some(text.clone()),
         Value::Array(items) => items.iter().find_map(find_key),
         Value::Object(fields) => fields.values().find_map(find_key),

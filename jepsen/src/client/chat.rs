@@ -1,4 +1,4 @@
-//! Chat completions, plain and streamed.
+//! A client for streaming and non-streaming chat completions.
 
 use crate::clock;
 use crate::db::{FAILS_HEADER, Node, OP_HEADER, PROMPT_TOKENS};
@@ -9,34 +9,35 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Longer than a queue and an answer together; who waits longer does not know what became of the request.
+/// The request timeout, which exceeds the queue time plus the response time. After the timeout, the outcome of the
+/// request is unknown.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A key gets some of its rate back in this time.
+/// The retry interval, in which a key's rate limit partly refills.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Says how a node serves that hears of no majority.
+/// The response header that reports the mode of a node that cannot reach a majority.
 const DEGRADED: &str = "x-tokligence-degraded";
 
-/// Names the session of a request; each key has one.
+/// The request header that identifies the session. Each key has one session.
 const SESSION: &str = "x-tokligence-session";
 
-/// Tokens that the gateway counts for a message beside its text.
+/// The tokens that the gateway counts for a message in addition to its text.
 const FRAME_TOKENS: u64 = 12;
 
-/// Tokens of the request that asks for a quota's rest: a prompt and one token.
+/// The size of the request that queries the remaining quota: one prompt and one output token.
 pub(crate) const ONE_REQUEST: u64 = PROMPT_TOKENS + 1;
 
-/// Tokens that are in a purse when a run begins.
+/// The number of tokens in a purse (a test quota) at the start of a run.
 pub(crate) const PURSE: u64 = 1_500;
 
-/// What each request takes from a purse, and uses.
+/// The number of tokens that each request reserves from a purse and uses.
 pub(crate) const PURSE_TAKE: u64 = 100;
 
-/// What of that is the answer's.
+/// The part of `PURSE_TAKE` that is output tokens.
 pub(crate) const PURSE_OUTPUT_TOKENS: u64 = PURSE_TAKE - PROMPT_TOKENS;
 
-/// One client of the inference routes.
+/// A client for the inference routes.
 #[derive(Clone, Debug)]
 pub(crate) struct ChatClient {
     http: reqwest::Client,
@@ -45,10 +46,10 @@ pub(crate) struct ChatClient {
 }
 
 impl ChatClient {
-    /// A client with connections of its own.
+    /// Creates a client with its own connection pool.
     ///
     /// # Errors
-    /// When the HTTP client cannot be built.
+    /// Returns an error if the HTTP client cannot be built.
     pub(crate) fn new() -> anyhow::Result<Self> {
         Ok(Self { http: super::http()?, links: None })
     }
@@ -56,18 +57,20 @@ impl ChatClient {
     /// Creates a client whose chat requests are subject to the run's delay and TLS.
     ///
     /// # Errors
-    /// When the HTTP client cannot be built.
+    /// Returns an error if the HTTP client cannot be built.
     pub(crate) fn through(links: Arc<ExternalLinks>) -> anyhow::Result<Self> {
         let builder = reqwest::Client::builder().tcp_nodelay(true).no_proxy();
         let http = builder.tls_backend_preconfigured(links.certificates.client.clone()).build()?;
         Ok(Self { http, links: Some(links) })
     }
 
-    /// What a key's quotas and budgets have left, by these headers of one more small request of [`ONE_REQUEST`]; `None` when
-    /// it was refused since less than that is left.
+    /// Returns a key's remaining quotas and budgets, read from the given response headers of one more request of
+    /// [`ONE_REQUEST`] tokens.
+    ///
+    /// The values are `None` if the request is rejected because less than that amount remains.
     ///
     /// # Errors
-    /// When the reply does not say.
+    /// Returns an error if the response does not show the remaining quota.
     pub(crate) async fn quota_left(
         &self,
         node: &Node,
@@ -92,7 +95,7 @@ impl ChatClient {
                 return Ok(left);
             }
             let said = refusal(reply.status().as_u16(), &reply.bytes().await?);
-            // A key may have used its rate up just before.
+            // The key may have just exhausted its rate limit.
             if said != "429 rate_limit_exceeded" || Instant::now() > until {
                 break said;
             }
@@ -103,7 +106,7 @@ impl ChatClient {
         Ok(vec![None; headers.len()])
     }
 
-    /// Asks a node, and says how it ended.
+    /// Sends a chat request to a node and returns the outcome.
     pub(crate) async fn call(&self, node: &Node, op: u64, chat: &Chat, key: &str) -> Outcome {
         let mut body = json!({
             "model": chat.model, "max_tokens": chat.max_tokens,
@@ -126,7 +129,8 @@ impl ChatClient {
             .json(&body);
         let exchange = async {
             let reply = request.send().await?;
-            let (status, headers) = (reply.status().as_u16(), reply.headers().clone());
+            let status = reply.status().as_u16();
+            let headers = reply.headers().clone();
             Ok::<_, reqwest::Error>((status, headers, reply.bytes().await?))
         };
         let patience = chat.leaves_ms.map_or(PATIENCE, Duration::from_millis);
@@ -150,7 +154,7 @@ impl ChatClient {
 fn answer(headers: &reqwest::header::HeaderMap) -> Answer {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let scheduled_ms: Option<u64> = text("x-tokligence-scheduled-timestamp").parse().ok();
-    // The wall clock of the header, moved to the boot clock of the history.
+    // Convert the header's wall clock time to the boot clock that the history uses.
     let wall_ahead_us = clock::wall_us().saturating_sub(clock::boot_us());
     Answer {
         request_id: text("x-request-id").to_owned(),
@@ -160,7 +164,8 @@ fn answer(headers: &reqwest::header::HeaderMap) -> Answer {
     }
 }
 
-/// `429 rate_limit_exceeded`, or the status alone where there is no code.
+/// Formats a rejection as its status and error code, e.g. `429 rate_limit_exceeded`, or as the status alone if there is
+/// no code.
 fn refusal(status: u16, body: &[u8]) -> String {
     let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     match body["error"]["code"].as_str() {
@@ -169,7 +174,7 @@ fn refusal(status: u16, body: &[u8]) -> String {
     }
 }
 
-/// The text of an operation's message, of the length that every prompt has.
+/// Returns the message text for an operation, padded so that all prompts have the same length.
 fn text(op: u64) -> String {
     let width = usize::try_from(PROMPT_TOKENS - FRAME_TOKENS).unwrap_or(0);
     format!("{op:0width$}")

@@ -1,4 +1,4 @@
-//! Clients: what speaks HTTP to the gateways, and sorts every outcome into happened, did not happen, unknown.
+//! HTTP clients for the gateways. The clients classify every outcome as succeeded, failed or unknown.
 
 mod admin;
 mod chat;
@@ -6,10 +6,10 @@ mod chat;
 pub(crate) use admin::{Admin, Secret, set_limits};
 pub(crate) use chat::{ChatClient, ONE_REQUEST, PURSE, PURSE_OUTPUT_TOKENS, PURSE_TAKE};
 
-/// A client of plain settings that never goes through a proxy of the environment.
+/// Creates an HTTP client that ignores the environment's proxy settings.
 ///
 /// # Errors
-/// When the HTTP client cannot be built.
+/// Returns an error if the HTTP client cannot be built.
 pub(crate) fn http() -> anyhow::Result<reqwest::Client> {
     Ok(reqwest::Client::builder().tcp_nodelay(true).no_proxy().build()?)
 }

@@ -1,12 +1,13 @@
-//! A run's own addresses, so that ports can be fixed and runs side by side never meet: a block of 127.0.0.0/8 that no other
-//! run holds, or the whole of a network of the run's own.
+//! The private addresses of a run, which allow fixed ports without conflicts between concurrent runs.
+//!
+//! A run uses either an unclaimed block of 127.0.0.0/8 or an entire private network.
 
 use anyhow::bail;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Mutex;
 use tokio::net::TcpListener;
 
-/// The port that marks a block as taken, on its last address.
+/// The port that is bound on a block's last address to mark the block as claimed.
 const GUARD_PORT: u16 = 7080;
 const HTTP_PORT: u16 = 8081;
 const PEER_PORT: u16 = 7081;
@@ -14,31 +15,31 @@ const UPSTREAM_PORT: u16 = 9999;
 const POSTGRES_PORT: u16 = 5432;
 const REDIS_PORT: u16 = 6379;
 
-/// The run's addresses.
+/// The addresses of a run.
 #[derive(Debug)]
 pub(crate) struct Home {
-    /// How addresses begin where peers reach each other.
+    /// The first three octets of the peer addresses.
     peers: [u8; 3],
-    /// How all others begin.
+    /// The first three octets of all other addresses.
     block: [u8; 3],
     guard: Mutex<Option<TcpListener>>,
 }
 
 impl Home {
-    /// The addresses of a network that nobody else is in.
+    /// Returns the addresses for a run that has a private network.
     pub(crate) fn alone() -> Self {
         Self { peers: [10, 77, 0], block: [10, 77, 1], guard: Mutex::new(None) }
     }
 
-    /// Takes the first free block `127.a.b.0/24`, beginning at one that the process id suggests.
+    /// Claims the first free block `127.a.b.0/24`, starting the search at a block derived from the process ID.
     ///
     /// # Errors
-    /// When no block is free, or this system gives only 127.0.0.1.
+    /// Returns an error if no block is free or the system provides only 127.0.0.1.
     pub(crate) async fn claim() -> anyhow::Result<Self> {
         let first = std::process::id();
         for step in 0..1000_u32 {
             let [_, _, a, b] = first.wrapping_mul(7).wrapping_add(step).to_be_bytes();
-            // 127.0.x.y is what other programs use.
+            // Other programs use 127.0.x.y.
             let block = [127, a.max(1), b];
             let guard = at(block, 254, GUARD_PORT);
             match TcpListener::bind(guard).await {
@@ -50,37 +51,37 @@ impl Home {
         bail!("no free block of loopback addresses")
     }
 
-    /// Where clients reach a node.
+    /// Returns the address at which clients reach a node.
     pub(crate) fn http(&self, node: u64) -> SocketAddr {
         at(self.block, node, HTTP_PORT)
     }
 
-    /// Where a node listens for its peers.
+    /// Returns the address on which a node listens for its peers.
     pub(crate) fn peer(&self, node: u64) -> SocketAddr {
         at(self.peers, node, PEER_PORT)
     }
 
-    /// Where one node dials another: the proxy of that link.
+    /// Returns the address of the proxy through which one node connects to another.
     pub(crate) fn link(&self, from: u64, to: u64) -> SocketAddr {
         at(self.block, 100 + 10 * from + to, PEER_PORT)
     }
 
-    /// Where the upstream listens.
+    /// Returns the address of the upstream.
     pub(crate) fn upstream(&self) -> SocketAddr {
         at(self.block, 200, UPSTREAM_PORT)
     }
 
-    /// Where PostgreSQL listens.
+    /// Returns the address of PostgreSQL.
     pub(crate) fn postgres(&self) -> SocketAddr {
         at(self.block, 201, POSTGRES_PORT)
     }
 
-    /// Where Redis listens.
+    /// Returns the address of Redis.
     pub(crate) fn redis(&self) -> SocketAddr {
         at(self.block, 202, REDIS_PORT)
     }
 
-    /// Gives the block back.
+    /// Releases the address block.
     pub(crate) fn leave(&self) {
         drop(self.guard.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take());
     }
@@ -96,12 +97,13 @@ mod tests {
 
     #[tokio::test]
     async fn two_runs_never_hold_the_same_block() {
-        let (one, two) = (Home::claim().await.unwrap(), Home::claim().await.unwrap());
+        let one = Home::claim().await.unwrap();
+        let two = Home::claim().await.unwrap();
         assert_ne!(one.block, two.block);
         assert_ne!(one.http(1), two.http(1));
         let guard = at(one.block, 254, GUARD_PORT);
         one.leave();
-        // A process that another test starts has a copy of the listener until it runs its program.
+        // A process forked by another test keeps a copy of the listener until it executes its program.
         let is_free = async {
             while TcpListener::bind(guard).await.is_err() {
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;

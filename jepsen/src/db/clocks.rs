@@ -1,5 +1,5 @@
-//! The clocks of one node, as if it were on a machine of its own. Only the test build of the gateway obeys them
-//! (`base/src/faults/clocks.rs`, which says how the file reads).
+//! Simulated clocks that make a node behave as if it ran on a separate machine. Only the test build of the gateway uses
+//! them. See `crates/platform/base/src/faults/clocks.rs` for the file format.
 
 use crate::clock;
 use anyhow::ensure;
@@ -9,14 +9,14 @@ use std::time::Duration;
 
 const LOOKS: u32 = 300;
 
-/// One node's clocks.
+/// The simulated clocks of one node.
 #[derive(Debug)]
 pub(crate) struct Clocks {
     path: PathBuf,
     now: Mutex<Off>,
 }
 
-/// How far they are off.
+/// The offsets and drift of a node's clocks relative to the real clocks.
 #[derive(Clone, Copy, Debug)]
 struct Off {
     from_us: u64,
@@ -26,11 +26,11 @@ struct Off {
 }
 
 impl Clocks {
-    /// Of a machine that booted at another time than others, and whose boot clock runs at a rate of its own, within what is
-    /// promised.
+    /// Creates the clocks of a machine with a distinct boot time, and with a boot clock that drifts within the
+    /// supported bound.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Returns an error if the file cannot be written.
     pub(super) fn new(data: &Path, node: u64) -> anyhow::Result<Self> {
         let rate_ppm = if node.is_multiple_of(2) { -450 } else { 450 };
         let ahead_us = i64::try_from(node)? * 1_000_000_000;
@@ -44,13 +44,14 @@ impl Clocks {
         ("GATEWAYD_CLOCKS".to_owned(), self.path.display().to_string())
     }
 
-    /// Changes the rate of the boot clock; returns once the gateway goes by it.
+    /// Changes the rate of the boot clock and waits until the gateway applies the change.
     ///
     /// # Errors
-    /// When the gateway does not.
+    /// Returns an error if the gateway does not apply the change.
     pub(crate) async fn run_at(&self, rate_ppm: i64) -> anyhow::Result<()> {
         let off = self.change(|now| {
-            let (at_us, before) = (clock::boot_us(), *now);
+            let at_us = clock::boot_us();
+            let before = *now;
             let gained_us = i64::try_from(at_us - before.from_us)? * before.rate_ppm / 1_000_000;
             *now = Off { from_us: at_us, ahead_us: before.ahead_us + gained_us, rate_ppm, ..before };
             Ok(())
@@ -58,10 +59,10 @@ impl Clocks {
         self.heard(off).await
     }
 
-    /// Sets the wall clock so far ahead of the true time; returns once the gateway goes by it.
+    /// Sets the wall clock `ahead_us` ahead of the real time and waits until the gateway applies the change.
     ///
     /// # Errors
-    /// When the gateway does not.
+    /// Returns an error if the gateway does not apply the change.
     pub(crate) async fn set_wall(&self, ahead_us: i64) -> anyhow::Result<()> {
         let off = self.change(|now| {
             now.wall_ahead_us = ahead_us;

@@ -1,4 +1,4 @@
-//! The command line, as an operator types it: on a node's machine, or on one beside the cluster.
+//! Runs the CLI as an operator would, either on a node's machine or on a machine outside the cluster.
 
 use super::{ADMIN_KEY, Db, Launch};
 use anyhow::ensure;
@@ -6,25 +6,25 @@ use serde_json::Value;
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// Longer than any command waits for a group under load.
+/// The command timeout, which is longer than any command waits for a cluster under load.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// How a command ended.
+/// The exit code and output of a command.
 #[derive(Debug)]
 pub(crate) struct Said {
-    /// Its exit code; none when a signal ended it.
+    /// The exit code, or `None` if a signal terminated the command.
     pub(crate) code: Option<i32>,
-    /// What it wrote as its result.
+    /// The command's standard output.
     result: Vec<u8>,
-    /// What it wrote beside that.
+    /// The command's standard error.
     pub(crate) error: String,
 }
 
 impl Said {
-    /// Its result.
+    /// Parses the command's output as JSON.
     ///
     /// # Errors
-    /// When it ended with anything but 0, or wrote no JSON.
+    /// Returns an error if the exit code is not 0 or the output is not JSON.
     pub(crate) fn done(&self) -> anyhow::Result<Value> {
         ensure!(self.code == Some(0), "exit code {:?}: {}", self.code, self.error.trim());
         Ok(serde_json::from_slice(&self.result)?)
@@ -32,10 +32,11 @@ impl Said {
 }
 
 impl Db {
-    /// Runs `gateway` with these words on a node's machine; `None`: on one that is in the clients' network alone.
+    /// Runs `gateway` with the given arguments on a node's machine. If `at` is `None`, runs it on a machine that is
+    /// only in the client network.
     ///
     /// # Errors
-    /// When it cannot be run, or does not end.
+    /// Returns an error if the command cannot be started or times out.
     pub(crate) async fn command(&self, at: Option<u64>, words: &[&str]) -> anyhow::Result<Said> {
         let endpoints: Vec<String> = self.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         let launch = Launch {

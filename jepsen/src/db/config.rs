@@ -1,4 +1,4 @@
-//! The configuration of a run's nodes, with the keys that users write.
+//! Generates the configuration of a run's nodes, with the same configuration keys that users write.
 
 use super::{Home, stores};
 use crate::clock;
@@ -8,54 +8,54 @@ use anyhow::Context;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-/// The admin key of every node; of no worth outside a run.
+/// The admin key of every node. The key is valid only inside a run.
 pub(crate) const ADMIN_KEY: &str = "adm_jepsen-only-0123456789abcdef0123456789abcdef";
 
-/// How long a request waits in a queue at most.
+/// The maximum time that a request waits in a queue.
 pub(crate) const QUEUE_TIMEOUT_MS: u64 = 4_000;
 
-/// The sabotage that switches priorities off in the configuration.
+/// The name of the sabotage that disables priorities in the configuration.
 pub(crate) const NO_PRIORITY: &str = "no-priority";
 
-/// The longest that a request lives; so long are permits missed that a lost machine held.
+/// The maximum duration of a request. The permits of a lost machine stay unavailable for this long.
 pub(crate) const REQUEST_MS_MAX: u64 = 12_000;
 
-/// A waiting request rises by one priority each such time.
+/// The waiting time after which a request gains one priority level.
 pub(crate) const AGING_QUANTUM_MS: u64 = 250;
 
-/// What each token costs that a key with a budget uses.
+/// The price of one token, which is charged to keys that have a budget.
 pub(crate) const NANO_USD_PER_TOKEN: u64 = 1_000;
 
-/// So often a node may be replaced.
+/// The number of times that a node can be replaced.
 const GENERATIONS: u64 = 30;
 
-/// The programs of a run.
+/// The paths of the programs that a run uses.
 #[derive(Clone, Debug)]
 pub(crate) struct Binaries {
-    /// The gateway.
+    /// The gateway server.
     pub(crate) gatewayd: PathBuf,
-    /// The command line, which only operators need.
+    /// The CLI, which only the operator nemeses need.
     pub(crate) gateway: PathBuf,
-    /// The build before it, if there is one.
+    /// The previous build of the gateway, if available.
     pub(crate) previous: Option<PathBuf>,
-    /// The upstream.
+    /// The scripted upstream.
     pub(crate) upstream: PathBuf,
 }
 
-/// What is to be started.
+/// The settings for the processes that a run starts.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
-    /// The programs.
+    /// The paths of the programs.
     pub(crate) binaries: Binaries,
-    /// How many gateways.
+    /// The number of gateway nodes.
     pub(crate) nodes: u64,
-    /// Log entries between two snapshots: few, so that snapshots happen in short runs too.
+    /// The number of log entries between snapshots. The number is small so that short runs also take snapshots.
     pub(crate) snapshot_entries: u64,
     /// Whether disks can fail and lose power.
     pub(crate) with_disks: bool,
-    /// Whether keys and rows are in PostgreSQL.
+    /// Whether keys and usage records are stored in PostgreSQL.
     pub(crate) with_postgres: bool,
-    /// Whether there is Redis.
+    /// Whether the run uses Redis.
     pub(crate) with_redis: bool,
     /// The distances that apply for the whole run.
     pub(crate) distances: Distances,
@@ -63,16 +63,16 @@ pub(crate) struct Setup {
     pub(crate) tls: bool,
     /// Whether every external link has a proxy, so that a nemesis can delay it.
     pub(crate) with_proxies: bool,
-    /// Whether each node has clocks of its own, which the test build alone obeys.
+    /// Whether each node has simulated clocks. Only the test build supports them.
     pub(crate) with_clocks: bool,
-    /// Whether the group begins with the previous build.
+    /// Whether the cluster starts on the previous build.
     pub(crate) with_previous: bool,
-    /// What is broken on purpose in the gateways of a self-test; none elsewhere.
+    /// The deliberate defect to enable in the gateways, or `None` outside a self-test.
     pub(crate) sabotage: Option<String>,
 }
 
 impl Setup {
-    /// What nodes begin with.
+    /// Returns the gateway program that the nodes start with.
     pub(super) fn first_program(&self) -> &Path {
         let previous = self.binaries.previous.as_deref().filter(|_| self.with_previous);
         previous.unwrap_or(&self.binaries.gatewayd)
@@ -80,18 +80,18 @@ impl Setup {
 }
 
 impl Binaries {
-    /// The programs in a directory.
+    /// Locates the programs in a directory.
     ///
     /// # Errors
-    /// When one is missing.
+    /// Returns an error if a program is missing.
     pub(crate) fn in_dir(dir: &Path) -> anyhow::Result<Self> {
         Self::named(dir, "gatewayd")
     }
 
-    /// The programs in a directory, with the gateway that can be broken on purpose.
+    /// Locates the programs in a directory, selecting the gateway build that supports deliberate defects.
     ///
     /// # Errors
-    /// When one is missing.
+    /// Returns an error if a program is missing.
     pub(crate) fn sabotaged(dir: &Path) -> anyhow::Result<Self> {
         Self::named(dir, "gatewayd-sabotage")
     }
@@ -108,7 +108,7 @@ impl Binaries {
     }
 }
 
-/// One node's file.
+/// Returns the contents of one node's configuration file.
 pub(super) fn node_file(
     setup: &Setup,
     dir: &Path,
@@ -121,7 +121,7 @@ pub(super) fn node_file(
     let data = dir.join(format!("n{id}"));
     let members: Vec<String> = (1..=setup.nodes).map(|id| format!("\"{id}={}\"", home.peer(id))).collect();
     let members = if setup.nodes == 1 { String::new() } else { members.join(", ") };
-    // Who comes in a node's place has its id and as many more as there are nodes.
+    // A replacement member has the ID of its predecessor plus the number of nodes.
     let ways = (1..=setup.nodes * GENERATIONS).filter_map(|member| {
         let way = fabric.way(id, (member - 1) % setup.nodes + 1)?;
         Some(format!("\"{member}={way}\""))
@@ -130,7 +130,8 @@ pub(super) fn node_file(
     let via = if ways.is_empty() { String::new() } else { format!("via = [{}]\n", ways.join(", ")) };
     let tls = fabric.certificates().map_or_else(String::new, |dir| {
         let file = |name: String| dir.join(name).display().to_string();
-        let (cert, key) = (file(format!("node-{id}.pem")), file(format!("node-{id}.key")));
+        let cert = file(format!("node-{id}.pem"));
+        let key = file(format!("node-{id}.key"));
         format!("tls = \"mutual\"\ncert = \"{cert}\"\nkey = \"{key}\"\nca = \"{}\"\n", file("ca.pem".to_owned()))
     });
     let upstream = format!("{}://{}", if setup.tls { "https" } else { "http" }, external.provider.address());
@@ -188,9 +189,9 @@ pub(super) fn node_file(
     text
 }
 
-/// The time zone in which it is about noon: no day and no month ends in the middle of a run.
+/// Returns the time zone in which it is currently about noon, so that no day or month ends during a run.
 fn midday() -> String {
     let hour = i64::try_from(clock::wall_us() / 3_600_000_000 % 24).unwrap_or(12);
-    // Such zones are named by what is to be added for UTC.
+    // These zones are named after the offset that converts local time to UTC.
     format!("Etc/GMT{:+}", hour - 12)
 }

@@ -1,9 +1,11 @@
-//! A node's disk that can fail and lose power: `shim/disk.c`, loaded under the gateway, and what the harness does with it.
+//! A simulated disk that can fail and lose power. This module controls `shim/disk.c`, which is preloaded into the
+//! gateway.
 //!
-//! A power loss is a kill after which writes that no sync had covered are taken back, of each file all of them or its
-//! last ones. What was made or renamed stays: file systems keep names in order. The boot id is another one then.
+//! A power loss is a kill after which unsynced writes are undone. Each file loses either all of its unsynced writes or
+//! the most recent ones. File creations and renames persist, because file systems keep directory operations in order.
+//! The boot ID changes after a power loss.
 
-use crate::chance::Chance;
+use crate::rng::Chance;
 use anyhow::{Context, ensure};
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
@@ -15,12 +17,12 @@ const SOURCE: &str = include_str!("../../shim/disk.c");
 const HEAD_BYTES: usize = 33;
 const CONTROL_BYTES: u64 = 16;
 
-/// What is wrong with a disk.
+/// A fault to inject into a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// Nothing.
+    /// The disk works normally.
     None,
-    /// A sync takes so many milliseconds more.
+    /// Each sync takes this many extra milliseconds.
     SlowSync(u32),
     /// A sync fails with `EIO`.
     SyncFails,
@@ -28,7 +30,7 @@ pub(crate) enum Trouble {
     Full,
 }
 
-/// One node's disk.
+/// The simulated disk of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Disk {
     shim: PathBuf,
@@ -38,7 +40,7 @@ pub(crate) struct Disk {
     boot_id: PathBuf,
 }
 
-/// Why there can be no such disk here, if so.
+/// Returns the reason why this machine cannot simulate disks, if any.
 pub(crate) fn cannot() -> Option<String> {
     let found = Command::new("cc").arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     match found {
@@ -47,12 +49,13 @@ pub(crate) fn cannot() -> Option<String> {
     }
 }
 
-/// Builds the layer, once for all nodes.
+/// Compiles the shim, which all nodes share.
 ///
 /// # Errors
-/// When the compiler does not take it.
+/// Returns an error if compilation fails.
 pub(super) fn build(dir: &Path) -> anyhow::Result<PathBuf> {
-    let (source, shim) = (dir.join("disk.c"), dir.join("disk.so"));
+    let source = dir.join("disk.c");
+    let shim = dir.join("disk.so");
     fs::write(&source, SOURCE)?;
     let built = Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&shim).arg(&source).status()?;
     ensure!(built.success(), "cc does not build the disk layer");
@@ -60,10 +63,11 @@ pub(super) fn build(dir: &Path) -> anyhow::Result<PathBuf> {
 }
 
 impl Disk {
-    /// The disk of the node whose data is there; its own files lie beside the data.
+    /// Creates the disk for the node with the given data directory. The disk's control files are stored next to that
+    /// directory.
     ///
     /// # Errors
-    /// When they cannot be made.
+    /// Returns an error if the control files cannot be created.
     pub(super) fn new(shim: &Path, data: &Path) -> anyhow::Result<Self> {
         let beside = |ending: &str| data.with_extension(ending);
         let disk = Self {
@@ -79,7 +83,8 @@ impl Disk {
         Ok(disk)
     }
 
-    /// What a life of the gateway is started with: each has a log of its own, since a kill may tear the last line of one.
+    /// Returns the environment variables for one start of the gateway. Each start gets a separate undo log, because a
+    /// kill can truncate the last record of a log.
     pub(super) fn env(&self) -> Vec<(String, String)> {
         let undo = self.undo.join(format!("{:06}", self.logs().len()));
         let text = |path: &Path| path.display().to_string();
@@ -94,10 +99,10 @@ impl Disk {
         .into()
     }
 
-    /// Makes trouble, or ends it.
+    /// Injects or clears a disk fault.
     ///
     /// # Errors
-    /// When the switch cannot be written.
+    /// Returns an error if the control file cannot be written.
     pub(crate) fn set(&self, trouble: Trouble) -> anyhow::Result<()> {
         let (mode, ms) = match trouble {
             Trouble::None => (0_u32, 0),
@@ -110,26 +115,26 @@ impl Disk {
         Ok(file.write_all_at(&mode.to_ne_bytes(), 0)?)
     }
 
-    /// How often trouble has struck so far.
+    /// Returns the number of times that an injected fault has taken effect.
     ///
     /// # Errors
-    /// When the switch cannot be read.
+    /// Returns an error if the control file cannot be read.
     pub(crate) fn struck(&self) -> anyhow::Result<u64> {
         let bytes = fs::read(&self.control)?;
         let count = bytes.get(8..16).and_then(|bytes| bytes.try_into().ok()).context("the switch is cut short")?;
         Ok(u64::from_ne_bytes(count))
     }
 
-    /// All that stands there is on the platter now.
+    /// Discards the undo logs, so that all current data counts as durable.
     ///
     /// # Errors
-    /// When the log cannot be removed.
+    /// Returns an error if the logs cannot be removed.
     pub(crate) fn forget(&self) -> anyhow::Result<()> {
         fs::remove_dir_all(&self.undo)?;
         Ok(fs::create_dir_all(&self.undo)?)
     }
 
-    /// The logs of all lives since, in order.
+    /// Returns the undo logs of all starts since the last `forget`, in order.
     fn logs(&self) -> Vec<PathBuf> {
         let mut logs: Vec<PathBuf> =
             fs::read_dir(&self.undo).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
@@ -137,11 +142,11 @@ impl Disk {
         logs
     }
 
-    /// Takes back what no sync has covered, and boots the machine anew. The gateway must be gone. Gives the number of
-    /// writes that are lost.
+    /// Undoes unsynced writes, simulates a reboot, and returns the number of lost writes. The gateway must not be
+    /// running.
     ///
     /// # Errors
-    /// When a file cannot be changed.
+    /// Returns an error if a file cannot be modified.
     pub(crate) fn lose_power(&self, chance: &mut Chance) -> anyhow::Result<usize> {
         let lives: Vec<Vec<Record>> =
             self.logs().iter().map(|log| Ok(read(&fs::read(log)?))).collect::<std::io::Result<_>>()?;
@@ -165,7 +170,7 @@ impl Disk {
     }
 }
 
-/// A line of the undo log; see `shim/disk.c`.
+/// A record of the undo log. See `shim/disk.c`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Record {
     kind: u8,
@@ -175,21 +180,25 @@ struct Record {
     data: Vec<u8>,
 }
 
-/// Reads the log; a torn last line is what a killed process leaves, and its write was not made.
+/// Parses an undo log. A truncated last record is ignored, because the process was killed before it made that write.
 fn read(bytes: &[u8]) -> Vec<Record> {
-    let (mut rest, mut records) = (bytes, Vec::new());
+    let mut rest = bytes;
+    let mut records = Vec::new();
     while let Some((head, tail)) = rest.split_first_chunk::<HEAD_BYTES>() {
         let number = |at: usize| head[at..at + 8].iter().rev().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
         let length = usize::try_from(number(25)).unwrap_or(usize::MAX);
         let Some((data, next)) = tail.split_at_checked(length) else { break };
-        let (inode, place, size) = (number(1), number(9), number(17));
+        let inode = number(1);
+        let place = number(9);
+        let size = number(17);
         records.push(Record { kind: head[0], inode, place, size, data: data.to_vec() });
         rest = next;
     }
     records
 }
 
-/// By inode, the writes that no finished sync covers, in order. Each life numbers its syncs anew.
+/// Returns the writes that no completed sync covers, in order and grouped by inode. Sync numbers restart with each
+/// start of the gateway.
 fn unsynced(lives: &[Vec<Record>]) -> BTreeMap<u64, Vec<&Record>> {
     let mut open: BTreeMap<u64, Vec<(usize, &Record)>> = BTreeMap::new();
     let mut begun = BTreeMap::new();
@@ -226,7 +235,7 @@ fn inodes(dir: &Path, found: &mut BTreeMap<u64, PathBuf>) -> anyhow::Result<()> 
 mod tests {
     use super::*;
 
-    /// A shell that writes and syncs under the layer.
+    /// Creates a simulated disk in a temporary directory, or returns `None` if this machine cannot simulate disks.
     fn disk() -> Option<(tempfile::TempDir, Disk)> {
         if cannot().is_some() {
             return None;
@@ -248,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_survives_a_power_loss_and_what_was_not_may_be_gone() {
+    fn synced_data_survives_a_power_loss_and_unsynced_data_may_be_lost() {
         let Some((_dir, disk)) = disk() else { return };
         let mut seen = std::collections::BTreeSet::new();
         for seed in 0..16 {
@@ -262,10 +271,10 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_a_kill_has_torn_hides_nothing_of_the_next_life() {
+    fn a_log_torn_by_a_kill_hides_no_writes_of_the_next_process() {
         let Some((_dir, disk)) = disk() else { return };
         assert!(dd(&disk, "old ", &[]));
-        // The head of a long record, whose write was never made.
+        // The header of a long record whose write never happened.
         let torn = [[b'w'].as_slice(), &[0; 24], &9_999_u64.to_le_bytes(), b"half"].concat();
         fs::write(disk.undo.join("000001"), torn).unwrap();
         assert!(dd(&disk, "synced", &["conv=notrunc,fsync"]));
@@ -274,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_refuses_writes_and_a_broken_one_syncs() {
+    fn a_full_disk_fails_writes_and_a_broken_disk_fails_syncs() {
         let Some((_dir, disk)) = disk() else { return };
         disk.set(Trouble::Full).unwrap();
         assert!(!dd(&disk, "x", &[]));

@@ -1,20 +1,21 @@
-//! What is tested: real `gatewayd` processes in front of the real scripted upstream, on addresses of this run alone.
+//! The system under test: real `gatewayd` processes in front of the scripted upstream, on addresses that are private to
+//! the run.
 
+mod addresses;
 mod clocks;
 mod command;
 mod config;
 pub(crate) mod disk;
-mod home;
 mod node;
 mod process;
 pub(crate) mod stores;
 mod upstream;
 
+pub(crate) use addresses::Home;
 pub(crate) use clocks::Clocks;
 pub(crate) use config::{
     ADMIN_KEY, AGING_QUANTUM_MS, Binaries, NANO_USD_PER_TOKEN, NO_PRIORITY, QUEUE_TIMEOUT_MS, REQUEST_MS_MAX, Setup,
 };
-pub(crate) use home::Home;
 pub(crate) use node::{Ended, Node};
 pub(crate) use process::Launch;
 pub(crate) use upstream::{FAILS_HEADER, OP_HEADER, PROMPT_TOKENS, Upstream};
@@ -28,14 +29,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use stores::Server;
 
-/// How long a node may take until it serves; a debug build on a busy machine is slow.
+/// The time that a node may take to become ready. A debug build on a busy machine is slow.
 pub(crate) const READY_WITHIN: Duration = Duration::from_secs(60);
 
-/// A node that is stopped does not answer; one on a busy machine takes its time.
+/// The timeout for a state query. A paused node never responds, and a node on a busy machine responds slowly.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
 
-/// For what cannot be in the report's folder: data of a user who cannot reach it, sockets, whose paths are short. It goes
-/// with the run.
+/// Returns a temporary directory that is removed after the run.
+///
+/// The directory contains what cannot be in the report folder: data of a user without access to that folder, and
+/// sockets, whose paths must be short.
 pub(crate) fn temporary_dir() -> PathBuf {
     std::env::temp_dir().join(format!("tokligence-jepsen-{}", std::process::id()))
 }
@@ -43,29 +46,29 @@ pub(crate) fn temporary_dir() -> PathBuf {
 /// The processes of a run.
 #[derive(Debug)]
 pub(crate) struct Db {
-    /// The gateways; number 1 is the first.
+    /// The gateway nodes, starting with node 1.
     pub(crate) nodes: Vec<Arc<Node>>,
-    /// What they call.
+    /// The upstream that the gateways call.
     pub(crate) upstream: Upstream,
-    /// Where keys and rows are, if not in an SQLite file.
+    /// The database for keys and usage records, or `None` if the run uses an SQLite file.
     pub(crate) postgres: Option<Server>,
-    /// The cache of keys, if there is one.
+    /// The key cache, if the run uses one.
     pub(crate) redis: Option<Server>,
-    /// The programs.
+    /// The paths of the programs.
     pub(crate) binaries: Binaries,
-    /// What connects the nodes.
+    /// The network between the nodes.
     pub(crate) fabric: Fabric,
     /// The links to clients, the provider and the stores.
     pub(crate) external: Arc<ExternalLinks>,
-    /// The run's own addresses.
+    /// The private addresses of the run.
     home: Home,
 }
 
 impl Db {
-    /// Starts the upstream, then every node, and waits until all serve.
+    /// Starts the upstream and then every node, and waits until all of them are ready.
     ///
     /// # Errors
-    /// When one of them does not come up: a fault of the harness or the machine, no verdict.
+    /// Returns an error if a process does not start. This is a failure of the harness or the machine, not a verdict.
     pub(crate) async fn start(setup: &Setup, dir: &Path, pools: &[Pool]) -> anyhow::Result<Self> {
         let home = if fabric::is_inside() { Home::alone() } else { Home::claim().await? };
         let fabric = Fabric::open(setup, &home, dir).await?;
@@ -81,7 +84,7 @@ impl Db {
         }
         let binaries = setup.binaries.clone();
         let db = Self { binaries, nodes, upstream, postgres, redis, fabric, external, home };
-        // All at once: the first of a group of three serves only with a second one.
+        // Start the nodes concurrently, because the first node of three is not ready until a second node is running.
         let starts: Vec<_> =
             db.nodes.iter().cloned().map(|node| tokio::spawn(async move { node.start().await })).collect();
         for start in starts {
@@ -90,17 +93,17 @@ impl Db {
         Ok(db)
     }
 
-    /// The number of every node.
+    /// Returns the IDs of all nodes.
     pub(crate) fn ids(&self) -> Vec<u64> {
         self.nodes.iter().map(|node| node.id).collect()
     }
 
-    /// A node by its number.
+    /// Returns the node with the given ID.
     pub(crate) fn node(&self, id: u64) -> anyhow::Result<&Arc<Node>> {
         self.nodes.iter().find(|node| node.id == id).with_context(|| format!("there is no node {id}"))
     }
 
-    /// The leader, by the word of the first node that knows one.
+    /// Returns the leader, as reported by the first node that knows of a leader.
     pub(crate) async fn leader(&self) -> Option<u64> {
         let admin = self.admin();
         for node in &self.nodes {
@@ -112,23 +115,23 @@ impl Db {
         None
     }
 
-    /// The admin routes of the first node that answers.
+    /// Returns an admin API client for the nodes.
     pub(crate) fn admin(&self) -> Admin {
         Admin::new(self.nodes.clone())
     }
 
-    /// The folder in which all that belongs to the nodes stands.
+    /// Returns the folder that contains the files of all nodes.
     ///
     /// # Errors
-    /// When there is no node.
+    /// Returns an error if there are no nodes.
     pub(crate) fn dir(&self) -> anyhow::Result<&Path> {
         self.nodes.first().and_then(|node| node.data.parent()).context("there is no node")
     }
 
-    /// Brings every node back to work: resumes what is stopped, starts what is gone.
+    /// Repairs all faults, resumes paused nodes and restarts nodes that have exited.
     ///
     /// # Errors
-    /// When a node does not come back, which is a finding of the run.
+    /// Returns an error if a node does not come back, which counts as a finding of the run.
     pub(crate) async fn mend(&self) -> anyhow::Result<()> {
         self.fabric.mend().await?;
         self.upstream.behave().await?;
@@ -147,7 +150,7 @@ impl Db {
         Ok(())
     }
 
-    /// Ends every process and waits until they are gone.
+    /// Terminates every process and waits until all have exited.
     pub(crate) async fn stop(&self) {
         for node in &self.nodes {
             node.end().await;

@@ -1,4 +1,4 @@
-//! One gateway: started, killed, stopped, resumed, started again on its data.
+//! Controls one gateway process: starting, killing, pausing, resuming, and restarting on the same data.
 
 use super::clocks::Clocks;
 use super::config::node_file;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::process::Child;
 use tokio::sync::Mutex;
 
-/// A gateway ended by itself before it served.
+/// The error for a gateway that exited before it became ready.
 #[derive(Debug)]
 pub(crate) struct Ended {
     node: u64,
@@ -36,38 +36,38 @@ impl std::fmt::Display for Ended {
 
 impl std::error::Error for Ended {}
 
-/// A gateway and its process, when it has one.
+/// A gateway node and its process, if it is running.
 #[derive(Debug)]
 pub(crate) struct Node {
-    /// Its id.
+    /// The node's ID in the harness.
     pub(crate) id: u64,
-    /// Where clients reach it.
+    /// The address at which clients reach the node.
     pub(crate) http: SocketAddr,
-    /// Its data directory.
+    /// The node's data directory.
     pub(crate) data: PathBuf,
-    /// Its disk, where disks can fail.
+    /// The node's simulated disk, if the run has disk faults.
     pub(crate) disk: Option<Disk>,
-    /// Its clocks, where they are its own.
+    /// The node's simulated clocks, if the run uses them.
     pub(crate) clocks: Option<Clocks>,
-    /// Where its peers reach it first, and on which port now.
+    /// The node's initial peer address and its current peer port.
     peer: (SocketAddr, AtomicU16),
     launch: Launch,
-    /// Its id in the group, which is another one once the node was replaced.
+    /// The node's member ID in the cluster, which changes when the node is replaced.
     member: AtomicU64,
-    /// The build that it starts with.
+    /// The gateway build that the node starts with.
     program: std::sync::Mutex<PathBuf>,
     child: Mutex<Option<Child>>,
-    /// Held by the one fault that works on this node.
+    /// Whether a fault has exclusive use of this node.
     taken: AtomicBool,
-    /// Clients ask other nodes.
+    /// Whether clients send their requests to other nodes.
     avoided: AtomicBool,
 }
 
 impl Node {
-    /// Writes the node's configuration; starts nothing.
+    /// Writes the node's configuration file without starting the node.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Returns an error if the file cannot be written.
     pub(super) fn new(
         setup: &Setup,
         dir: &Path,
@@ -97,7 +97,8 @@ impl Node {
             log: dir.join(format!("n{id}.log")),
             keeps_stdin: false,
         };
-        let (http, peer) = (home.http(id), home.peer(id));
+        let http = home.http(id);
+        let peer = home.peer(id);
         let program = std::sync::Mutex::new(launch.program.clone());
         Ok(Self {
             id,
@@ -115,32 +116,32 @@ impl Node {
         })
     }
 
-    /// Its disk.
+    /// Returns the node's simulated disk.
     ///
     /// # Errors
-    /// When disks of this run cannot fail.
+    /// Returns an error if the run has no simulated disks.
     pub(crate) fn disk(&self) -> anyhow::Result<&Disk> {
         self.disk.as_ref().context("the disks of this run cannot fail")
     }
 
-    /// Its id in the group.
+    /// Returns the node's member ID in the cluster.
     pub(crate) fn member(&self) -> u64 {
         self.member.load(Ordering::Relaxed)
     }
 
-    /// Loses everything that it has written. It must not run.
+    /// Deletes all of the node's data. The node must not be running.
     ///
     /// # Errors
-    /// When something cannot be removed.
+    /// Returns an error if a file cannot be removed.
     pub(crate) fn lose_data(&self) -> anyhow::Result<()> {
         std::fs::remove_dir_all(&self.data)?;
         self.disk.as_ref().map_or(Ok(()), Disk::forget)
     }
 
-    /// Has it start as another member, which a running group takes in.
+    /// Configures the node to join a running cluster under a new member ID at its next start.
     ///
     /// # Errors
-    /// When its configuration cannot be changed.
+    /// Returns an error if the configuration cannot be updated.
     pub(crate) fn become_member(&self, id: u64) -> anyhow::Result<()> {
         let file = self.file();
         let old = self.member.swap(id, Ordering::Relaxed);
@@ -153,85 +154,87 @@ impl Node {
         Ok(std::fs::write(&file, text.lines().map(line).collect::<String>())?)
     }
 
-    /// Its configuration.
+    /// Returns the path of the node's configuration file.
     pub(crate) fn file(&self) -> PathBuf {
         self.data.with_extension("toml")
     }
 
-    /// Where its peers reach it.
+    /// Returns the address at which peers reach the node.
     pub(crate) fn peer(&self) -> SocketAddr {
         SocketAddr::new(self.peer.0.ip(), self.peer.1.load(Ordering::Relaxed))
     }
 
-    /// Has it listen for its peers somewhere else from its next start on: on the next port, or on the first one again.
+    /// Changes the node's peer port from its next start, alternating between the initial port and the following port.
     ///
     /// # Errors
-    /// When its configuration cannot be changed.
+    /// Returns an error if the configuration cannot be updated.
     pub(crate) fn change_address(&self) -> anyhow::Result<()> {
-        let (file, old) = (self.file(), self.peer());
+        let file = self.file();
+        let old = self.peer();
         let first = self.peer.0.port();
         self.peer.1.store(if old.port() == first { first + 1 } else { first }, Ordering::Relaxed);
-        let (old, new) = (format!("listen = \"{old}\""), format!("listen = \"{}\"", self.peer()));
+        let old = format!("listen = \"{old}\"");
+        let new = format!("listen = \"{}\"", self.peer());
         let text = std::fs::read_to_string(&file)?;
         anyhow::ensure!(text.contains(&old), "{} has no {old}", file.display());
         Ok(std::fs::write(&file, text.replace(&old, &new))?)
     }
 
-    /// The build that it starts with.
+    /// Returns the gateway build that the node starts with.
     pub(crate) fn program(&self) -> PathBuf {
         self.program.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Starts with another build from now on.
+    /// Sets the gateway build for the node's future starts.
     pub(crate) fn install(&self, program: &Path) {
         program.clone_into(&mut self.program.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Takes the node for one fault; `false` when another one works on it.
+    /// Claims the node for one fault. Returns `false` if another fault has already claimed the node.
     pub(crate) fn take(&self) -> bool {
         !self.taken.swap(true, Ordering::AcqRel)
     }
 
-    /// Gives it back, to clients as well.
+    /// Releases the claim on the node and lets clients use the node again.
     pub(crate) fn give_back(&self) {
         self.avoided.store(false, Ordering::Relaxed);
         self.taken.store(false, Ordering::Release);
     }
 
-    /// Has clients ask other nodes until it is given back, as a balancer does that finds a node not ready.
+    /// Directs clients to other nodes until the node is released, as a load balancer does when a node is not ready.
     pub(crate) fn avoid(&self) {
         self.avoided.store(true, Ordering::Relaxed);
     }
 
-    /// Whether clients ask other nodes.
+    /// Returns whether clients are directed to other nodes.
     pub(crate) fn is_avoided(&self) -> bool {
         self.avoided.load(Ordering::Relaxed)
     }
 
-    /// Starts it and waits until it serves.
+    /// Starts the node and waits until it is ready.
     ///
     /// # Errors
-    /// When it ends or is not ready in time; the message carries the end of its log.
+    /// Returns an error if the node exits or is not ready in time. The error includes the end of the node's log.
     pub(crate) async fn start(&self) -> anyhow::Result<()> {
         self.begin().await?;
         self.ready().await
     }
 
-    /// Starts it without waiting.
+    /// Starts the node without waiting for it to be ready.
     ///
     /// # Errors
-    /// When it cannot be run.
+    /// Returns an error if the process cannot be started.
     pub(crate) async fn begin(&self) -> anyhow::Result<()> {
         self.begin_with(&[]).await
     }
 
-    /// Starts it with more in its environment, without waiting.
+    /// Starts the node with extra environment variables, without waiting for it to be ready.
     ///
     /// # Errors
-    /// When it cannot be run.
+    /// Returns an error if the process cannot be started.
     pub(crate) async fn begin_with(&self, env: &[(&str, String)]) -> anyhow::Result<()> {
         let mut child = self.child.lock().await;
-        // A file of an earlier life would say that it serves.
+        // A file from an earlier start would wrongly indicate that the node is ready.
         let _ = std::fs::remove_file(self.ready_file());
         let mut launch = Launch { program: self.program(), ..self.launch.clone() };
         launch.env.extend(self.disk.as_ref().map(Disk::env).unwrap_or_default());
@@ -240,10 +243,10 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until it serves.
+    /// Waits until the node is ready.
     ///
     /// # Errors
-    /// As [`Node::start`].
+    /// Returns an error if the node exits or is not ready in time, as for [`Node::start`].
     pub(crate) async fn ready(&self) -> anyhow::Result<()> {
         let began_us = clock::boot_us();
         loop {
@@ -260,10 +263,10 @@ impl Node {
         }
     }
 
-    /// Starts it when it does not run, and waits until it serves.
+    /// Starts the node if it is not running, and waits until it is ready.
     ///
     /// # Errors
-    /// As [`Node::start`].
+    /// Returns an error if the node exits or is not ready in time, as for [`Node::start`].
     pub(crate) async fn ensure_running(&self) -> anyhow::Result<()> {
         if self.exit_status().await?.is_some() || self.child.lock().await.is_none() {
             return self.start().await;
@@ -271,10 +274,10 @@ impl Node {
         self.ready().await
     }
 
-    /// Kills it with SIGKILL and waits until it is gone.
+    /// Kills the node with SIGKILL and waits until it has exited.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the node is not running.
     pub(crate) async fn kill(&self) -> anyhow::Result<()> {
         let mut guard = self.child.lock().await;
         let child = guard.as_mut().with_context(|| format!("node {} does not run", self.id))?;
@@ -284,19 +287,19 @@ impl Node {
         Ok(())
     }
 
-    /// Sends a signal.
+    /// Sends a signal to the node.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the node is not running.
     pub(crate) async fn signal(&self, number: Signal) -> anyhow::Result<()> {
         let child = self.child.lock().await;
         signal(child.as_ref().with_context(|| format!("node {} does not run", self.id))?, number)
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits until the node exits on its own.
     ///
     /// # Errors
-    /// When it does not run, or not end in time.
+    /// Returns an error if the node is not running or does not exit in time.
     pub(crate) async fn wait_exit(&self, patience: Duration) -> anyhow::Result<ExitStatus> {
         let mut guard = self.child.lock().await;
         let child = guard.as_mut().with_context(|| format!("node {} does not run", self.id))?;
@@ -306,30 +309,30 @@ impl Node {
         Ok(status)
     }
 
-    /// Lets it go on, if it is stopped.
+    /// Resumes the node if it is paused.
     pub(crate) async fn resume(&self) {
         if let Some(child) = self.child.lock().await.as_ref() {
-            // A child that has just ended needs no signal.
+            // A child that has just exited needs no signal.
             let _ = signal(child, Signal::CONT);
         }
     }
 
-    /// The state letter of the process, as `proc(5)` has it: `T` is stopped.
+    /// Returns the process state letter from `proc(5)`. `T` means stopped.
     pub(crate) async fn state(&self) -> Option<char> {
         let pid = self.pid().await?;
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         stat.rsplit_once(") ")?.1.chars().next()
     }
 
-    /// Its process id.
+    /// Returns the node's process ID.
     pub(crate) async fn pid(&self) -> Option<u32> {
         self.child.lock().await.as_ref().and_then(Child::id)
     }
 
-    /// Ends it for good.
+    /// Kills the node at the end of the run.
     pub(super) async fn end(&self) {
         if let Some(mut child) = self.child.lock().await.take() {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = child.kill().await;
         }
     }
@@ -345,7 +348,7 @@ impl Node {
         self.data.join("ready.json")
     }
 
-    /// What its log holds so far.
+    /// Returns the current contents of the node's log.
     pub(crate) fn log(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(&self.launch.log).unwrap_or_default()).into_owned()
     }

@@ -1,4 +1,4 @@
-//! A child process that does not outlive the harness.
+//! Child processes that do not outlive the harness.
 
 use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
@@ -10,24 +10,25 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::process::{Child, Command};
 
-/// What to start.
+/// The specification of a child process.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Launch {
-    /// What becomes the program, if something else comes first: its words.
+    /// The command line of an optional wrapper that executes the program.
     pub(crate) through: Vec<OsString>,
     pub(crate) program: PathBuf,
     pub(crate) args: Vec<OsString>,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) log: PathBuf,
-    /// Its standard input stays open as long as its handle.
+    /// Whether standard input stays open for the lifetime of the process handle.
     pub(crate) keeps_stdin: bool,
 }
 
 impl Launch {
-    /// Starts it. It is killed when the handle is dropped, and by the kernel when the harness itself is killed.
+    /// Starts the process. The process is killed when the handle is dropped, or by the kernel when the harness is
+    /// killed.
     ///
     /// # Errors
-    /// When it cannot be run.
+    /// Returns an error if the process cannot be started.
     pub(crate) fn spawn(&self) -> anyhow::Result<Child> {
         let mut command = self.command();
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
@@ -37,10 +38,10 @@ impl Launch {
         command.spawn().with_context(|| format!("cannot run {}", self.program.display()))
     }
 
-    /// Runs it to its end, and gives what it wrote; its log stays as it is.
+    /// Runs the process to completion and returns its output, without writing to the log file.
     ///
     /// # Errors
-    /// When it cannot be run, or does not end in time.
+    /// Returns an error if the process cannot be started or times out.
     pub(crate) async fn output(&self, patience: Duration) -> anyhow::Result<Output> {
         let program = self.program.display();
         let ended = tokio::time::timeout(patience, self.command().stdin(Stdio::null()).output()).await;
@@ -49,8 +50,8 @@ impl Launch {
     }
 
     fn command(&self) -> Command {
-        // The kernel's word, so that even `kill -9` of the harness leaves nothing behind. setpriv becomes the program,
-        // under the same process id.
+        // The parent-death signal ensures that even `kill -9` of the harness leaves no process behind. setpriv executes
+        // the program under the same process ID.
         let mut words: Vec<OsString> = Vec::new();
         if let Some(setpriv) = setpriv() {
             words.extend([setpriv.into(), "--pdeathsig".into(), "KILL".into(), "--".into()]);
@@ -65,16 +66,16 @@ impl Launch {
             }
         }
         command.envs(self.env.iter().map(|(name, value)| (name, value))).kill_on_drop(true);
-        // A group of its own: Ctrl-C in the terminal reaches the harness, which ends its children in order.
+        // With a separate process group, Ctrl-C reaches only the harness, which then stops its children in order.
         command.process_group(0);
         command
     }
 }
 
-/// Sends a signal to a child.
+/// Sends a signal to a child process.
 ///
 /// # Errors
-/// When it is gone.
+/// Returns an error if the process has exited.
 pub(crate) fn signal(child: &Child, signal: Signal) -> anyhow::Result<()> {
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
     Ok(kill_process(pid.context("the process is gone")?, signal)?)

@@ -1,4 +1,5 @@
-//! The stores that gateways keep keys in, as processes of a run: PostgreSQL with its data, and Redis, which starts empty.
+//! The key stores that a run can start: PostgreSQL, which keeps its data across restarts, and Redis, which always
+//! starts empty.
 
 use super::process::{Launch, signal};
 use super::{Home, READY_WITHIN, temporary_dir};
@@ -17,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 use tokio::sync::Mutex;
 
-/// PostgreSQL refuses to run as root.
+/// The user that runs PostgreSQL, which does not run as root.
 const OWNER: &str = "postgres";
 
 /// The password of [`OWNER`] in runs with TLS. It is valid only inside a run.
@@ -52,12 +53,12 @@ fn require_tls(data: &Path, certificates: &Certificates) -> anyhow::Result<()> {
     Ok(writeln!(OpenOptions::new().append(true).open(data.join("postgresql.conf"))?, "ssl = on")?)
 }
 
-/// Why there can be no Redis here, if so.
+/// Returns the reason why Redis cannot run on this machine, if any.
 pub(crate) fn cannot_redis() -> Option<String> {
     (!runs("redis-server")).then(|| "redis-server is not installed".to_owned())
 }
 
-/// Why there can be no PostgreSQL here, if so.
+/// Returns the reason why PostgreSQL cannot run on this machine, if any.
 pub(crate) fn cannot_postgres() -> Option<String> {
     if !runs("postgres") || !runs("initdb") {
         return Some("postgres and initdb are not in the path".to_owned());
@@ -70,7 +71,7 @@ fn runs(program: &str) -> bool {
     asked.is_ok_and(|status| status.success())
 }
 
-/// One server.
+/// A PostgreSQL or Redis server.
 #[derive(Debug)]
 pub(crate) struct Server {
     launch: Launch,
@@ -82,7 +83,7 @@ impl Server {
     /// Starts Redis.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Returns an error if the server does not start.
     pub(super) async fn redis(dir: &Path, home: &Home) -> anyhow::Result<Self> {
         let address = home.redis();
         let args =
@@ -99,12 +100,13 @@ impl Server {
         Ok(server)
     }
 
-    /// Makes a database, and starts PostgreSQL on it.
+    /// Creates a database and starts PostgreSQL on it.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Returns an error if the server does not start.
     pub(super) async fn postgres(dir: &Path, home: &Home, tls: Option<&Certificates>) -> anyhow::Result<Self> {
-        let (address, folder) = (home.postgres(), temporary_dir());
+        let address = home.postgres();
+        let folder = temporary_dir();
         std::fs::create_dir_all(&folder)?;
         let data = folder.join("data");
         let is_root = rustix::process::geteuid().is_root();
@@ -112,7 +114,7 @@ impl Server {
             let given = Command::new("chown").arg(OWNER).arg(&folder).status()?;
             ensure!(given.success(), "the folder cannot be given to {OWNER}");
         }
-        // Without the rights of root, which it refuses.
+        // Drop root privileges, because PostgreSQL does not run with them.
         let drop_rights =
             ["setpriv", "--reuid", OWNER, "--regid", OWNER, "--clear-groups", "--pdeathsig", "KILL", "--"];
         let prefix: Vec<String> = if is_root { drop_rights.map(str::to_owned).into() } else { vec!["env".to_owned()] };
@@ -124,7 +126,7 @@ impl Server {
         }
         let made = made.current_dir(&folder).stdout(Stdio::null()).stderr(Stdio::null()).status()?;
         ensure!(made.success(), "initdb failed");
-        // Nodes in namespaces come from addresses that are none of loopback; nobody else reaches it.
+        // Nodes in network namespaces connect from non-loopback addresses. No other host can reach the server.
         let mut allowed = OpenOptions::new().append(true).open(data.join("pg_hba.conf"))?;
         writeln!(allowed, "host all all 0.0.0.0/0 trust")?;
         if let Some(certificates) = tls {
@@ -151,10 +153,10 @@ impl Server {
         Ok(server)
     }
 
-    /// Puts an empty database in the place of PostgreSQL's own, or that back. It must not run.
+    /// Replaces the PostgreSQL database with an empty one, or restores the original. The server must not be running.
     ///
     /// # Errors
-    /// When a folder cannot be renamed: it is as it was asked for already.
+    /// Returns an error if the database is already in the requested state or a folder cannot be renamed.
     pub(crate) fn set_empty(&self, is_empty: bool) -> anyhow::Result<()> {
         let [data, empty, own] = ["data", "empty", "own"].map(|name| temporary_dir().join(name));
         let ways = if is_empty { [(&data, &own), (&empty, &data)] } else { [(&data, &empty), (&own, &data)] };
@@ -165,10 +167,10 @@ impl Server {
         Ok(())
     }
 
-    /// Starts it, unless it runs, and waits until it listens.
+    /// Starts the server if it is not running, and waits until it accepts connections.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Returns an error if the server does not start.
     pub(crate) async fn start(&self) -> anyhow::Result<()> {
         let mut child = self.child.lock().await;
         if let Some(running) = child.as_mut()
@@ -185,14 +187,14 @@ impl Server {
         Ok(())
     }
 
-    /// Ends it as a crash would, with its children.
+    /// Terminates the server and its children, as a crash would.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub(crate) async fn kill(&self) -> anyhow::Result<()> {
         let mut child = self.child.lock().await;
         let mut child = child.take().context("it does not run")?;
-        // PostgreSQL ends with all of its processes at once on this, without a checkpoint; Redis ends, too.
+        // On SIGQUIT, all PostgreSQL processes exit immediately without a checkpoint. Redis also exits.
         signal(&child, Signal::QUIT)?;
         if tokio::time::timeout(Duration::from_secs(2), child.wait()).await.is_err() {
             child.kill().await?;
@@ -200,10 +202,10 @@ impl Server {
         Ok(())
     }
 
-    /// Stops it, or lets it go on, with its children.
+    /// Sends a signal to the server and its children, to pause or resume them.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub(crate) async fn signal(&self, number: Signal) -> anyhow::Result<()> {
         let child = self.child.lock().await;
         let child = child.as_ref().context("it does not run")?;
@@ -211,25 +213,25 @@ impl Server {
         let id = child.id().context("it has ended")?;
         let below = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
         for below in below.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?)) {
-            // One that has just ended needs no signal.
+            // A child that has just exited needs no signal.
             let _ = kill_process(below, number);
         }
         Ok(())
     }
 
-    /// Brings it back to work: resumed, started.
+    /// Resumes or restarts the server as needed.
     ///
     /// # Errors
-    /// As [`Server::start`].
+    /// Returns an error if the server does not start, as for [`Server::start`].
     pub(super) async fn mend(&self) -> anyhow::Result<()> {
-        // What does not run is started.
+        // The signal fails if the server is not running, in which case it is started below.
         let _ = self.signal(Signal::CONT).await;
         self.start().await
     }
 
-    /// Ends it for good.
+    /// Terminates the server at the end of the run.
     pub(super) async fn end(&self) {
-        // A stopped process would not hear; one that is gone need not.
+        // Resume first, because a paused process would not handle the signal. The process may have exited already.
         let _ = self.signal(Signal::CONT).await;
         let _ = self.kill().await;
     }

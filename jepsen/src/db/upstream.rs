@@ -1,4 +1,4 @@
-//! The scripted upstream as a process of its own: what it is told, and what it saw.
+//! Runs the scripted upstream as a separate process, sets its script, and collects the requests that it received.
 
 use super::process::Launch;
 use super::{Binaries, Home, READY_WITHIN};
@@ -12,19 +12,19 @@ use std::time::Duration;
 use tokio::process::Child;
 use tokio::sync::Mutex;
 
-/// The header by which a request is known at the upstream.
+/// The header that identifies a request's operation at the upstream.
 pub(crate) const OP_HEADER: &str = "x-jepsen-op";
 
-/// The header by which a request asks to fail, where its pool breaks.
+/// The header that makes the upstream fail a request, in pools that have `breaks` set.
 pub(crate) const FAILS_HEADER: &str = "x-jepsen-fails";
 
-/// Tokens of every prompt of the harness, by the gateway's count of one per byte.
+/// The number of tokens in every prompt that the harness sends. The gateway counts one token per byte.
 pub(crate) const PROMPT_TOKENS: u64 = 24;
 
 /// A running upstream.
 #[derive(Debug)]
 pub(crate) struct Upstream {
-    /// Where it listens.
+    /// The address on which the upstream listens.
     pub(crate) address: SocketAddr,
     http: reqwest::Client,
     child: Mutex<Option<Child>>,
@@ -33,7 +33,7 @@ pub(crate) struct Upstream {
     collecting: Mutex<()>,
 }
 
-/// A call as the upstream's control route tells it.
+/// A request as reported by the upstream's control route.
 #[derive(Debug, Deserialize)]
 struct Call {
     model: String,
@@ -48,10 +48,10 @@ struct Call {
 }
 
 impl Upstream {
-    /// Starts it and tells it what to do.
+    /// Starts the upstream and loads its script.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Returns an error if the upstream does not start.
     pub(super) async fn start(binaries: &Binaries, dir: &Path, home: &Home, pools: &[Pool]) -> anyhow::Result<Self> {
         let address = home.upstream();
         let file = dir.join("upstream.address");
@@ -80,18 +80,19 @@ impl Upstream {
         Ok(upstream)
     }
 
-    /// Has it answer every request properly.
+    /// Makes the upstream respond normally to every request.
     ///
     /// # Errors
-    /// When it does not take it.
+    /// Returns an error if the upstream rejects the script.
     pub(crate) async fn behave(&self) -> anyhow::Result<()> {
         self.script(&script(&self.pools, &[])).await
     }
 
-    /// Has it answer the next requests as these replies say, some times each, and properly again after that.
+    /// Makes the upstream send each of the given responses the specified number of times, and then respond normally
+    /// again.
     ///
     /// # Errors
-    /// When it does not take it.
+    /// Returns an error if the upstream rejects the script.
     pub(crate) async fn misbehave(&self, replies: &[(u64, Value)]) -> anyhow::Result<()> {
         self.script(&script(&self.pools, replies)).await
     }
@@ -102,10 +103,10 @@ impl Upstream {
         Ok(())
     }
 
-    /// Puts every call that has ended into the history; the upstream forgets them.
+    /// Moves all completed requests from the upstream into the history.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the upstream does not respond.
     pub(crate) async fn collect(&self, recorder: &Recorder) -> anyhow::Result<()> {
         let _collecting = self.collecting.lock().await;
         let reply = self.http.post(self.url("take")).send().await?.error_for_status()?;
@@ -116,18 +117,18 @@ impl Upstream {
         Ok(())
     }
 
-    /// How many calls have arrived.
+    /// Returns the number of requests that have arrived.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the upstream does not respond.
     pub(crate) async fn arrived(&self) -> anyhow::Result<u64> {
         self.count("requests").await
     }
 
-    /// How many calls are in flight.
+    /// Returns the number of requests in flight.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the upstream does not respond.
     pub(crate) async fn in_flight(&self) -> anyhow::Result<u64> {
         self.count("in_flight").await
     }
@@ -137,10 +138,10 @@ impl Upstream {
         stats[what].as_u64().with_context(|| format!("the upstream's stats have no {what}"))
     }
 
-    /// Ends it.
+    /// Kills the upstream.
     pub(super) async fn end(&self) {
         if let Some(mut child) = self.child.lock().await.take() {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = child.kill().await;
         }
     }
@@ -150,7 +151,7 @@ impl Upstream {
     }
 }
 
-/// Every pool answers in its own time, with the tokens that each request itself asks for.
+/// Builds the upstream's script. Each pool has its own response time, and each request specifies its own token count.
 fn script(pools: &[Pool], first: &[(u64, Value)]) -> Value {
     let rule = |pool: &Pool| {
         json!({"model": pool.name, "reply": {

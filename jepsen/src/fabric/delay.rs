@@ -1,5 +1,5 @@
-//! A slow link where the kernel has no netem: the node's packets take a way through user space, over two tap devices with
-//! a filter of vde2 between them that keeps each for a while.
+//! Simulates a slow link without the kernel's netem. The node's packets pass through user space over two tap devices,
+//! and a vde2 filter between the devices delays each packet.
 
 use super::namespaces::{PEERS, ip};
 use crate::db::{Launch, temporary_dir};
@@ -9,11 +9,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::process::Child;
 
-/// The far device of each delayed link is named so, with the node's number behind.
+/// The name prefix of the far device of a delayed link. The node's ID follows the prefix.
 const FAR: &str = "far";
 const LOOKS: u32 = 500;
 
-/// One node's slow link.
+/// The slow link of one node.
 #[derive(Debug)]
 pub(super) struct Delay {
     node: u64,
@@ -21,7 +21,7 @@ pub(super) struct Delay {
     filter: Child,
 }
 
-/// Why there can be none here, if so.
+/// Returns the reason why this machine cannot delay links, if any.
 pub(super) fn cannot() -> Option<String> {
     let has = |program: &str| {
         Command::new(program).arg("--help").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok()
@@ -29,10 +29,11 @@ pub(super) fn cannot() -> Option<String> {
     (!has("vde_switch") || !has("wirefilter")).then(|| "needs vde_switch and wirefilter".to_owned())
 }
 
-/// How many packets have come out of slow links so far; those that are over count no more.
+/// Returns the number of packets that have passed through the active slow links. Links that have been removed do not
+/// count.
 pub(super) fn delayed() -> anyhow::Result<u64> {
     let devices = std::fs::read_to_string("/proc/self/net/dev")?;
-    // Received packets are the second number behind the name.
+    // The number of received packets is the second value after the device name.
     let packets = devices.lines().filter_map(|line| {
         let (name, numbers) = line.trim().split_once(':')?;
         name.strip_prefix(FAR)?;
@@ -42,22 +43,23 @@ pub(super) fn delayed() -> anyhow::Result<u64> {
 }
 
 impl Delay {
-    /// Puts the way through user space between a node and the bridge of the peers.
+    /// Inserts the delaying link between a node and the peer bridge.
     ///
     /// # Errors
-    /// When a device cannot be made, or a program not be run.
+    /// Returns an error if a device cannot be created or a program cannot be started.
     pub(super) async fn begin(node: u64, ms: u64, jitter_ms: u64, dir: &Path) -> anyhow::Result<Self> {
-        // The path of a socket must be short.
+        // Socket paths must be short.
         let socket = temporary_dir().join(format!("slow{node}"));
         std::fs::create_dir_all(temporary_dir())?;
-        let (near, far) = (format!("near{node}"), format!("{FAR}{node}"));
+        let near = format!("near{node}");
+        let far = format!("{FAR}{node}");
         ip(&format!("tuntap add dev {near} mode tap"))?;
         ip(&format!("tuntap add dev {far} mode tap"))?;
         let launch = |program: &str, args: &[&str]| Launch {
             program: program.into(),
             args: args.iter().map(Into::into).collect(),
             log: dir.join("namespaces.log"),
-            // Both end when nobody can tell them more.
+            // Both programs exit when their standard input closes.
             keeps_stdin: true,
             ..Launch::default()
         };
@@ -81,10 +83,10 @@ impl Delay {
         Ok(Self { node, switch, filter })
     }
 
-    /// Puts the node back on the bridge.
+    /// Reconnects the node directly to the bridge.
     ///
     /// # Errors
-    /// When a device cannot be changed.
+    /// Returns an error if a device cannot be changed.
     pub(super) async fn end(mut self) -> anyhow::Result<()> {
         let node = self.node;
         ip(&format!("link set {PEERS}{node} master {PEERS}"))?;

@@ -53,7 +53,7 @@ impl ExternalLinks {
     /// Starts the proxies that the run needs.
     ///
     /// # Errors
-    /// When an address cannot be bound or no certificate can be generated.
+    /// Returns an error if an address cannot be bound or a certificate cannot be generated.
     pub(crate) fn open(setup: &Setup, home: &Home, dir: &Path) -> anyhow::Result<Self> {
         let ip = home.upstream().ip();
         let certificates = Certificates::generate(dir, ip)?;

@@ -1,5 +1,7 @@
-//! One TCP proxy for each directed link between peers, in the harness itself, so that no right beyond a user's is needed.
-//! What runs from a to b on any connection between the two can be held back alone.
+//! In-process TCP proxies, one for each directed link between peers, which need no special privileges.
+//!
+//! Traffic from one node to another can be blocked independently of the reverse direction, on every connection between
+//! the two nodes.
 
 use super::proxy::{Direction, Latency, Link, Route};
 use crate::db::Home;
@@ -9,14 +11,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The links of a group.
+/// The proxied links between the nodes of a cluster.
 #[derive(Debug)]
 pub(crate) struct Links {
     /// The folder of the nodes' certificates, if they use TLS.
     pub(super) certificates: Option<PathBuf>,
-    /// By who sends and who receives.
+    /// The traffic directions, keyed by sender and receiver.
     directions: BTreeMap<(u64, u64), Arc<Direction>>,
-    /// By who dials and who is dialled.
+    /// The proxies, keyed by the connecting node and the destination node.
     links: BTreeMap<(u64, u64), Link>,
 }
 
@@ -26,10 +28,10 @@ fn one_way(distance: Distance) -> Latency {
 }
 
 impl Links {
-    /// Opens a proxy for every node's way to each of its peers.
+    /// Opens a proxy from every node to each of its peers.
     ///
     /// # Errors
-    /// When an address cannot be bound.
+    /// Returns an error if an address cannot be bound.
     pub(super) fn open(
         nodes: u64,
         home: &Home,
@@ -48,12 +50,12 @@ impl Links {
         Ok(Self { certificates, directions, links })
     }
 
-    /// Where a node dials a peer.
+    /// Returns the address that a node uses to connect to a peer.
     pub(super) fn way(&self, from: u64, to: u64) -> Option<SocketAddr> {
         self.links.get(&(from, to)).map(|link| link.address)
     }
 
-    /// Holds back what these nodes send to those.
+    /// Blocks traffic from the nodes in `from` to the nodes in `to`.
     pub(super) fn cut(&self, from: &[u64], to: &[u64]) {
         for (pair, direction) in &self.directions {
             if from.contains(&pair.0) && to.contains(&pair.1) {
@@ -62,7 +64,7 @@ impl Links {
         }
     }
 
-    /// Has everything between a node and the others take so much longer.
+    /// Delays all traffic between a node and its peers by `ms` milliseconds.
     pub(super) fn slow(&self, node: u64, ms: u64) {
         for (pair, direction) in &self.directions {
             if pair.0 == node || pair.1 == node {
@@ -76,13 +78,13 @@ impl Links {
         self.directions.values().for_each(|direction| direction.raise(one_way(distance)));
     }
 
-    /// Lets everything through again, at the run's distance.
+    /// Unblocks all traffic and restores the run's distance.
     pub(super) fn mend(&self) {
         self.directions.values().for_each(|direction| direction.set_cut(false));
         self.raise(Distance::default());
     }
 
-    /// How many pieces or connections were held back or delayed so far.
+    /// Returns the number of chunks or connections that have been blocked or delayed.
     pub(super) fn held_back(&self) -> u64 {
         self.directions.values().map(|direction| direction.held_back()).sum()
     }

@@ -1,5 +1,7 @@
-//! How nodes are connected. As root: a network namespace for each, a bridge between them, and packets that nftables drops.
-//! Without root: one TCP proxy for each directed link between peers, in the harness itself. Links that leave the cluster are in
+//! The network between the nodes.
+//!
+//! As root, each node has a network namespace, a bridge connects the namespaces, and nftables drops packets. Without
+//! root, the harness runs one TCP proxy for each directed link between peers. Links that leave the cluster are in
 //! `external`.
 
 mod delay;
@@ -33,7 +35,7 @@ pub(crate) enum Choice {
     Proxies,
 }
 
-/// The links of a group.
+/// The network between the nodes of a cluster.
 #[derive(Debug)]
 pub(crate) enum Fabric {
     /// TCP proxies.
@@ -43,10 +45,10 @@ pub(crate) enum Fabric {
 }
 
 impl Fabric {
-    /// Connects so many nodes: by namespaces when the harness is in one of its own, else by proxies.
+    /// Connects the nodes with namespaces if the harness runs in its own namespace, and with proxies otherwise.
     ///
     /// # Errors
-    /// When an address cannot be bound, or a namespace not be made.
+    /// Returns an error if an address cannot be bound or a namespace cannot be created.
     pub(crate) async fn open(setup: &Setup, home: &Home, dir: &Path) -> anyhow::Result<Self> {
         if is_inside() {
             return Ok(Self::Namespaces(Namespaces::open(setup.nodes, home, dir).await?));
@@ -58,7 +60,8 @@ impl Fabric {
         Ok(Self::Proxies(Links::open(setup.nodes, home, setup.distances.nodes, certificates)?))
     }
 
-    /// Where a node dials a peer, if that is not where the group knows it.
+    /// Returns the address that a node uses to connect to a peer, if that differs from the peer's address in the
+    /// cluster.
     pub(crate) fn way(&self, from: u64, to: u64) -> Option<SocketAddr> {
         match self {
             Self::Proxies(links) => links.way(from, to),
@@ -66,7 +69,7 @@ impl Fabric {
         }
     }
 
-    /// What a node's program is started with to be in its place.
+    /// Returns the command prefix that runs a program in a node's network.
     pub(crate) fn inside(&self, node: u64) -> Vec<OsString> {
         match self {
             Self::Proxies(_) => Vec::new(),
@@ -74,24 +77,24 @@ impl Fabric {
         }
     }
 
-    /// Makes a certificate for a new member, where peers must show one.
+    /// Generates a certificate for a new member if peers use TLS.
     ///
     /// # Errors
-    /// When openssl does not.
+    /// Returns an error if openssl fails.
     pub(crate) fn certify(&self, member: u64) -> anyhow::Result<()> {
         self.certificates().map_or(Ok(()), |dir| namespaces::make_certificates(&dir, member))
     }
 
-    /// Puts a new certificate in the place of a member's; gives it.
+    /// Replaces a member's certificate and returns the new certificate.
     ///
     /// # Errors
-    /// When there are none here, or openssl makes none.
+    /// Returns an error if peers do not use certificates or openssl fails.
     pub(crate) fn renew_certificate(&self, member: u64) -> anyhow::Result<String> {
         let dir = self.certificates().context("nodes show no certificates here")?;
         namespaces::renew_certificate(&dir, member)
     }
 
-    /// The folder of the nodes' certificates, if peers use TLS.
+    /// Returns the folder of the nodes' certificates, if peers use TLS.
     pub(crate) fn certificates(&self) -> Option<PathBuf> {
         match self {
             Self::Proxies(links) => links.certificates.clone(),
@@ -99,10 +102,10 @@ impl Fabric {
         }
     }
 
-    /// Holds back what these nodes send to those.
+    /// Blocks traffic from the nodes in `from` to the nodes in `to`.
     ///
     /// # Errors
-    /// When a rule is not taken.
+    /// Returns an error if a rule cannot be added.
     pub(crate) fn cut(&self, from: &[u64], to: &[u64]) -> anyhow::Result<()> {
         match self {
             Self::Proxies(links) => links.cut(from, to),
@@ -111,10 +114,10 @@ impl Fabric {
         Ok(())
     }
 
-    /// Has everything between a node and its peers take so much longer.
+    /// Delays all traffic between a node and its peers by `ms` milliseconds.
     ///
     /// # Errors
-    /// Fails if this machine cannot add network delay.
+    /// Returns an error if this machine cannot add network delay.
     pub(crate) async fn slow(&self, node: u64, ms: u64) -> anyhow::Result<()> {
         match self {
             Self::Proxies(links) => links.slow(node, ms),
@@ -123,10 +126,10 @@ impl Fabric {
         Ok(())
     }
 
-    /// Raises the distance between all nodes to at least this. The default restores the run's distance.
+    /// Raises the distance between all nodes to at least `distance`. The default value restores the run's distance.
     ///
     /// # Errors
-    /// Fails if this machine cannot add network delay.
+    /// Returns an error if this machine cannot add network delay.
     pub(crate) async fn raise(&self, distance: Distance) -> anyhow::Result<()> {
         match self {
             Self::Proxies(links) => links.raise(distance),
@@ -135,15 +138,15 @@ impl Fabric {
         Ok(())
     }
 
-    /// Why there can be no delay here, if so.
+    /// Returns the reason why this machine cannot delay links, if any.
     pub(crate) fn cannot_slow() -> Option<String> {
         if is_inside() { delay::cannot() } else { None }
     }
 
-    /// Lets everything through again, at once.
+    /// Removes all partitions and injected delays.
     ///
     /// # Errors
-    /// When a rule is not taken back.
+    /// Returns an error if a rule cannot be removed.
     pub(crate) async fn mend(&self) -> anyhow::Result<()> {
         match self {
             Self::Proxies(links) => links.mend(),
@@ -152,10 +155,11 @@ impl Fabric {
         Ok(())
     }
 
-    /// How much was held back or delayed so far, over all links: a partition that nobody ran into struck nobody.
+    /// Returns the amount of traffic that has been blocked or delayed on all links. A partition that blocked no traffic
+    /// had no effect.
     ///
     /// # Errors
-    /// When the counters cannot be read.
+    /// Returns an error if the counters cannot be read.
     pub(crate) fn held_back(&self) -> anyhow::Result<u64> {
         match self {
             Self::Proxies(links) => Ok(links.held_back()),

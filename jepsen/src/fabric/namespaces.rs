@@ -1,8 +1,10 @@
-//! A network of the run's own: the harness in one network namespace, each node in another, two bridges between them (one for
-//! peers, one for clients, upstream and stores), and nftables, which drops the packets of who is cut off.
+//! A private network for a run, built from network namespaces.
 //!
-//! None of the namespaces has a name, and nothing is made outside of them. So the kernel takes all of it back with the last
-//! process, however that ends, and two runs cannot meet.
+//! The harness and each node have separate namespaces, which two bridges connect. One bridge is for peers, and the
+//! other is for clients, the upstream and the stores. Partitions are nftables rules that drop packets.
+//!
+//! The namespaces are unnamed, and nothing is created outside them. The kernel therefore removes everything when the
+//! last process exits for any reason, and concurrent runs cannot conflict.
 
 use super::delay::Delay;
 use crate::db::{Home, Launch};
@@ -19,25 +21,24 @@ use std::time::Duration;
 use tokio::process::Child;
 use tokio::sync::Mutex;
 
-/// Says to the harness that it has moved.
+/// The environment variable that indicates that the harness has entered its namespace.
 const INSIDE: &str = "TOKLIGENCE_JEPSEN_INSIDE";
 /// The bridge between peers.
 pub(super) const PEERS: &str = "peers";
 /// The bridge between nodes and everything else.
 const CLIENTS: &str = "clients";
-/// What the network needs of the machine, tried in a namespace that is gone at once.
+/// A command that tests the machine's support for the network. It runs in a temporary namespace.
 const TRIAL: &str = "ip link add b0 type bridge && ip link add v0 type veth peer name v1 && nft add table bridge t0";
 const CERTIFICATES: &str = include_str!("../../config/cluster/certificates.sh");
-/// A process needs a moment to be in its namespace.
+/// The maximum number of polls while waiting for a process to enter its namespace.
 const LOOKS: u32 = 500;
 
-/// Whether the harness is in a namespace of its own.
+/// Returns whether the harness runs in its own namespace.
 pub(crate) fn is_inside() -> bool {
     std::env::var_os(INSIDE).is_some()
 }
 
-/// Moves the harness into a namespace of its own: the program begins anew there, under the same process id. Returns only
-/// when that is impossible, with the reason.
+/// Re-executes the harness in a new namespace, under the same process ID. Returns only on failure, with the reason.
 pub(crate) fn enter() -> String {
     if let Some(reason) = cannot() {
         return reason;
@@ -84,21 +85,21 @@ pub(crate) struct Namespaces {
     /// The folder of the nodes' certificates.
     pub(super) certificates: PathBuf,
     dir: PathBuf,
-    /// By node, the process that keeps its namespace.
+    /// The process that keeps each node's namespace alive, keyed by node.
     keepers: BTreeMap<u64, (Child, u32)>,
     addresses: BTreeMap<u64, String>,
     delays: Mutex<Vec<Delay>>,
 }
 
 impl Namespaces {
-    /// Makes the bridges and a namespace for each node.
+    /// Creates the bridges and one namespace for each node.
     ///
     /// # Errors
-    /// When one of the tools refuses.
+    /// Returns an error if one of the tools fails.
     pub(super) async fn open(nodes: u64, home: &Home, dir: &Path) -> anyhow::Result<Self> {
         let certificates = dir.join("certificates");
         make_certificates(&certificates, nodes)?;
-        // What an earlier run of this process left in its namespace.
+        // An earlier run in this process may have left bridges in the namespace.
         for bridge in [PEERS, CLIENTS] {
             let _ = ip(&format!("link del {bridge}"));
             ip(&format!("link add {bridge} type bridge"))?;
@@ -149,7 +150,7 @@ impl Namespaces {
         Ok(())
     }
 
-    /// What a program is started with to be in a node's namespace.
+    /// Returns the command prefix that runs a program in a node's namespace.
     pub(super) fn inside(&self, node: u64) -> Vec<OsString> {
         let keeper = self.keepers.get(&node);
         keeper.map_or_else(Vec::new, |(_, id)| vec!["nsenter".into(), format!("--net=/proc/{id}/ns/net").into()])
@@ -162,7 +163,7 @@ impl Namespaces {
         run(Command::new(&command[0]).args(&command[1..]))
     }
 
-    /// Drops the packets that these nodes send to those.
+    /// Drops packets from the nodes in `from` to the nodes in `to`.
     pub(super) fn cut(&self, from: &[u64], to: &[u64]) -> anyhow::Result<()> {
         let mut rules = String::new();
         for (a, from) in self.addresses.iter().filter(|(node, _)| from.contains(node)) {
@@ -177,7 +178,7 @@ impl Namespaces {
         nft(&rules)
     }
 
-    /// Delays every packet between a node and its peers by so much, each way.
+    /// Delays every packet between a node and its peers by `ms` milliseconds in each direction.
     pub(super) async fn slow(&self, node: u64, ms: u64, jitter_ms: u64) -> anyhow::Result<()> {
         let delay = Delay::begin(node, ms, jitter_ms, &self.dir).await?;
         self.delays.lock().await.push(delay);
@@ -196,13 +197,13 @@ impl Namespaces {
         Ok(())
     }
 
-    /// Lets everything through again.
+    /// Removes all partitions and delays.
     pub(super) async fn mend(&self) -> anyhow::Result<()> {
         nft("flush chain bridge jepsen cuts")?;
         self.raise(Distance::default()).await
     }
 
-    /// How many packets were dropped or delayed so far.
+    /// Returns the number of packets that have been dropped or delayed.
     pub(super) fn held_back(&self) -> anyhow::Result<u64> {
         let listed = Command::new("nft").args(["list", "counters", "table", "bridge", "jepsen"]).output()?;
         ensure!(listed.status.success(), "nft lists no counters");
@@ -213,7 +214,7 @@ impl Namespaces {
         Ok(dropped.sum::<u64>() + super::delay::delayed()?)
     }
 
-    /// One counter for each direction of each pair, which stay when the rules go.
+    /// Creates a counter for each direction between each pair of nodes. The counters outlive the rules.
     fn make_counters(&self) -> anyhow::Result<()> {
         let mut rules = "add table bridge jepsen\ndelete table bridge jepsen\nadd table bridge jepsen\n\
             add chain bridge jepsen cuts { type filter hook forward priority 0; }\n"
@@ -228,19 +229,19 @@ impl Namespaces {
     }
 }
 
-/// Makes the certificates of so many members, as far as they are not there.
+/// Generates any missing certificates for the given number of members.
 pub(super) fn make_certificates(dir: &Path, nodes: u64) -> anyhow::Result<()> {
     run(Command::new("sh").args(["-c", CERTIFICATES, "certificates.sh"]).arg(dir).arg(nodes.to_string()))
 }
 
-/// Puts a new key and certificate in the place of a member's, each file whole at any moment; gives the certificate.
+/// Replaces a member's key and certificate, each atomically, and returns the new certificate.
 pub(super) fn renew_certificate(dir: &Path, member: u64) -> anyhow::Result<String> {
     let fresh = dir.join("fresh");
     std::fs::create_dir_all(&fresh)?;
     for name in ["ca.pem", "ca.key"] {
         std::fs::copy(dir.join(name), fresh.join(name))?;
     }
-    // Those that are there are not made.
+    // The script skips certificates that already exist.
     for other in 1..member {
         std::fs::write(fresh.join(format!("node-{other}.pem")), "-")?;
     }
@@ -254,12 +255,12 @@ pub(super) fn renew_certificate(dir: &Path, member: u64) -> anyhow::Result<Strin
     Ok(text)
 }
 
-/// Runs `ip` with these words.
+/// Runs `ip` with the given space-separated arguments.
 pub(super) fn ip(words: &str) -> anyhow::Result<()> {
     run(Command::new("ip").args(words.split(' ')))
 }
 
-/// Has nftables take these lines, all or none.
+/// Applies the given nftables commands atomically.
 fn nft(lines: &str) -> anyhow::Result<()> {
     let mut nft = Command::new("nft").args(["-f", "-"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     if let Some(mut stdin) = nft.stdin.take() {

@@ -1,7 +1,7 @@
 //! A TCP proxy for one link. It can delay each direction, cut it, and terminate TLS. A cut direction holds its bytes back as if
 //! packets were lost: nothing is closed or refused, so the peers have to detect the cut themselves.
 
-use crate::chance::Chance;
+use crate::rng::Chance;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -94,7 +94,7 @@ impl Direction {
 #[derive(Clone)]
 pub(super) struct Route {
     pub(super) target: SocketAddr,
-    /// From the side that connects to the target.
+    /// The direction from the connecting side to the target.
     pub(super) there: Arc<Direction>,
     pub(super) back: Arc<Direction>,
     /// Terminates TLS at the target's end, so that the handshake crosses the delay.
@@ -112,7 +112,7 @@ impl Link {
     /// Starts a proxy that listens at `address`.
     ///
     /// # Errors
-    /// When the address cannot be bound.
+    /// Returns an error if the address cannot be bound.
     pub(super) fn open(address: SocketAddr, route: Route) -> std::io::Result<Self> {
         let _runtime = RUNTIME.enter();
         let socket = TcpSocket::new_v4()?;
@@ -145,7 +145,7 @@ async fn connect(near: TcpStream, route: Route, seed: u64) {
     route.there.passes().await;
     // If the target is down, the incoming connection is closed.
     let Ok(far) = TcpStream::connect(route.target).await else { return };
-    // Without this, small messages wait; a failure only costs time.
+    // Nagle's algorithm would delay small messages. A failure here only adds latency.
     let _ = near.set_nodelay(true).and_then(|()| far.set_nodelay(true));
     let Some(acceptor) = &route.tls else { return relay(near, far, &route, seed).await };
     let (outer, inner) = tokio::io::duplex(CHUNK_BYTES);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_delayed_direction_pays_for_the_handshake_and_delivers_everything_in_order_before_the_close() {
+    async fn a_delayed_direction_delays_the_handshake_and_delivers_in_order_before_closing() {
         let back = Direction::new(Latency { fixed_us: 40_000, jitter_us: 20_000 });
         let (_link, mut near, mut far) = connected(&Arc::default(), &back).await;
         let sent: Vec<u8> = (0..200_000_u32).flat_map(u32::to_be_bytes).collect();

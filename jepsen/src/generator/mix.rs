@@ -1,30 +1,31 @@
-//! Chat completions of mixed models, priorities and sizes; now and then a client leaves before it has its answer.
+//! Generates chat completions with mixed models, priorities and sizes. Clients occasionally disconnect before the
+//! response completes.
 
 use super::{Generator, Step};
-use crate::chance::Chance;
 use crate::history::{Call, Chat};
+use crate::rng::Chance;
 
-/// What the mix is of.
+/// The parameters of a request mix.
 #[derive(Clone, Debug)]
 pub(crate) struct Mix {
-    /// Models, each as likely as the others.
+    /// The models, which are chosen with equal probability.
     pub(crate) models: Vec<String>,
-    /// The key.
+    /// The name of the API key.
     pub(crate) key: String,
-    /// Priorities, each as likely as the others.
+    /// The priorities, which are chosen with equal probability.
     pub(crate) priorities: Vec<u8>,
-    /// Cap on output tokens, from and to.
+    /// The range of the output token cap.
     pub(crate) max_tokens: (u64, u64),
-    /// Pause between two calls in milliseconds, from and to.
+    /// The range of the pause between requests, in milliseconds.
     pub(crate) pause_ms: (u64, u64),
-    /// One client in so many leaves before it has its answer.
+    /// The client disconnects early from one in this many requests.
     pub(crate) leaves_one_in: u64,
 }
 
 impl Generator for Mix {
     fn next(&mut self, chance: &mut Chance) -> Step {
         let max_tokens = chance.within(self.max_tokens.0, self.max_tokens.1);
-        // Half of them use what they reserve; the others much less, so that refunds are worth something.
+        // Half of the requests use their whole reservation. The rest use less, so that refunds matter.
         let output_tokens = if chance.one_in(2) { max_tokens } else { chance.within(1, max_tokens) };
         let chat = Chat {
             model: chance.pick(&self.models).cloned().unwrap_or_default(),

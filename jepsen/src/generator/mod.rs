@@ -1,42 +1,43 @@
-//! Generators: what a client does next, decided by the seed alone and never by what happened before.
+//! Generators, which decide each client's next operation from the seed alone, never from earlier outcomes.
 
-mod bound;
 mod mix;
+mod outages;
 mod purses;
 mod registers;
-mod revoking;
+mod revocation;
+mod sticky;
 mod waves;
-mod weather;
 
-pub(crate) use bound::Bound;
 pub(crate) use mix::Mix;
+pub(crate) use outages::Weather;
 pub(crate) use purses::Purses;
 pub(crate) use registers::Registers;
-pub(crate) use revoking::Revoking;
+pub(crate) use revocation::Revoking;
+pub(crate) use sticky::Bound;
 pub(crate) use waves::Waves;
-pub(crate) use weather::Weather;
 
-use crate::chance::Chance;
 use crate::history::Call;
+use crate::rng::Chance;
 use std::time::Duration;
 
 /// One step of a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
-    /// It thinks so long first.
+    /// The time to wait before the operation.
     pub(crate) pause: Duration,
-    /// And not before this much of the run is over.
+    /// The earliest time for the operation, measured from the start of the run.
     pub(crate) not_before: Option<Duration>,
-    /// Then it asks this.
+    /// The operation to perform.
     pub(crate) call: Call,
 }
 
-/// Decides a client's steps.
+/// A source of steps for one client.
 pub(crate) trait Generator: Send {
-    /// The next step.
+    /// Returns the client's next step.
     fn next(&mut self, chance: &mut Chance) -> Step;
 
-    /// The only node that it asks, from 1; `None`: one of chance each time.
+    /// Returns the ID of the only node that the client uses, starting at 1. `None` selects a random node for each
+    /// operation.
     fn node(&self) -> Option<u64> {
         None
     }

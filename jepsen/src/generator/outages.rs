@@ -1,14 +1,14 @@
-//! Calls of a target in changing weather: for a part of each round every call fails.
+//! Generates requests to a target with periodic outages. Every request fails during a part of each round.
 
 use super::{Generator, Step};
-use crate::chance::Chance;
 use crate::history::{Call, Chat};
+use crate::rng::Chance;
 use std::time::Duration;
 
 const ROUND_MS: u128 = 15_000;
 const STORM_MS: u128 = 9_000;
 
-/// One client.
+/// The generator for one client of the failing target.
 #[derive(Clone, Debug)]
 pub(crate) struct Weather {
     model: String,
@@ -17,7 +17,7 @@ pub(crate) struct Weather {
 }
 
 impl Weather {
-    /// A client of this pool, with this key.
+    /// Creates a generator for the given model and key.
     pub(crate) fn new(model: &str, key: &str) -> Self {
         Self { model: model.to_owned(), key: key.to_owned(), at: Duration::ZERO }
     }

@@ -1,15 +1,15 @@
-//! Takes from purses and puts back into them, all clients from the same one at the same time of the run.
+//! Generates requests that consume and refill purses (test quotas). At any time, all clients use the same purse.
 
 use super::{Generator, Step};
-use crate::chance::Chance;
 use crate::client::{PURSE, PURSE_OUTPUT_TOKENS, PURSE_TAKE};
 use crate::history::{Call, Chat};
+use crate::rng::Chance;
 use std::time::Duration;
 
-/// How long one purse is used.
+/// The time for which each purse is used.
 const TERM: Duration = Duration::from_secs(20);
 
-/// One client.
+/// The generator for one client of the purses.
 #[derive(Clone, Debug)]
 pub(crate) struct Purses {
     pool: String,
@@ -18,7 +18,7 @@ pub(crate) struct Purses {
 }
 
 impl Purses {
-    /// A client of these purses.
+    /// Creates a generator for the given pool and purses.
     pub(crate) fn new(pool: &str, names: &[String]) -> Self {
         Self { pool: pool.to_owned(), names: names.to_vec(), at: Duration::ZERO }
     }

@@ -1,19 +1,21 @@
-//! Reads, writes and compare-and-sets of admin registers. What is compared is what the client last read of the register:
-//! the version stands in its place until the client fills it in.
+//! Generates reads, writes and compare-and-sets of admin registers.
+//!
+//! A compare-and-set expects the value that the client last read. The generator emits placeholders for that value and
+//! its version, and the client fills them in.
 
 use super::{Generator, Step};
-use crate::chance::Chance;
 use crate::history::{Call, Register};
+use crate::rng::Chance;
 
-/// Above every value that is told apart by chance alone.
+/// The largest register value. The range is large enough that random values are distinct.
 const VALUE_MAX: u64 = 1_000_000_000;
 
-/// Which registers.
+/// The generator for one client of the admin registers.
 #[derive(Clone, Debug)]
 pub(crate) struct Registers {
-    /// The registers.
+    /// The registers to operate on.
     pub(crate) registers: Vec<Register>,
-    /// Pause between two calls in milliseconds, from and to.
+    /// The range of the pause between operations, in milliseconds.
     pub(crate) pause_ms: (u64, u64),
 }
 

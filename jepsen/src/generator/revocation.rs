@@ -1,13 +1,13 @@
-//! The lives of keys: made, used, revoked, used on; then the next key.
+//! Generates key lifecycles. Each key is created, used, revoked and used again before the next key is created.
 
 use super::{Generator, Step};
-use crate::chance::Chance;
 use crate::history::{Call, Chat};
+use crate::rng::Chance;
 
 const USES_BEFORE: u64 = 4;
 const USES_AFTER: u64 = 6;
 
-/// One client, which alone knows its keys.
+/// The generator for one client, whose keys no other client uses.
 #[derive(Clone, Debug)]
 pub(crate) struct Revoking {
     client: u64,
@@ -17,7 +17,7 @@ pub(crate) struct Revoking {
 }
 
 impl Revoking {
-    /// A client by its number.
+    /// Creates the generator for the client with the given number.
     pub(crate) fn new(client: u64, model: &str) -> Self {
         Self { client, model: model.to_owned(), key: 0, step: 0 }
     }

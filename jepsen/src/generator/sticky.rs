@@ -1,17 +1,20 @@
-//! Clients that ask one node alone, as those behind a balancer with fixed places do: a fault of one node leaves the load of the others
-//! as it was, and nobody who could ask elsewhere waits at a node that is stopped.
+//! Generates clients that use a single node, as clients behind a sticky load balancer do.
+//!
+//! A fault on one node then leaves the load on the other nodes unchanged, and clients of other nodes never wait on a
+//! paused node.
 
 use super::{Generator, Mix, Step};
-use crate::chance::Chance;
+use crate::rng::Chance;
 
-/// A client of one node.
+/// A client that is bound to one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Bound {
-    /// The node, from 1.
+    /// The node's ID, starting at 1.
     pub(crate) node: u64,
-    /// What it asks.
+    /// The requests that the client sends.
     pub(crate) mix: Mix,
-    /// It comes some time after the others, once: new connections cost a busy machine more than requests do.
+    /// The range of the client's one-time startup delay. Starts are staggered because new connections cost a busy
+    /// machine more than requests do.
     pub(crate) comes_ms: Option<(u64, u64)>,
 }
 

@@ -1,26 +1,26 @@
-//! Waves: calls that all clients make at the same times of the run, with rests between them.
+//! Generates waves of requests that all clients send at the same times, with idle periods in between.
 
 use super::{Generator, Step};
-use crate::chance::Chance;
 use crate::history::{Call, Chat};
+use crate::rng::Chance;
 use std::time::Duration;
 
-/// A client's part in the waves.
+/// The generator for one client that takes part in the waves.
 #[derive(Clone, Debug)]
 pub(crate) struct Waves {
-    /// What is asked.
+    /// The request to send.
     pub(crate) chat: Chat,
-    /// Calls in each wave.
+    /// The number of requests in each wave.
     pub(crate) calls: u64,
-    /// When waves begin, in milliseconds from the one before: from and to.
+    /// The range of the interval between the starts of consecutive waves, in milliseconds.
     pub(crate) gap_ms: (u64, u64),
-    /// How much later than the wave this client comes.
+    /// This client's delay after the start of each wave.
     pub(crate) late: Duration,
-    /// Decides the waves; the same for all clients that are to meet.
+    /// The random stream that schedules the waves. Clients with identical streams have the same waves.
     pub(crate) tide: Chance,
-    /// When the present wave began.
+    /// The start time of the current wave.
     pub(crate) at: Duration,
-    /// Calls that are made of it.
+    /// The number of requests sent in the current wave.
     pub(crate) made: u64,
 }
 

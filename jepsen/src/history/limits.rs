@@ -1,64 +1,67 @@
-//! Limits and the calls that count in them, of pools and of tenants alike: a checker need not know whose they are.
+//! A common view of pool and tenant limits and the requests that count toward them, so that checkers can treat both
+//! alike.
 
 use super::{Arrival, Call, Chat, FAIL_OPEN, Folded, Header, Pool};
 use serde::{Deserialize, Serialize};
 
-/// Limits of a key, or of a user or a team over all its keys; 0 is none.
+/// The limits of a key, or of a user or team across all its keys. A value of 0 means no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tenant {
-    /// `key`, `user` or `team`.
+    /// The tenant type: `key`, `user` or `team`.
     pub(crate) kind: String,
-    /// Its name.
+    /// The name of the tenant.
     pub(crate) name: String,
-    /// Names of the keys whose requests count in its limits. What its quotas have left is asked by the last one.
+    /// The names of the keys whose requests count toward the limits. The last key is used to query the remaining
+    /// quotas.
     pub(crate) keys: Vec<String>,
-    /// Tokens each second.
+    /// The rate limit in tokens per second.
     pub(crate) tokens_per_sec: u64,
-    /// Tokens saved up.
+    /// The burst capacity in tokens.
     pub(crate) burst_tokens: u64,
-    /// Requests each second.
+    /// The rate limit in requests per second.
     pub(crate) rps: u64,
-    /// Requests saved up.
+    /// The burst capacity in requests.
     pub(crate) burst_requests: u64,
-    /// Requests in flight.
+    /// The maximum number of concurrent requests.
     pub(crate) concurrent: u64,
-    /// Tokens of its day.
+    /// The daily token quota.
     pub(crate) tokens_per_day: u64,
-    /// Nano-USD of its day.
+    /// The daily budget in nano-USD.
     pub(crate) budget_per_day: u64,
-    /// Whether its clients never come near its limits: then it is told for how long they get no answer.
+    /// Whether the tenant's clients stay far below its limits. If so, the report shows their longest time without a
+    /// response.
     pub(crate) is_ample: bool,
-    /// Whether more is asked of it than it allows, all the time: then the share that is served is judged.
+    /// Whether demand always exceeds the limits. If so, the served share is judged.
     #[serde(default)]
     pub(crate) is_contended: bool,
 }
 
-/// A bucket: so many units each second, so many saved up.
+/// The rate and burst capacity of a token bucket.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bucket {
-    /// Units each second; 0: there is no such limit.
+    /// The refill rate in units per second, or 0 for no limit.
     pub(crate) per_sec: u64,
-    /// Units saved up.
+    /// The burst capacity in units.
     pub(crate) burst: u64,
 }
 
-/// Limits of somebody.
+/// The limits of a pool or a tenant.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits<'a> {
-    /// Whose.
+    /// The name of the pool or tenant.
     pub(crate) name: String,
-    /// Of tokens.
+    /// The rate limit on tokens.
     pub(crate) tokens: Bucket,
-    /// Of requests.
+    /// The rate limit on requests.
     pub(crate) requests: Bucket,
-    /// Requests in flight; 0 is no limit.
+    /// The maximum number of concurrent requests, or 0 for no limit.
     pub(crate) concurrent: u64,
-    /// Whether more is asked of them than they allow, all the time.
+    /// Whether demand always exceeds the limits.
     pub(crate) is_contended: bool,
     counted: Counted<'a>,
 }
 
-/// Which calls count.
+/// The selector for the requests that count toward a set of limits.
 #[derive(Clone, Copy, Debug)]
 enum Counted<'a> {
     Pool(&'a Pool),
@@ -66,7 +69,7 @@ enum Counted<'a> {
 }
 
 impl Tenant {
-    /// What the limits are of, for people.
+    /// Returns the tenant's display name.
     pub(crate) fn title(&self) -> String {
         format!("{} {}", self.kind, self.name)
     }
@@ -95,7 +98,7 @@ impl<'a> Limits<'a> {
         }
     }
 
-    /// Whether such a request counts in them.
+    /// Returns whether the chat request counts toward these limits.
     pub(crate) fn count_chat(&self, chat: &Chat) -> bool {
         match self.counted {
             Counted::Pool(pool) => chat.model == pool.name,
@@ -105,16 +108,16 @@ impl<'a> Limits<'a> {
 }
 
 impl Folded {
-    /// The limits of every pool and tenant.
+    /// Returns the limits of every pool and tenant.
     pub(crate) fn limits(&self) -> Vec<Limits<'_>> {
         let Header { pools, tenants, .. } = &self.header;
         pools.iter().map(Limits::of_pool).chain(tenants.iter().map(Limits::of_tenant)).collect()
     }
 
-    /// Whether a call that came at one moment and mattered until another one counts in these limits.
+    /// Returns whether an upstream request that was active during the given time span counts toward the limits.
     pub(crate) fn counts(&self, limits: &Limits<'_>, arrival: &Arrival, (from_us, to_us): (u64, u64)) -> bool {
         match limits.counted {
-            // Without a majority a pool in that mode has no limits.
+            // A `fail_open` pool has no limits without a majority.
             Counted::Pool(pool) => {
                 arrival.model == pool.name && (pool.mode != FAIL_OPEN || self.in_calm(from_us, to_us))
             }

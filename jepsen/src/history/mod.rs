@@ -1,335 +1,340 @@
-//! The history: every operation, fault and observation of a run, one JSON object per line, in the order in which the
-//! harness learned of it. Checkers see nothing else, so that a history can be checked again without its run.
+//! The history of a run: every operation, fault and observation, in the order in which the harness learned of them.
+//!
+//! The file has one JSON object per line. Checkers use only the history, so it can be checked again without repeating
+//! the run.
 
 mod distance;
-mod folded;
 mod limits;
 mod recovery;
+mod run_history;
 mod writer;
 
 pub(crate) use distance::{Distance, Distances};
-pub(crate) use folded::{DISTANCE, Fault, Folded, MEMBER, Op, Outcome, POWER_LOSS, PROMOTE, Quota, RECOVER, REPLACE};
 pub(crate) use limits::{Bucket, Limits, Tenant};
 pub(crate) use recovery::{Recovery, Returned};
+pub(crate) use run_history::{
+    DISTANCE, Fault, Folded, MEMBER, Op, Outcome, POWER_LOSS, PROMOTE, Quota, RECOVER, REPLACE,
+};
 pub(crate) use writer::Recorder;
 
 use serde::{Deserialize, Serialize};
 
-/// One line.
+/// One line of the history.
 ///
 /// Units: microseconds of the boot clock.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Event {
-    /// When it happened.
+    /// The time of the event.
     pub(crate) at_us: u64,
-    /// What happened.
+    /// The content of the event.
     #[serde(flatten)]
     pub(crate) what: What,
 }
 
-/// What a line tells.
+/// The content of a history event.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(crate) enum What {
-    /// The first line: what runs, under which limits.
+    /// The first event, which describes the run and its limits.
     Run(Header),
-    /// A client begins an operation.
+    /// A client starts an operation.
     Invoke {
-        /// Number of the operation, unique in the run.
+        /// The ID of the operation, which is unique within the run.
         op: u64,
-        /// The client.
+        /// The ID of the client.
         process: u64,
-        /// The node that it asks, from 1.
+        /// The ID of the node that receives the request, starting at 1.
         node: u64,
-        /// What it asks.
+        /// The request that the client sends.
         call: Call,
     },
-    /// The operation happened.
+    /// The operation took effect.
     Ok {
-        /// Number of the operation.
+        /// The ID of the operation.
         op: u64,
-        /// What came back.
+        /// The result of the operation.
         value: Value,
     },
-    /// The operation certainly did not happen.
+    /// The operation definitely did not take effect.
     Fail {
-        /// Number of the operation.
+        /// The ID of the operation.
         op: u64,
-        /// Why.
+        /// The reason for the failure.
         error: String,
     },
-    /// Whether the operation happened is unknown.
+    /// The outcome of the operation is unknown.
     Info {
-        /// Number of the operation.
+        /// The ID of the operation.
         op: u64,
-        /// What is known.
+        /// The reason why the outcome is unknown.
         error: String,
     },
-    /// A fault's begin, its strike or its end.
+    /// A fault entered a new phase.
     Fault {
-        /// Number of the fault, unique in the run.
+        /// The ID of the fault, which is unique within the run.
         fault: u64,
-        /// Which nemesis.
+        /// The name of the nemesis.
         nemesis: String,
-        /// How far it is.
+        /// The phase that the fault entered.
         phase: Phase,
-        /// The nodes that it is about.
+        /// The affected nodes.
         nodes: Vec<u64>,
-        /// What was done or seen.
+        /// A description of the action or observation.
         note: String,
     },
-    /// A request as the upstream saw it, from its arrival (`at_us`) to its end.
+    /// A request as the upstream recorded it, from its arrival (`at_us`) to its end.
     Arrival(Arrival),
-    /// A usage row, read after the run.
+    /// A usage record that was read after the run.
     Row(Row),
-    /// The longest time that the machine kept a 1 ms ticker of the harness waiting, since the line before.
+    /// The longest delay of the harness's 1 ms ticker since the previous stall event.
     Stall {
-        /// Beyond the millisecond.
+        /// The delay beyond the 1 ms interval.
         us: u64,
     },
-    /// What a node said of itself.
+    /// The state that a node reported.
     Node(NodeState),
-    /// What a quota is said to have left, after the run.
+    /// The remaining amount of a quota, as reported after the run.
     Quota {
-        /// Name of the key, or what else it is of.
+        /// The name of the key, user or team that has the quota.
         key: String,
-        /// Names of the keys whose rows count in it; empty: the one alone.
+        /// The names of the keys whose usage records count toward the quota. If the list is empty, only `key` counts.
         #[serde(default)]
         keys: Vec<String>,
-        /// Nano-USD for a token when it is a budget; 0: it is of tokens.
+        /// The price per token in nano-USD for a budget, or 0 for a token quota.
         #[serde(default)]
         price: u64,
-        /// What it allows in the window.
+        /// The amount that the quota allows in its window.
         limit: u64,
-        /// What is left; `None`: not even one more request's tokens.
+        /// The remaining amount, or `None` if it is too small for one request.
         left: Option<u64>,
     },
-    /// The group has lost its majority for good, and goes on as a new cluster from one survivor, which begins now.
+    /// The cluster has permanently lost its majority, and one survivor now starts a new cluster.
     Recovered {
-        /// The survivor has everything that was acknowledged before.
+        /// The time before which all acknowledged writes are known to be on the survivor.
         sure_us: u64,
-        /// The nodes that are gone.
+        /// The lost nodes.
         lost: Vec<u64>,
     },
-    /// A node of a cluster that is over came back with its old disk.
+    /// A node of a replaced cluster came back with its old disk.
     Returned {
-        /// Which.
+        /// The ID of the node.
         node: u64,
-        /// When it could be reached, and could reach others.
+        /// The time at which the node became reachable and could reach others.
         reached_us: u64,
-        /// When it had ended.
+        /// The time by which the node had exited.
         ended_us: u64,
     },
-    /// A node that was lost begins as a new member.
+    /// A lost node starts as a new member.
     Rejoined {
-        /// Which.
+        /// The ID of the node.
         node: u64,
     },
     /// A node did not come back after the last fault.
     Unmended {
-        /// Why.
+        /// The error that prevented the node from coming back.
         error: String,
-        /// Whether it ended by itself, rather than being slow.
+        /// Whether the node exited on its own, rather than being slow.
         ended: bool,
     },
     /// The run reached a new stage.
     Stage {
-        /// Its name.
+        /// The name of the stage.
         name: String,
     },
 }
 
-/// How far a fault is.
+/// The phase of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Phase {
-    /// It is about to strike.
+    /// The fault is about to be injected.
     Begin,
-    /// It was seen to strike.
+    /// The fault was observed to take effect.
     Struck,
-    /// It is over, its damage mended.
+    /// The fault is over and has been repaired.
     End,
-    /// It did not come to strike.
+    /// The fault failed to take effect.
     Missed,
-    /// It showed something that must not be.
+    /// The nemesis detected a violation.
     Broken,
 }
 
-/// What a run is made of.
+/// The configuration of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Header {
-    /// Decides workloads and schedule.
+    /// The seed that determines the workloads' operations and the fault schedule.
     pub(crate) seed: u64,
-    /// How many gateways.
+    /// The number of gateway nodes.
     pub(crate) nodes: u64,
-    /// How long clients and nemeses work, in seconds.
+    /// The time for which clients and nemeses run, in seconds.
     pub(crate) time_s: u64,
-    /// Names of the workloads.
+    /// The names of the workloads.
     pub(crate) workloads: Vec<String>,
-    /// The nemeses as they were asked for.
+    /// The nemesis list as given on the command line.
     pub(crate) nemesis: String,
-    /// Those of them that can work here.
+    /// The requested nemeses that can run in this environment.
     pub(crate) asked: Vec<String>,
-    /// How nodes are connected.
+    /// A description of the network between the nodes.
     pub(crate) fabric: String,
     /// The distances that apply for the whole run.
     #[serde(default)]
     pub(crate) distances: Distances,
-    /// Keys whose quotas are purses.
+    /// The keys whose quotas the purse checker verifies.
     #[serde(default)]
     pub(crate) purses: Vec<String>,
     /// The pools and their limits.
     pub(crate) pools: Vec<Pool>,
-    /// Keys, users and teams with limits.
+    /// The keys, users and teams that have limits.
     #[serde(default)]
     pub(crate) tenants: Vec<Tenant>,
-    /// Threads of a gateway that may each be stopped between its last look at the clock and the write.
+    /// The number of gateway worker threads. Each thread can be paused between its last clock read and the write.
     pub(crate) worker_threads: u64,
-    /// What this machine cannot do, and why.
+    /// The features that this machine does not support, each with the reason.
     pub(crate) skipped: Vec<(String, String)>,
 }
 
-/// The stage in which everything is mended, and each pool is asked once more.
+/// The name of the stage in which all faults are repaired and each pool receives a final request.
 pub(crate) const AFTERWARDS: &str = "afterwards";
 
-/// The mode in which a pool has no limits without a majority.
+/// The degraded mode in which a pool has no limits without a majority.
 pub(crate) const FAIL_OPEN: &str = "fail_open";
 
-/// A pool and its limits; 0 is none.
+/// A pool and its limits. A value of 0 means no limit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pool {
     /// The model's name.
     pub(crate) name: String,
-    /// Tokens each second.
+    /// The rate limit in tokens per second.
     pub(crate) tokens_per_sec: u64,
-    /// Tokens saved up.
+    /// The burst capacity in tokens.
     pub(crate) burst_tokens: u64,
-    /// Requests each second.
+    /// The rate limit in requests per second.
     pub(crate) rps: u64,
-    /// Requests saved up.
+    /// The burst capacity in requests.
     pub(crate) burst_requests: u64,
-    /// Requests in flight.
+    /// The maximum number of concurrent requests.
     pub(crate) concurrent: u64,
-    /// Time that the upstream takes for an answer, in milliseconds.
+    /// The upstream's response time in milliseconds.
     pub(crate) answer_ms: u64,
-    /// What nodes do without a majority; empty: what they do by default.
+    /// The degraded mode that nodes use without a majority. An empty string selects the default.
     #[serde(default)]
     pub(crate) mode: String,
-    /// Whether the upstream always says what it used, whatever it does to others.
+    /// Whether the upstream always reports correct usage for this pool, even while it misbehaves for other pools.
     #[serde(default)]
     pub(crate) honest: bool,
-    /// Whether calls fail that ask for it, so that its circuit opens.
+    /// Whether the upstream fails requests on demand, so that the pool's circuit breaker opens.
     #[serde(default)]
     pub(crate) breaks: bool,
-    /// Whether more is asked of it than it allows, all the time: then the share that is served is judged.
+    /// Whether demand always exceeds the limits. If so, the served share is judged.
     #[serde(default)]
     pub(crate) is_contended: bool,
-    /// Whether its queue is always full, so that priority order is judged.
+    /// Whether the pool's queue is always full. If so, priority order is judged.
     #[serde(default)]
     pub(crate) has_backlog: bool,
 }
 
-/// What a client asks.
+/// A request that a client sends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "snake_case")]
 pub(crate) enum Call {
     /// A chat completion.
     Chat(Chat),
-    /// Sets one limit of a pool that nobody uses: an admin register.
+    /// Writes an admin register, which is one limit of an otherwise unused pool.
     SetLimit {
-        /// Which.
+        /// The register to write.
         #[serde(flatten)]
         register: Register,
         /// The new limit.
         value: u64,
     },
-    /// Sets it if the pool's limits are still of a version.
+    /// Writes a register only if the pool's limits still have the given version.
     SwapLimit {
-        /// Which.
+        /// The register to write.
         #[serde(flatten)]
         register: Register,
-        /// What was read with the version.
+        /// The value that was read with the version.
         from: u64,
-        /// The version.
+        /// The expected version.
         version: u64,
         /// The new limit.
         value: u64,
     },
-    /// Reads it.
+    /// Reads a register.
     GetLimit {
-        /// Which.
+        /// The register to read.
         #[serde(flatten)]
         register: Register,
     },
-    /// Puts tokens back into a key's quota.
+    /// Refunds tokens to a key's quota.
     Refill {
-        /// Name of the key.
+        /// The name of the key.
         key: String,
-        /// How many.
+        /// The number of tokens to refund.
         tokens: u64,
     },
-    /// Makes a key.
+    /// Creates a key.
     CreateKey {
-        /// Its name.
+        /// The name of the key.
         key: String,
     },
-    /// Revokes it.
+    /// Revokes a key.
     RevokeKey {
-        /// Its name.
+        /// The name of the key.
         key: String,
     },
 }
 
-/// One limit of one pool. Others of the same pool are other registers: who sets one must not touch them.
+/// One limit of one pool. The pool's other limits are separate registers, which a write to this register must not
+/// change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Register {
-    /// The pool.
+    /// The name of the pool.
     pub(crate) pool: String,
-    /// The limit, as the admin route calls it.
+    /// The limit's field name in the admin API.
     pub(crate) field: String,
 }
 
-/// A chat completion.
+/// A chat completion request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Chat {
-    /// The pool.
+    /// The name of the pool to call.
     pub(crate) model: String,
-    /// Name of the key.
+    /// The name of the API key.
     pub(crate) key: String,
-    /// How urgent.
+    /// The priority of the request, where 0 is the most urgent.
     pub(crate) priority: u8,
     /// The cap on output tokens.
     pub(crate) max_tokens: u64,
-    /// What the upstream will really write.
+    /// The number of tokens that the upstream will actually generate.
     pub(crate) output_tokens: u64,
-    /// As an event stream.
+    /// Whether the response is streamed.
     pub(crate) stream: bool,
-    /// The client goes away after so long, in milliseconds.
+    /// The time after which the client disconnects, in milliseconds.
     #[serde(default)]
     pub(crate) leaves_ms: Option<u64>,
-    /// The upstream fails it.
+    /// Whether the upstream should fail the request.
     #[serde(default)]
     pub(crate) fails: bool,
 }
 
-/// What came back.
+/// The result of a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "f", rename_all = "snake_case")]
 pub(crate) enum Value {
-    /// The whole reply of a chat completion.
+    /// A complete chat completion response.
     Chat(Answer),
-    /// A register was set, a key made or revoked.
+    /// A register was written, or a key was created or revoked.
     Set,
-    /// A register was set.
+    /// A register was written, and the response included a version.
     Written {
-        /// The version of the pool's limits since, or a later one.
+        /// The version of the pool's limits after the write, or a later version.
         version: u64,
     },
-    /// A register was not set, since the pool's limits were of another version.
+    /// A register was not written, because the pool's limits had a different version.
     Unswapped,
-    /// What a register held.
+    /// The value that was read from a register.
     Limit {
-        /// The limit; 0 is none.
+        /// The limit, or 0 for no limit.
         value: u64,
         /// The version of the pool's limits.
         #[serde(default)]
@@ -337,80 +342,80 @@ pub(crate) enum Value {
     },
 }
 
-/// What the reply of a chat completion tells.
+/// The metadata from a chat completion response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Answer {
-    /// `x-request-id`.
+    /// The value of the `x-request-id` header.
     pub(crate) request_id: String,
-    /// Time in the queue.
+    /// The time that the request spent in the queue.
     pub(crate) wait_ms: u64,
-    /// When it was admitted, boot clock; 0 when the reply does not say.
+    /// The admission time on the boot clock, or 0 if the response does not include it.
     pub(crate) admitted_us: u64,
-    /// How the node serves without a majority, if it does.
+    /// The degraded mode in which the node served the request, if any.
     #[serde(default)]
     pub(crate) degraded: Option<String>,
 }
 
-/// A request as the upstream saw it.
+/// A request as the upstream recorded it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Arrival {
-    /// Number of the client's operation; `None` when the request carried none.
+    /// The ID of the client's operation, or `None` if the request did not include one.
     pub(crate) op: Option<u64>,
-    /// The model.
+    /// The requested model.
     pub(crate) model: String,
-    /// When it was over.
+    /// The time at which the request ended.
     pub(crate) ended_us: Option<u64>,
-    /// Whether the gateway closed before the end.
+    /// Whether the gateway closed the connection before the response was complete.
     pub(crate) closed_early: bool,
-    /// The status that was sent.
+    /// The HTTP status of the response.
     pub(crate) status: u16,
-    /// Prompt tokens that were reported.
+    /// The input tokens that the upstream reported.
     pub(crate) prompt_tokens: Option<u64>,
-    /// Output tokens that were reported.
+    /// The output tokens that the upstream reported.
     pub(crate) completion_tokens: Option<u64>,
-    /// Output tokens that were really written.
+    /// The output tokens that the upstream actually sent.
     pub(crate) emitted_tokens: u64,
 }
 
-/// A usage row.
+/// A usage record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Row {
-    /// Id of the request, with `.1` and so on for its later calls.
+    /// The request ID, with a suffix such as `.1` for later attempts.
     pub(crate) request_id: String,
-    /// `ok`, `cut` or `lost`.
+    /// The status of the attempt: `ok`, `cut` or `lost`.
     pub(crate) status: String,
-    /// The pool.
+    /// The name of the pool.
     pub(crate) pool: String,
-    /// Id of the key.
+    /// The ID of the API key.
     #[serde(default)]
     pub(crate) key_id: String,
-    /// Tokens of the prompt.
+    /// The number of input tokens.
     pub(crate) prompt_tokens: u64,
-    /// Tokens of the answer.
+    /// The number of output tokens.
     pub(crate) completion_tokens: u64,
-    /// Tokens charged.
+    /// The number of tokens that were charged.
     pub(crate) charged_tokens: u64,
 }
 
-/// What a node said of itself.
+/// The state that a node reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeState {
-    /// Its id.
+    /// The ID of the node.
     pub(crate) node: u64,
-    /// Whether this is the look after everything came to rest.
+    /// Whether this is the final state, taken after the cluster became idle.
     #[serde(rename = "final")]
     pub(crate) is_final: bool,
-    /// The leader it knows.
+    /// The leader that the node knows of.
     pub(crate) leader: Option<u64>,
-    /// Its term.
+    /// The node's Raft term.
     pub(crate) term: u64,
-    /// How far its ledger is.
+    /// The last log index that the node has applied to its ledger.
     pub(crate) applied_index: u64,
-    /// Where in the log the digest was taken.
+    /// The log index at which the digest was computed.
     #[serde(default)]
     pub(crate) digest_index: u64,
-    /// Its ledger's digest at `digest_index`.
+    /// The digest of the node's ledger at `digest_index`.
     pub(crate) digest: Option<String>,
-    /// What is still taken or waiting, by metric; empty: nothing.
+    /// The metric lines that show reserved capacity or waiting requests. The list is empty if the node is idle.
     pub(crate) outstanding: Vec<String>,
 }

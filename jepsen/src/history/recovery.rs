@@ -1,45 +1,49 @@
-//! What each cluster of a run can know. After the loss of a majority one survivor goes on as a new cluster: what the lost nodes
-//! acknowledged in their last moments it may never have got. And lost nodes that come back are the old cluster, until they hear that it is
-//! over: they admit once more what the old limits leave. So there are several histories, and in each one every promise holds.
+//! Splits a run's history into the parts that each of its clusters can know.
+//!
+//! After the loss of a majority, one survivor continues as a new cluster. The survivor may never have received what the
+//! lost nodes acknowledged in their last moments. Lost nodes that come back act as the old cluster until they learn
+//! that it was replaced, so they can admit the capacity left under the old limits a second time. Such a run has several
+//! histories, and every guarantee must be met within each of them.
 
 use super::{Arrival, Call, Folded, Op, Outcome};
 use std::collections::BTreeMap;
 
-/// A loss of a majority, after which one survivor went on.
+/// A recovery from the loss of a majority, in which one survivor continued as a new cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Recovery {
-    /// When the new cluster began.
+    /// The time at which the new cluster started.
     pub(crate) at_us: u64,
-    /// The survivor has everything that was acknowledged before.
+    /// The time before which all acknowledged writes are known to be on the survivor.
     pub(crate) sure_us: u64,
-    /// The nodes that were lost, and when each began as a member of the new cluster.
+    /// The lost nodes, each with the time at which it started as a member of the new cluster.
     pub(crate) lost: BTreeMap<u64, u64>,
 }
 
-/// A node of a cluster that was over, which came back.
+/// A node that came back after its cluster had been replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Returned {
-    /// Which.
+    /// The ID of the node.
     pub(crate) node: u64,
-    /// When it could be reached, and could reach others.
+    /// The time at which the node became reachable and could reach others.
     pub(crate) reached_us: u64,
-    /// When it had ended.
+    /// The time by which the node had exited.
     pub(crate) ended_us: u64,
 }
 
-/// What something is to one of the clusters.
+/// The visibility of an event to one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
-    /// The cluster knows it.
+    /// The cluster knows of the event.
     Known,
-    /// It happened in the last moments before a recovery: the cluster may have lost it.
+    /// The event happened just before a recovery, so the cluster may have lost it.
     Unsure,
-    /// Another cluster's.
+    /// The event belongs to another cluster.
     Foreign,
 }
 
 impl Folded {
-    /// The history as each cluster of the run can know it, the last one being that which lives; without a recovery there is one.
+    /// Returns the history of each cluster of the run, ending with the surviving cluster. A run without a recovery has
+    /// one cluster.
     pub(crate) fn clusters(&self) -> Vec<Self> {
         (0..=self.recoveries.len()).map(|cluster| self.of_cluster(cluster)).collect()
     }
@@ -48,7 +52,7 @@ impl Folded {
         let part = |node, at_us| self.part(cluster, node, at_us);
         let ops = self.ops.iter().filter_map(|op| match part(op.node, op.invoked_us) {
             Part::Foreign => None,
-            // One that began before may have ended in the last moments.
+            // An operation that started earlier may have ended just before the recovery.
             Part::Known if part(op.node, op.ended_us.unwrap_or(u64::MAX)) != Part::Unsure => Some(op.clone()),
             Part::Known | Part::Unsure => Some(doubted(op)),
         });
@@ -69,9 +73,9 @@ impl Folded {
         }
     }
 
-    /// What a node did at a moment, to a cluster.
+    /// Returns the visibility to a cluster of what a node did at the given time.
     fn part(&self, cluster: usize, node: u64, at_us: u64) -> Part {
-        // The cluster that was there then, and the one that the node belonged to.
+        // `then` is the newest cluster at that time, and `own` is the cluster that the node belonged to.
         let then = self.recoveries.iter().take_while(|recovery| recovery.at_us <= at_us).count();
         let is_old = |recovery: &Recovery| recovery.lost.get(&node).is_some_and(|until_us| at_us < *until_us);
         let own = if self.recoveries[..then].last().is_some_and(is_old) { then - 1 } else { then };
@@ -84,7 +88,8 @@ impl Folded {
     }
 }
 
-/// The operation, of which a cluster may know or not. What it told then says nothing now.
+/// Returns a copy of an operation that a cluster may have lost. The original result is discarded, because it no longer
+/// proves anything.
 fn doubted(op: &Op) -> Op {
     let lost = "lost with a majority".to_owned();
     let outcome = match (&op.call, &op.outcome) {
@@ -99,7 +104,8 @@ mod tests {
     use super::*;
     use crate::history::{Chat, Value};
 
-    /// Nodes 1 and 2 are lost at 100, 3 goes on at 200; 1 is a new member at 300, 2 at 400.
+    /// Builds a history in which nodes 1 and 2 are lost at 100 and node 3 recovers at 200. Nodes 1 and 2 rejoin as new
+    /// members at 300 and 400.
     fn history(ops: &[(u64, u64, u64)]) -> Folded {
         let op = |(id, &(node, invoked_us, ended_us)): (usize, &(u64, u64, u64))| Op {
             id: id as u64,
@@ -116,7 +122,7 @@ mod tests {
         Folded { ops, arrivals, recoveries: vec![recovery], ..Folded::default() }
     }
 
-    /// By cluster the operations that it knows, and those that it may have lost.
+    /// Returns, for each cluster, the operations that it knows of and the operations that it may have lost.
     fn known(ops: &[(u64, u64, u64)]) -> Vec<(Vec<u64>, Vec<u64>)> {
         let ids = |cluster: &Folded, sure: bool| {
             let ops = cluster.ops.iter().filter(|op| matches!(op.outcome, Outcome::Ok(_)) == sure);
@@ -126,16 +132,16 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_last_may_be_lost_to_the_new_cluster_alone() {
+    fn only_the_new_cluster_may_lose_the_last_acknowledged_writes() {
         let ops = [(1, 10, 20), (2, 80, 95), (3, 92, 96), (3, 210, 220)];
         assert_eq!(known(&ops), [(vec![0, 1, 2], vec![]), (vec![0, 3], vec![1, 2])]);
-        // What arrived last the new cluster may not have counted; before, it has.
+        // The new cluster has counted the earlier arrivals, but may have missed the last ones before the loss.
         let arrived: Vec<usize> = history(&ops).clusters().iter().map(|cluster| cluster.arrivals.len()).collect();
         assert_eq!(arrived, [3, 3]);
     }
 
     #[test]
-    fn a_lost_node_is_the_old_cluster_until_it_is_a_new_member() {
+    fn a_lost_node_belongs_to_the_old_cluster_until_it_rejoins() {
         let ops = [(1, 250, 260), (1, 310, 320), (2, 310, 320), (2, 410, 420)];
         assert_eq!(known(&ops), [(vec![0, 2], vec![]), (vec![1, 3], vec![])]);
     }

@@ -1,4 +1,4 @@
-//! The history put together for checkers: each operation with its end, each fault with its phases.
+//! The history in the form that checkers use, with each operation joined to its outcome and each fault to its phases.
 
 use super::{Arrival, Call, Event, Header, NodeState, Phase, Recovery, Returned, Row, Value, What};
 use anyhow::Context;
@@ -6,128 +6,128 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-/// The nemesis after which the end of a journal may be gone.
+/// The name of the nemesis that can lose the end of a usage journal.
 pub(crate) const POWER_LOSS: &str = "power-loss";
 
-/// The nemesis that delays every link.
+/// The name of the nemesis that delays every link.
 pub(crate) const DISTANCE: &str = "distance";
 
-/// The nemesis that takes a node with its journal.
+/// The name of the nemesis that destroys a node and its journal.
 pub(crate) const REPLACE: &str = "replace";
 
-/// The nemesis that takes a majority for good, with its journals.
+/// The name of the nemesis that permanently destroys a majority of the nodes and their journals.
 pub(crate) const RECOVER: &str = "recover";
 
-/// Nemeses under which a journal takes no more records.
+/// The names of the nemeses under which a journal accepts no more records.
 const DISK_FAILS: [&str; 2] = ["disk-full", "sync-fails"];
 
-/// A fault is over this long after it was mended: a lease and an election.
+/// The time for which a fault can have effects after it is repaired. This covers one lease and one election.
 const AFTERMATH_US: u64 = 3_000_000;
 
-/// A client on a busy machine reads so much later what a process had sent before it was killed.
+/// The maximum delay with which a client on a busy machine reads data that a process sent before it was killed.
 const READ_US: u64 = 500_000;
 
-/// Longer than a journal waits for its sync, on a machine that is busy.
+/// An upper bound on the time until a journal is synced on a busy machine.
 const JOURNAL_US: u64 = 2_000_000;
 
-/// The nemeses that have a node end in good order, and take its disk then.
+/// The name of a nemesis that shuts a node down gracefully and then deletes its data. `PROMOTE` does the same.
 pub(crate) const MEMBER: &str = "member";
 pub(crate) const PROMOTE: &str = "promote";
 
-/// How the names of nemeses begin that are about the database.
+/// The name prefix of the nemeses that target the database.
 const POSTGRES: &str = "postgres";
 
-/// Longer than a row waits in a journal until the database has it, also when that was down.
+/// An upper bound on the time until a journaled usage record reaches the database, even after a database outage.
 const SHIPPED_US: u64 = 15_000_000;
 
-/// How an operation ended.
+/// The outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It happened.
+    /// The operation took effect.
     Ok(Value),
-    /// It certainly did not happen.
+    /// The operation definitely did not take effect.
     Fail(String),
-    /// Nobody knows.
+    /// The operation may or may not have taken effect.
     Unknown(String),
 }
 
-/// An operation from its begin to its end.
+/// A client operation with its timing and outcome.
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
-    /// Its number.
+    /// The ID of the operation.
     pub(crate) id: u64,
-    /// The node that was asked.
+    /// The node that received the request.
     pub(crate) node: u64,
-    /// What was asked.
+    /// The request that the client sent.
     pub(crate) call: Call,
-    /// When it began.
+    /// The time at which the operation started.
     pub(crate) invoked_us: u64,
-    /// When it ended; `None`: it never did.
+    /// The time at which the operation ended, or `None` if it never ended.
     pub(crate) ended_us: Option<u64>,
-    /// How it ended.
+    /// The outcome of the operation.
     pub(crate) outcome: Outcome,
 }
 
-/// A fault from its begin to its end.
+/// An injected fault with its timing and observations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fault {
-    /// Which nemesis.
+    /// The name of the nemesis that injected the fault.
     pub(crate) nemesis: String,
-    /// The nodes that it struck.
+    /// The affected nodes.
     pub(crate) nodes: Vec<u64>,
-    /// When it began.
+    /// The time at which the fault started.
     pub(crate) from_us: u64,
-    /// When it was seen to strike.
+    /// The time at which the fault was observed to take effect.
     pub(crate) struck_us: Option<u64>,
-    /// When it was mended.
+    /// The time at which the fault was repaired.
     pub(crate) to_us: Option<u64>,
-    /// What was done and seen.
+    /// The nemesis's notes on its actions and observations.
     pub(crate) notes: Vec<String>,
-    /// What it showed that must not be.
+    /// The violation that the nemesis detected, if any.
     pub(crate) broken: Option<String>,
 }
 
-/// A quota after the run.
+/// The state of a quota or budget after the run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Quota {
-    /// Name of the key, or what else it is of.
+    /// The name of the key, user or team that has the quota.
     pub(crate) key: String,
-    /// Names of the keys whose rows count in it.
+    /// The names of the keys whose usage records count toward the quota.
     pub(crate) keys: Vec<String>,
-    /// Nano-USD for a token when it is a budget; 0: it is of tokens.
+    /// The price per token in nano-USD for a budget, or 0 for a token quota.
     pub(crate) price: u64,
-    /// What it allows.
+    /// The amount that the quota allows.
     pub(crate) limit: u64,
-    /// What is left; `None`: less than one request takes.
+    /// The remaining amount, or `None` if it is too small for one request.
     pub(crate) left: Option<u64>,
 }
 
-/// Everything that checkers may look at.
+/// All the data that checkers can use.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Folded {
-    /// What ran.
+    /// The configuration of the run.
     pub(crate) header: Header,
-    /// Operations in order of their begin.
+    /// The operations, in order of start time.
     pub(crate) ops: Vec<Op>,
-    /// Requests at the upstream with the time of their arrival, in order.
+    /// The requests that reached the upstream with their arrival times, in order.
     pub(crate) arrivals: Vec<(u64, Arrival)>,
-    /// Usage rows.
+    /// The usage records.
     pub(crate) rows: Vec<Row>,
-    /// Faults in order of their begin.
+    /// The faults, in order of start time.
     pub(crate) faults: Vec<Fault>,
-    /// What nodes said of themselves, with the time.
+    /// The states that the nodes reported, with timestamps.
     pub(crate) states: Vec<(u64, NodeState)>,
-    /// Quotas after the run.
+    /// The quotas after the run.
     pub(crate) quotas: Vec<Quota>,
-    /// Losses of a majority, after which one survivor went on, in order.
+    /// The recoveries from the loss of a majority, in order.
     pub(crate) recoveries: Vec<Recovery>,
-    /// Nodes of clusters that were over, which came back.
+    /// The nodes that came back after their cluster had been replaced.
     pub(crate) returned: Vec<Returned>,
-    /// The largest stall of the machine.
+    /// The machine's longest stall.
     pub(crate) stall_us: u64,
-    /// A node that did not come back: why, and whether it ended by itself.
+    /// The error of a node that did not come back after the faults, and whether the node exited on its own.
     pub(crate) unmended: Option<(String, bool)>,
-    /// Stages with the time at which they began.
+    /// The stages of the run with their start times.
     pub(crate) stages: Vec<(u64, String)>,
 }
 
@@ -135,7 +135,7 @@ impl Folded {
     /// Reads a history file.
     ///
     /// # Errors
-    /// When it cannot be read, or a line is none of a history.
+    /// Returns an error if the file cannot be read or a line is not a valid event.
     pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
         let line = |(number, line): (usize, &str)| -> anyhow::Result<Event> {
@@ -145,7 +145,7 @@ impl Folded {
         Ok(Self::of(&events))
     }
 
-    /// Puts events together.
+    /// Builds the history from a list of events.
     pub(crate) fn of(events: &[Event]) -> Self {
         let mut folded = Self::default();
         let mut ops: BTreeMap<u64, Op> = BTreeMap::new();
@@ -211,17 +211,17 @@ impl Folded {
         folded
     }
 
-    /// The number of an operation to the operation.
+    /// Returns the operation with the given ID.
     pub(crate) fn op(&self, id: u64) -> Option<&Op> {
         self.ops.binary_search_by_key(&id, |op| op.id).ok().map(|place| &self.ops[place])
     }
 
-    /// When clients began to work.
+    /// Returns the time at which the first client operation started.
     pub(crate) fn began_us(&self) -> u64 {
         self.ops.first().map_or(0, |op| op.invoked_us)
     }
 
-    /// Whether no fault was at work between two moments, nor shortly before.
+    /// Returns whether no fault was active between two times or shortly before.
     pub(crate) fn in_calm(&self, from_us: u64, to_us: u64) -> bool {
         let touches = |fault: &Fault| {
             let over_us = fault.to_us.map_or(u64::MAX, |to_us| to_us + AFTERMATH_US);
@@ -230,19 +230,19 @@ impl Folded {
         !self.faults.iter().any(touches)
     }
 
-    /// Whether a fault was about this node at some time between two moments.
+    /// Returns whether a fault affected the node at any point between two times.
     pub(crate) fn had_fault(&self, node: u64, from_us: u64, to_us: u64) -> bool {
         let of_node = self.faults.iter().filter(|fault| fault.nodes.contains(&node));
         of_node.into_iter().any(|fault| fault.from_us <= to_us && fault.to_us.is_none_or(|over_us| from_us <= over_us))
     }
 
-    /// When nodes lost their power, or their disks, so soon after an answer that its row may be gone with it: of which node, from
-    /// when, until when.
+    /// Returns the nodes and time spans for which a response may lack its usage record, because the node lost its power
+    /// or disk soon afterward.
     pub(crate) fn lost_rows(&self) -> Vec<(u64, RangeInclusive<u64>)> {
         let spans = self.faults.iter().filter_map(|fault| {
             let lag_us = self.takes_rows(fault)?;
             let until_us = match fault.nemesis.as_str() {
-                // Nodes that come back after a recovery may answer, too, before they end.
+                // Nodes that come back after a recovery may also respond to requests before they exit.
                 MEMBER | PROMOTE | RECOVER => fault.to_us,
                 _ => fault.struck_us.map(|at_us| at_us + READ_US),
             };
@@ -252,7 +252,8 @@ impl Folded {
         spans.flatten().collect()
     }
 
-    /// Of how long before a fault rows may be gone with it.
+    /// Returns the length of the period before a fault whose usage records the fault can destroy, or `None` if it
+    /// destroys none.
     fn takes_rows(&self, fault: &Fault) -> Option<u64> {
         if fault.nemesis == POWER_LOSS {
             return Some(JOURNAL_US);
@@ -263,7 +264,7 @@ impl Folded {
         }
         let from_us = self.unshipped_since_us(fault);
         let to_us = fault.to_us.unwrap_or(u64::MAX);
-        // Who ends in good order ships its rows first, if there is a database.
+        // A node that shuts down gracefully first ships its usage records, if the database is available.
         let no_database = || {
             let databases = self.faults.iter().filter(|other| other.nemesis.starts_with(POSTGRES));
             databases.into_iter().any(|other| other.from_us <= to_us && other.to_us.is_none_or(|over| from_us <= over))
@@ -271,8 +272,8 @@ impl Folded {
         (!ends_well || no_database()).then(|| fault.from_us - from_us)
     }
 
-    /// Since when a fault's node may have rows that the database lacks. While the node had another fault it may have been down,
-    /// so that such a time does not count.
+    /// Returns the earliest time from which the fault's nodes may have usage records that are not in the database. Time
+    /// under other faults does not count, because the node may have been down.
     fn unshipped_since_us(&self, fault: &Fault) -> u64 {
         let is_before = |other: &&Fault| other.from_us < fault.from_us;
         let of_node = |other: &&Fault| other.nodes.iter().any(|node| fault.nodes.contains(node));
@@ -283,7 +284,7 @@ impl Folded {
         })
     }
 
-    /// Whether the node's disk took no records at that moment, or soon after.
+    /// Returns whether the node's disk rejected records at the given time or shortly afterward.
     pub(crate) fn disk_failed(&self, node: u64, at_us: u64) -> bool {
         let of_node = |fault: &&Fault| DISK_FAILS.contains(&fault.nemesis.as_str()) && fault.nodes.contains(&node);
         self.faults
@@ -292,12 +293,12 @@ impl Folded {
             .any(|fault| fault.from_us <= at_us + JOURNAL_US && fault.to_us.is_none_or(|to_us| at_us <= to_us))
     }
 
-    /// Whether some node's journal may not hold all that its ledger has charged, or the other way round.
+    /// Returns whether any node's journal may differ from what the ledger has charged, in either direction.
     pub(crate) fn journals_failed(&self) -> bool {
         !self.lost_rows().is_empty() || self.faults.iter().any(|fault| DISK_FAILS.contains(&fault.nemesis.as_str()))
     }
 
-    /// When a stage began.
+    /// Returns the start time of a stage.
     pub(crate) fn stage_us(&self, name: &str) -> Option<u64> {
         self.stages.iter().find(|(_, stage)| stage == name).map(|(at_us, _)| *at_us)
     }
@@ -321,7 +322,7 @@ impl Fault {
 }
 
 impl Op {
-    /// The reply of a chat completion that came whole.
+    /// Returns the response if the operation is a chat completion that was received completely.
     pub(crate) fn answer(&self) -> Option<&super::Answer> {
         match &self.outcome {
             Outcome::Ok(Value::Chat(answer)) => Some(answer),
@@ -331,12 +332,13 @@ impl Op {
 }
 
 impl Arrival {
-    /// Whether the upstream said what it used.
+    /// Returns whether the upstream reported token usage.
     pub(crate) fn tells_usage(&self) -> bool {
         self.prompt_tokens.is_some() && self.completion_tokens.is_some()
     }
 
-    /// Tokens that the upstream used for it: as reported, else what it had read and written.
+    /// Returns the tokens that the upstream used for the request. Without reported usage, counts the prompt and the
+    /// emitted tokens.
     pub(crate) fn tokens(&self, prompt_tokens: u64) -> u64 {
         if self.status >= 400 {
             return 0;

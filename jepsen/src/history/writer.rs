@@ -1,4 +1,4 @@
-//! Writes the history as it grows, and keeps it for the checkers.
+//! Writes the history to a file during the run, and keeps a copy in memory for the checkers.
 
 use super::{Call, Event, Folded, Outcome, Phase, What};
 use crate::clock;
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Where every part of the harness tells what it does and sees.
+/// The shared log in which all parts of the harness record their actions and observations.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     book: Mutex<Book>,
@@ -21,27 +21,27 @@ pub(crate) struct Recorder {
 struct Book {
     file: BufWriter<File>,
     events: Vec<Event>,
-    /// The first write that failed: from then on the history is not whole.
+    /// The first write error, after which the history is incomplete.
     broken: Option<std::io::Error>,
 }
 
 impl Recorder {
-    /// Begins a history in a new file.
+    /// Starts a history in a new file.
     ///
     /// # Errors
-    /// When the file cannot be made.
+    /// Returns an error if the file cannot be created.
     pub(crate) fn new(path: &Path) -> anyhow::Result<Self> {
         let file = File::create(path).with_context(|| format!("cannot make {}", path.display()))?;
         let book = Book { file: BufWriter::new(file), events: Vec::new(), broken: None };
         Ok(Self { book: Mutex::new(book), next_op: AtomicU64::new(1), next_fault: AtomicU64::new(1) })
     }
 
-    /// Adds a line of now.
+    /// Records an event at the current time.
     pub(crate) fn note(&self, what: What) {
         self.note_at(clock::boot_us(), what);
     }
 
-    /// Adds a line of another time.
+    /// Records an event with the given timestamp.
     pub(crate) fn note_at(&self, at_us: u64, what: What) {
         let event = Event { at_us, what };
         let mut guard = self.book();
@@ -54,14 +54,14 @@ impl Recorder {
         book.events.push(event);
     }
 
-    /// A client begins an operation; gives its number.
+    /// Records the start of a client operation and returns the operation's ID.
     pub(crate) fn begin(&self, process: u64, node: u64, call: impl FnOnce(u64) -> Call) -> u64 {
         let op = self.next_op.fetch_add(1, Ordering::Relaxed);
         self.note(What::Invoke { op, process, node, call: call(op) });
         op
     }
 
-    /// The operation ended.
+    /// Records the outcome of an operation.
     pub(crate) fn end(&self, op: u64, outcome: Outcome) {
         self.note(match outcome {
             Outcome::Ok(value) => What::Ok { op, value },
@@ -70,31 +70,32 @@ impl Recorder {
         });
     }
 
-    /// A number for a new fault.
+    /// Allocates an ID for a new fault.
     pub(crate) fn fault(&self) -> u64 {
         self.next_fault.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A fault came so far.
+    /// Records that a fault entered a phase.
     pub(crate) fn phase(&self, fault: u64, nemesis: &str, phase: Phase, nodes: &[u64], note: impl Into<String>) {
-        let (nemesis, nodes) = (nemesis.to_owned(), nodes.to_vec());
+        let nemesis = nemesis.to_owned();
+        let nodes = nodes.to_vec();
         self.note(What::Fault { fault, nemesis, phase, nodes, note: note.into() });
     }
 
-    /// The run reached a new stage.
+    /// Records that the run reached a new stage.
     pub(crate) fn stage(&self, name: &str) {
         self.note(What::Stage { name: name.to_owned() });
     }
 
-    /// How many operations have begun.
+    /// Returns the number of operations that have started.
     pub(crate) fn ops(&self) -> u64 {
         self.next_op.load(Ordering::Relaxed) - 1
     }
 
-    /// The whole history so far, for the checkers.
+    /// Flushes the file and returns the history so far, in the form that checkers use.
     ///
     /// # Errors
-    /// When a line could not be written.
+    /// Returns an error if an event could not be written.
     pub(crate) fn finish(&self) -> anyhow::Result<Folded> {
         let mut book = self.book();
         book.file.flush().context("the history cannot be written")?;

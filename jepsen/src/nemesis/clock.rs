@@ -1,5 +1,7 @@
-//! Clocks that are not what they were: the boot clock, by which leases run, changes its rate within what is promised; the
-//! wall clock, by which only the windows of quotas and what people read go, is set by hours and by days.
+//! Nemeses that disturb clocks.
+//!
+//! The boot clock, which times leases, changes its rate within the supported bound. The wall clock, which affects only
+//! quota windows and displayed times, jumps by hours or days.
 
 use super::{Ground, Needs, Nemesis};
 use crate::db::Clocks;
@@ -9,7 +11,7 @@ use anyhow::Context;
 const HOLD_MS: (u64, u64) = (2_000, 10_000);
 const HOUR_US: i64 = 3_600_000_000;
 
-/// The boot clock runs faster or slower.
+/// The nemesis that makes a node's boot clock run faster or slower.
 pub(super) const RATE: Nemesis = Nemesis {
     name: "clock-rate",
     about: "the boot clock of a node runs up to 450 ppm faster or slower than before",
@@ -27,7 +29,7 @@ pub(super) const RATE: Nemesis = Nemesis {
     },
 };
 
-/// The wall clock is set.
+/// The nemesis that steps a node's wall clock.
 pub(super) const STEP: Nemesis = Nemesis {
     name: "clock-step",
     about: "the wall clock of a node is set up to 40 hours back or forth, and right again up to 10 s later",

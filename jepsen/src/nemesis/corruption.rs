@@ -1,21 +1,21 @@
-//! Damage done to the files of a node that is down: a disk that is gone, an end that is torn, a bit that has flipped. A
-//! node refuses what it cannot trust; it never serves from it.
+//! Nemeses that damage the files of a stopped node with a lost disk, a torn write or a flipped bit. A node must never
+//! serve from data that it cannot trust.
 
 use super::{Case, Needs, Nemesis, Victim, always};
-use crate::chance::Chance;
 use crate::db::Ended;
+use crate::rng::Chance;
 use anyhow::{Context, bail};
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A start that is refused ends soon.
+/// The time within which a node that cannot start must exit.
 const REFUSED_WITHIN: Duration = Duration::from_secs(30);
 /// The exit code of a start that cannot succeed.
 const CANNOT_START: i32 = 2;
 
-/// The data directory is gone.
+/// The nemesis that starts a node without its data directory.
 pub(super) const LOST_DISK: Nemesis = Nemesis {
     name: "lost-disk",
     about: "a member starts with an empty disk, must refuse, and gets its disk back",
@@ -46,7 +46,7 @@ pub(super) const LOST_DISK: Nemesis = Nemesis {
     },
 };
 
-/// The newest file of the usage journal ends in the middle of a record.
+/// The nemesis that leaves a partial record at the end of the newest usage journal file.
 pub(super) const TORN_TAIL: Nemesis = Nemesis {
     name: "torn-tail",
     about: "kill -9, and half a record stands at the end of the usage journal",
@@ -57,7 +57,7 @@ pub(super) const TORN_TAIL: Nemesis = Nemesis {
             let victim = case.victim(chance)?;
             victim.kill().await?;
             let file = last(&victim.data.join("usage"), |name| name != "lock" && name != "position")?;
-            // Its first record again, as far as the write came.
+            // Append the beginning of the file again, as if a write had been interrupted.
             let content = fs::read(&file)?;
             let half = &content[..usize::try_from(chance.within(1, 12))?.min(content.len())];
             OpenOptions::new().write(true).open(&file)?.write_all_at(half, content.len() as u64)?;
@@ -68,7 +68,7 @@ pub(super) const TORN_TAIL: Nemesis = Nemesis {
     },
 };
 
-/// A bit of the log has flipped.
+/// The nemesis that flips a bit in the Raft log.
 pub(super) const BIT_OF_LOG: Nemesis = Nemesis {
     name: "bit-of-log",
     about: "kill -9, and a bit of the log has flipped: the node refuses, or had no use for it",
@@ -84,7 +84,7 @@ pub(super) const BIT_OF_LOG: Nemesis = Nemesis {
     },
 };
 
-/// A bit of the newest snapshot has flipped.
+/// The nemesis that flips a bit in the newest snapshot.
 pub(super) const BIT_OF_SNAPSHOT: Nemesis = Nemesis {
     name: "bit-of-snapshot",
     about: "kill -9, and a bit of the snapshot has flipped: the node refuses, or had no use for it",
@@ -105,11 +105,13 @@ pub(super) const BIT_OF_SNAPSHOT: Nemesis = Nemesis {
     },
 };
 
-/// Flips a bit and starts the node. One that refuses gets its disk back as it was, since it has taken part in nothing;
-/// one that serves is killed, and the bit flipped back where it still is.
+/// Flips a bit in a file and starts the node.
+///
+/// If the node fails to start, its original data is restored, which is safe because it has not taken part in the
+/// cluster. If the node starts, it is killed and the bit is flipped back if it is still there.
 async fn flip(case: &Case<'_>, chance: &mut Chance, victim: &Victim, file: &Path) -> anyhow::Result<()> {
     let content = fs::read(file)?;
-    // Most of a log's file may be empty room.
+    // Most of a log file may be empty space.
     let used: Vec<usize> = (0..content.len()).filter(|at| content[*at] != 0).collect();
     let at = *chance.pick(&used).context("the file is empty")?;
     let wrong = content[at] ^ (1 << chance.within(0, 7));
@@ -127,7 +129,7 @@ async fn flip(case: &Case<'_>, chance: &mut Chance, victim: &Victim, file: &Path
     let what = if refused { "refused" } else { "served without it" };
     case.struck(&[victim.id], format!("byte {at} of {name}: {what}"));
     if refused {
-        // What it did to its files while it looked at them does not count.
+        // Discard any changes that the node made while it examined its files.
         fs::remove_dir_all(&victim.data)?;
         fs::rename(&kept, &victim.data)?;
         if let Some(disk) = &victim.disk {
@@ -148,7 +150,8 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (path, to) = (entry.path(), to.join(entry.file_name()));
+        let path = entry.path();
+        let to = to.join(entry.file_name());
         if path.is_dir() {
             copy(&path, &to)?;
         } else {
@@ -158,7 +161,7 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The last file of a directory, by name.
+/// Returns the last file in a directory by name, among the files that `counts` accepts.
 fn last(dir: &Path, counts: fn(&str) -> bool) -> anyhow::Result<PathBuf> {
     let entries = fs::read_dir(dir)?.flatten().filter(|entry| entry.path().is_file());
     let mut names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();

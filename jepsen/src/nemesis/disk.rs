@@ -1,15 +1,15 @@
-//! Disks in trouble: power that goes, syncs that are slow or fail, and no space.
+//! Nemeses that inject disk faults: power loss, slow or failing syncs, and a full disk.
 
 use super::{Case, Needs, Nemesis, Strike};
-use crate::chance::Chance;
 use crate::db::disk::{Trouble, cannot};
 use crate::history::POWER_LOSS as POWER_LOSS_NAME;
+use crate::rng::Chance;
 use std::time::Duration;
 
-/// How long a node has to notice and to be noticed.
+/// The range of the fault's duration, which gives the node and its peers time to detect the fault.
 const TROUBLE_MS: (u64, u64) = (1_000, 5_000);
 
-/// The machine's power goes: what no sync has covered is lost.
+/// The nemesis that cuts a machine's power, so that unsynced writes are lost.
 pub(super) const POWER_LOSS: Nemesis = Nemesis {
     name: POWER_LOSS_NAME,
     about: "kill -9, what was written and not synced is taken back, and the machine boots anew",
@@ -27,7 +27,7 @@ pub(super) const POWER_LOSS: Nemesis = Nemesis {
     },
 };
 
-/// Syncs take long.
+/// The nemesis that makes syncs slow.
 pub(super) const SLOW_SYNC: Nemesis = Nemesis {
     name: "slow-sync",
     about: "each fsync of a node takes 20 to 500 ms more, for 1 to 5 s",
@@ -41,7 +41,7 @@ pub(super) const SLOW_SYNC: Nemesis = Nemesis {
     },
 };
 
-/// Syncs fail.
+/// The nemesis that makes syncs fail.
 pub(super) const SYNC_FAILS: Nemesis = Nemesis {
     name: "sync-fails",
     about: "fsync fails with EIO; the node is killed and started again when the disk is in order",
@@ -50,7 +50,7 @@ pub(super) const SYNC_FAILS: Nemesis = Nemesis {
     strike: |case, chance| trouble(case, chance, Trouble::SyncFails, true),
 };
 
-/// No space is left.
+/// The nemesis that simulates a full disk.
 pub(super) const FULL: Nemesis = Nemesis {
     name: "disk-full",
     about: "writes fail with ENOSPC; the node is killed and started again when there is space",
@@ -72,7 +72,7 @@ fn trouble<'a>(case: &'a Case<'a>, chance: &'a mut Chance, trouble: Trouble, res
             case.struck(&[victim.id], format!("{trouble:?}, {times} times"));
         }
         if restarts {
-            // It may have ended by itself: that is one way to stop taking part.
+            // The node may have exited on its own, which is a valid way to stop participating.
             if victim.wait_exit(Duration::from_millis(1)).await.is_err() {
                 victim.kill().await?;
             }

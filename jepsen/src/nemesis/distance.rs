@@ -1,9 +1,9 @@
 //! Distance: every link gets delay and jitter for a few seconds, within the range that the gateway supports.
 
 use super::{Needs, Nemesis, always};
-use crate::chance::Chance;
 use crate::fabric::Fabric;
 use crate::history::{self, Distance, Distances};
+use crate::rng::Chance;
 
 const HOLD_MS: (u64, u64) = (4_000, 7_000);
 

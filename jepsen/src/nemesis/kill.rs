@@ -1,14 +1,15 @@
-//! `kill -9`: of a node that serves, of one that is just opening its data, and of one that catches up by a snapshot.
+//! Nemeses that send `kill -9` to a node while it serves, while it opens its data, or while it catches up from a
+//! snapshot.
 
 use super::{Case, Needs, Nemesis, Victim, always};
-use crate::chance::Chance;
+use crate::rng::Chance;
 use anyhow::Context;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
-/// A node that serves is killed and started again a while later.
+/// The nemesis that kills a running node and restarts it after a delay.
 pub(super) const KILL: Nemesis = Nemesis {
     name: "kill",
     about: "kill -9 of a node, started again up to 3 s later",
@@ -22,7 +23,7 @@ pub(super) const KILL: Nemesis = Nemesis {
     },
 };
 
-/// The node that leads is killed and started again a while later.
+/// The nemesis that kills the leader and restarts it after a delay.
 pub(super) const KILL_LEADER: Nemesis = Nemesis {
     name: "kill-leader",
     about: "kill -9 of the leader, started again up to 3 s later",
@@ -45,7 +46,7 @@ async fn kill(case: &Case<'_>, chance: &mut Chance, victim: &Victim) -> anyhow::
     victim.start().await
 }
 
-/// A node is killed several times while it opens its data.
+/// The nemesis that kills a node several times while it opens its data.
 pub(super) const KILL_OPENING: Nemesis = Nemesis {
     name: "kill-opening",
     about: "kill -9, then again two to five times while the node opens its log, at any moment of it",
@@ -67,7 +68,8 @@ pub(super) const KILL_OPENING: Nemesis = Nemesis {
     },
 };
 
-/// A node is away until the others have purged what it lacks, and is killed as it catches up.
+/// The nemesis that keeps a node down until its peers have purged the log entries that it needs, and then kills it
+/// while it catches up.
 pub(super) const KILL_BEHIND: Nemesis = Nemesis {
     name: "kill-behind",
     about: "down until only a snapshot can bring it up to date, then kill -9 while that is on its way",
@@ -85,7 +87,7 @@ pub(super) const KILL_BEHIND: Nemesis = Nemesis {
                 victim.kill().await?;
             }
             victim.start().await?;
-            // It serves before it has caught up.
+            // The node becomes ready before it has caught up.
             for _ in 0..LOOKS {
                 if snapshots(&victim.data) != before {
                     case.struck(&[victim.id], "killed twice while it caught up; a snapshot came");
@@ -98,7 +100,7 @@ pub(super) const KILL_BEHIND: Nemesis = Nemesis {
     },
 };
 
-/// A node takes a snapshot every few entries, and purges what it covers.
+/// The nemesis that makes a node take a snapshot and purge its log every few entries.
 pub(super) const SNAPSHOT_STORM: Nemesis = Nemesis {
     name: "snapshot-storm",
     about: "a node is killed, and takes a snapshot every 10 entries for 4 to 8 s; then it is killed again",
@@ -110,7 +112,8 @@ pub(super) const SNAPSHOT_STORM: Nemesis = Nemesis {
             victim.kill().await?;
             victim.begin_with(&[("TOKLIGENCE_CLUSTER__SNAPSHOT_ENTRIES", "10".to_owned())]).await?;
             victim.ready().await?;
-            let (mut seen, mut left) = (BTreeSet::new(), chance.millis(4_000, 8_000));
+            let mut seen = BTreeSet::new();
+            let mut left = chance.millis(4_000, 8_000);
             while !left.is_zero() {
                 seen.extend(snapshots(&victim.data));
                 tokio::time::sleep(LOOK).await;
@@ -128,7 +131,7 @@ pub(super) const SNAPSHOT_STORM: Nemesis = Nemesis {
 const LOOK: Duration = Duration::from_millis(50);
 const LOOKS: u32 = 60;
 
-/// The names of a node's snapshots.
+/// Returns the file names of a node's snapshots.
 fn snapshots(data: &Path) -> BTreeSet<OsString> {
     std::fs::read_dir(data.join("snapshots")).into_iter().flatten().flatten().map(|entry| entry.file_name()).collect()
 }

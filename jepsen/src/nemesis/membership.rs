@@ -1,4 +1,4 @@
-//! Changes of the group under load, as an operator makes them: another leader, members that go and come.
+//! Nemeses that change the cluster under load as an operator would, by transferring leadership and replacing members.
 
 use super::{Case, Ground, Needs, Nemesis};
 use crate::db::Node;
@@ -9,13 +9,13 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How long a member may take to catch up and be given its vote.
+/// The number of retry rounds, which limits how long a member may take to catch up and be promoted.
 const TRIES: u32 = 40;
-/// Longer than the drain and the shipping of usage rows.
+/// The shutdown timeout, which covers draining and shipping usage records.
 const DRAINED_WITHIN: Duration = Duration::from_secs(30);
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// Another node leads.
+/// The nemesis that transfers leadership to another node.
 pub(super) const TRANSFER: Nemesis = Nemesis {
     name: "transfer",
     about: "another voter is made leader",
@@ -33,7 +33,7 @@ pub(super) const TRANSFER: Nemesis = Nemesis {
     },
 };
 
-/// A member goes for good, and a new one comes in its place.
+/// The nemesis that permanently removes a member and adds a new member in its place.
 pub(super) const MEMBER: Nemesis = Nemesis {
     name: MEMBER_NAME,
     about: "a member is taken out, ends in good order, and comes back as a new one, with another id and an empty disk",
@@ -48,14 +48,14 @@ pub(super) const MEMBER: Nemesis = Nemesis {
             victim.signal(Signal::TERM).await?;
             victim.wait_exit(DRAINED_WITHIN).await.context("it did not drain")?;
             victim.lose_data()?;
-            // It was not drained before, so that it owns its shares of pools still.
+            // The member was not drained first, so it still owns its shares of the pools.
             fence(case, victim.member()).await?;
             take_in(case, &victim).await
         })
     },
 };
 
-/// A disk is lost for good, and its node with it.
+/// The nemesis that permanently destroys a node's disk and replaces the node.
 pub(super) const REPLACE: Nemesis = Nemesis {
     name: REPLACE_NAME,
     about: "a node's disk is lost for good; the node is taken out, and one with a new id and an empty disk comes in",
@@ -74,23 +74,24 @@ pub(super) const REPLACE: Nemesis = Nemesis {
     },
 };
 
-/// Frees what a process held that is gone for good: else its shares of pools come back never.
+/// Releases the capacity of a member that is permanently gone. Otherwise, its shares of the pools would never be
+/// returned.
 pub(super) async fn fence(case: &Case<'_>, member: u64) -> anyhow::Result<()> {
     again(case, Method::POST, &format!("/cluster/members/{member}/fence"), Some(&json!({}))).await
 }
 
-/// Takes a member out of the group.
+/// Removes a member from the cluster.
 pub(super) async fn take_out(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
     again(case, Method::DELETE, &format!("/cluster/members/{}", node.member()), None).await
 }
 
-/// Starts a node as a new member, and gives it a vote.
+/// Starts a node as a new member and promotes it to a voter.
 pub(super) async fn take_in(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
     learn(case, node).await?;
     promote(case, node).await
 }
 
-/// Starts a node as a new member, without a vote: an id is never used again.
+/// Starts a node as a new learner. The node gets a new member ID, because IDs are never reused.
 pub(super) async fn learn(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
     let id = node.member() + case.scene.db.nodes.len() as u64;
     case.scene.db.fabric.certify(id)?;
@@ -101,12 +102,12 @@ pub(super) async fn learn(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
     node.ready().await
 }
 
-/// Gives a member a vote.
+/// Promotes a learner to a voter.
 pub(super) async fn promote(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
     again(case, Method::POST, &format!("/cluster/members/{}/promote", node.member()), None).await
 }
 
-/// Works where another voter is left.
+/// Returns a reason to skip the nemesis if the cluster has no other voter.
 pub(super) fn needs_three(ground: &Ground) -> Option<String> {
     (ground.nodes < 3).then(|| "needs another voter".to_owned())
 }
@@ -118,7 +119,8 @@ async fn ask(case: &Case<'_>, node: u64, method: Method, path: &str, body: Optio
     Ok(())
 }
 
-/// What must come to pass in the end: leaders change meanwhile.
+/// Retries an admin request on all nodes until it succeeds or the attempts run out. Retries are needed because the
+/// leader can change.
 pub(super) async fn again(case: &Case<'_>, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
     let mut last = Ok(());
     for _ in 0..TRIES {

@@ -1,12 +1,13 @@
-//! Nemeses: what breaks nodes, disks, clocks and links, how it is known to have struck, and how it is mended.
+//! The nemeses. Each nemesis injects a fault into nodes, disks, clocks or links, confirms that the fault took effect,
+//! and repairs it.
 
 mod administration;
 mod clock;
-mod damage;
+mod corruption;
 mod disk;
 mod distance;
-mod group;
 mod kill;
+mod membership;
 mod overload;
 mod partition;
 mod pause;
@@ -20,78 +21,78 @@ mod upstream;
 pub(crate) use administration::{ALL as ADMINISTRATION_ALL, NAME as ADMINISTRATION, pool as administered_pool};
 pub(crate) use schedule::{Lane, lanes, named};
 
-use crate::chance::Chance;
 use crate::db::{Db, Node};
 use crate::history::{Phase, Recorder};
+use crate::rng::Chance;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// What a nemesis works on.
+/// The environment in which a nemesis operates.
 #[derive(Debug)]
 pub(crate) struct Scene {
-    /// The processes.
+    /// The processes under test.
     pub(crate) db: Arc<Db>,
-    /// Where it tells what it does.
+    /// The recorder for the nemesis's actions.
     pub(crate) recorder: Arc<Recorder>,
 }
 
-/// A strike from its begin to its mending.
+/// A future that injects a fault and completes when the fault is repaired.
 pub(crate) type Strike<'a> = Pin<Box<dyn Future<Output = anyhow::Result<()>> + Send + 'a>>;
 
-/// One nemesis.
+/// The definition of one type of fault.
 pub(crate) struct Nemesis {
-    /// Its name on the command line.
+    /// The name of the nemesis on the command line.
     pub(crate) name: &'static str,
-    /// What it does.
+    /// A description of the nemesis.
     pub(crate) about: &'static str,
-    /// Why it cannot work here, if it cannot.
+    /// The function that returns the reason why the nemesis cannot run in this environment, if any.
     pub(crate) cannot: fn(&Ground) -> Option<String>,
-    /// What a run must have beside its nodes and their upstream.
+    /// The resource that the nemesis needs in addition to the nodes and the upstream.
     pub(crate) needs: Needs,
-    /// Strikes once and mends.
+    /// The function that injects the fault once and repairs it.
     pub(crate) strike: for<'a> fn(&'a Case<'a>, &'a mut Chance) -> Strike<'a>,
 }
 
-/// What a run stands on, beside the machine.
+/// The properties of a run that determine which nemeses can run and how they are scheduled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ground {
-    /// How many nodes.
+    /// The number of nodes.
     pub(crate) nodes: u64,
-    /// Whether each node has clocks of its own.
+    /// Whether each node has simulated clocks.
     pub(crate) has_clocks: bool,
-    /// Whether there is a previous build.
+    /// Whether a previous build is available.
     pub(crate) has_previous: bool,
-    /// How long nemeses work, where it is told what share of limits was served around each strike.
+    /// The duration of the run, if the served share of limits is measured around each fault.
     pub(crate) measured: Option<Duration>,
 }
 
-/// What a run has only when a nemesis is about it.
+/// A resource that a run provides only if a nemesis needs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
-    /// Nothing more.
+    /// No additional resource.
     Nothing,
-    /// A log that is older than a few seconds: snapshots as seldom as by default.
+    /// A log that covers more than a few seconds, which requires the default snapshot interval.
     LongLog,
-    /// Snapshots every few seconds, whatever others need.
+    /// Snapshots every few seconds. This takes precedence over `LongLog`.
     Snapshots,
-    /// Gateways under the layer that makes trouble of disks.
+    /// The shim that injects disk faults into the gateways.
     Disk,
-    /// PostgreSQL, in the place of an SQLite file.
+    /// PostgreSQL instead of an SQLite file.
     Postgres,
-    /// Redis.
+    /// A Redis server.
     Redis,
     /// A proxy on every link that leaves the cluster.
     Proxies,
-    /// Nodes that begin with the previous build.
+    /// Nodes that start on the previous build.
     Previous,
     /// A pool that no workload uses.
     Pool,
 }
 
-/// Every nemesis. A new one is a file here and a row in this table.
+/// All nemeses. To add a nemesis, create a file in this folder and add a row to this table.
 pub(crate) const NEMESES: [Nemesis; 52] = [
     kill::KILL,
     kill::KILL_LEADER,
@@ -117,13 +118,13 @@ pub(crate) const NEMESES: [Nemesis; 52] = [
     disk::SLOW_SYNC,
     disk::SYNC_FAILS,
     disk::FULL,
-    damage::LOST_DISK,
-    damage::TORN_TAIL,
-    damage::BIT_OF_LOG,
-    damage::BIT_OF_SNAPSHOT,
-    group::TRANSFER,
-    group::MEMBER,
-    group::REPLACE,
+    corruption::LOST_DISK,
+    corruption::TORN_TAIL,
+    corruption::BIT_OF_LOG,
+    corruption::BIT_OF_SNAPSHOT,
+    membership::TRANSFER,
+    membership::MEMBER,
+    membership::REPLACE,
     administration::PROMOTE,
     administration::DRAIN,
     administration::MOVE,
@@ -147,9 +148,9 @@ pub(crate) const NEMESES: [Nemesis; 52] = [
     stores::REDIS_PAUSE,
 ];
 
-/// One strike: what it works on, and its number in the history.
+/// The context of one fault injection, including the fault's ID in the history.
 pub(crate) struct Case<'a> {
-    /// What it works on.
+    /// The environment in which the nemesis operates.
     pub(crate) scene: &'a Scene,
     name: &'static str,
     fault: u64,
@@ -157,29 +158,29 @@ pub(crate) struct Case<'a> {
 }
 
 impl Case<'_> {
-    /// The fault is seen to strike these nodes.
+    /// Records that the fault was observed to take effect on the given nodes.
     pub(crate) fn struck(&self, nodes: &[u64], note: impl Into<String>) {
         self.has_struck.store(true, Ordering::Relaxed);
         self.scene.recorder.phase(self.fault, self.name, Phase::Struck, nodes, note);
     }
 
-    /// The fault showed something that must not be.
+    /// Records that the nemesis detected a violation.
     pub(crate) fn broken(&self, note: impl Into<String>) {
         self.scene.recorder.phase(self.fault, self.name, Phase::Broken, &[], note);
     }
 
-    /// A node that no other fault works on, until it is dropped.
+    /// Claims a random node that no other fault is using. The claim lasts until the result is dropped.
     ///
     /// # Errors
-    /// When there is none.
+    /// Returns an error if every node is already claimed.
     pub(crate) fn victim(&self, chance: &mut Chance) -> anyhow::Result<Victim> {
         self.victim_but(chance, None)
     }
 
-    /// As [`Case::victim`], but another one than this.
+    /// Claims a node like [`Case::victim`], but excludes the node `not`.
     ///
     /// # Errors
-    /// When there is none.
+    /// Returns an error if every other node is already claimed.
     pub(crate) fn victim_but(&self, chance: &mut Chance, not: Option<u64>) -> anyhow::Result<Victim> {
         let mut nodes = self.scene.db.nodes.clone();
         nodes.retain(|node| Some(node.id) != not);
@@ -188,17 +189,17 @@ impl Case<'_> {
         free.map(Victim).ok_or_else(|| anyhow::anyhow!("every node has a fault already"))
     }
 
-    /// This node, unless another fault works on it.
+    /// Claims the given node.
     ///
     /// # Errors
-    /// When one does.
+    /// Returns an error if another fault has already claimed the node.
     pub(crate) fn victim_named(&self, node: &Arc<Node>) -> anyhow::Result<Victim> {
         anyhow::ensure!(node.take(), "node {} has a fault already", node.id);
         Ok(Victim(node.clone()))
     }
 }
 
-/// A node that is one fault's alone.
+/// A node that one fault has claimed for its exclusive use.
 pub(crate) struct Victim(Arc<Node>);
 
 impl std::ops::Deref for Victim {
@@ -215,7 +216,7 @@ impl Drop for Victim {
     }
 }
 
-/// Works everywhere.
+/// Returns `None`, for nemeses that can run in any environment.
 fn always(_ground: &Ground) -> Option<String> {
     None
 }

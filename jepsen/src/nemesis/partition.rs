@@ -1,14 +1,15 @@
-//! Partitions: links that pass nothing, each shorter and longer than a lease and an election.
+//! Nemeses that partition or slow down the network between nodes, for periods both shorter and longer than a lease and
+//! an election.
 
 use super::{Case, Ground, Needs, Nemesis, Strike};
-use crate::chance::Chance;
 use crate::fabric::Fabric;
+use crate::rng::Chance;
 use anyhow::Context;
 
-/// Shorter than a lease to much longer than one.
+/// The range of a partition's duration, from shorter than a lease to much longer.
 const HOLD_MS: (u64, u64) = (500, 8_000);
 
-/// One node and the rest do not hear each other.
+/// The nemesis that cuts a random node off from all others, in both directions.
 pub(super) const ISOLATE: Nemesis = Nemesis {
     name: "isolate",
     about: "a node of chance is cut off from all others, both ways",
@@ -20,7 +21,7 @@ pub(super) const ISOLATE: Nemesis = Nemesis {
     },
 };
 
-/// The leader and the rest do not hear each other.
+/// The nemesis that cuts the leader off from all other nodes, in both directions.
 pub(super) const ISOLATE_LEADER: Nemesis = Nemesis {
     name: "isolate-leader",
     about: "the leader is cut off from all others, both ways",
@@ -34,7 +35,7 @@ pub(super) const ISOLATE_LEADER: Nemesis = Nemesis {
     },
 };
 
-/// Two parts of chance, the smaller one without a quorum.
+/// The nemesis that randomly splits the cluster into a majority and a minority.
 pub(super) const HALVES: Nemesis = Nemesis {
     name: "halves",
     about: "the group falls into a majority and a minority",
@@ -48,7 +49,7 @@ pub(super) const HALVES: Nemesis = Nemesis {
     },
 };
 
-/// What one node sends reaches nobody; it still hears all others.
+/// The nemesis that drops one node's outgoing traffic but still delivers its incoming traffic.
 pub(super) const ONE_WAY: Nemesis = Nemesis {
     name: "one-way",
     about: "what one node sends is lost, what it hears is not",
@@ -60,7 +61,7 @@ pub(super) const ONE_WAY: Nemesis = Nemesis {
     },
 };
 
-/// Each node hears only its neighbours in a ring, so that no two see the same majority.
+/// The nemesis that connects each node only to its neighbors in a ring, so that no two nodes see the same majority.
 pub(super) const RING: Nemesis = Nemesis {
     name: "majority-ring",
     about: "each of five nodes hears only its two neighbours",
@@ -80,7 +81,7 @@ pub(super) const RING: Nemesis = Nemesis {
     },
 };
 
-/// Two halves that do not hear each other, and one node that hears and is heard by both.
+/// The nemesis that splits the cluster into two halves, with one node that stays connected to both.
 pub(super) const BRIDGE: Nemesis = Nemesis {
     name: "bridge",
     about: "two halves that see each other only through one node",
@@ -99,7 +100,7 @@ pub(super) const BRIDGE: Nemesis = Nemesis {
     },
 };
 
-/// Every packet or piece between a node and its peers takes its time.
+/// The nemesis that delays all traffic between a node and its peers.
 pub(super) const SLOW_LINK: Nemesis = Nemesis {
     name: "slow-link",
     about: "what passes between a node and its peers takes 10 to 150 ms more, each way",

@@ -1,15 +1,15 @@
-//! SIGSTOP: a node that stands still and does not know it, shorter and longer than its lease of 2.5 s.
+//! Nemeses that pause a node with SIGSTOP, without its knowledge, for shorter or longer than its 2.5 s lease.
 
 use super::{Case, Needs, Nemesis, Strike, always};
-use crate::chance::Chance;
+use crate::rng::Chance;
 use anyhow::ensure;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// How often it is looked whether the process has stopped.
+/// The maximum number of polls while waiting for the process to stop.
 const LOOKS: u32 = 100;
 
-/// Shorter than the lease.
+/// The nemesis that pauses a node for less than its lease.
 pub(super) const SHORT: Nemesis = Nemesis {
     name: "pause-short",
     about: "SIGSTOP of a node for 0.1 to 2 s, shorter than its lease",
@@ -18,7 +18,7 @@ pub(super) const SHORT: Nemesis = Nemesis {
     strike: |case, chance| pause(case, chance, (100, 2_000)),
 };
 
-/// Longer than the lease.
+/// The nemesis that pauses a node for longer than its lease.
 pub(super) const LONG: Nemesis = Nemesis {
     name: "pause-long",
     about: "SIGSTOP of a node for 3 to 6 s, longer than its lease",
@@ -32,7 +32,7 @@ fn pause<'a>(case: &'a Case<'a>, chance: &'a mut Chance, (low_ms, high_ms): (u64
         let victim = case.victim(chance)?;
         let stopped = chance.millis(low_ms, high_ms);
         victim.signal(Signal::STOP).await?;
-        // The kernel stops each thread in its own time.
+        // The kernel stops each thread asynchronously.
         let mut state = victim.state().await;
         for _ in 0..LOOKS {
             if state == Some('T') {

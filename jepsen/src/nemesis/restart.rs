@@ -1,18 +1,19 @@
-//! Restarts at once: a process is gone and there again before anybody misses it, as when a container or systemd starts it anew. Of the
-//! leader, which may lead on, and of all nodes, after which nobody is left who was there.
+//! Nemeses that restart processes before their absence is detected, as a container runtime or systemd does.
+//!
+//! They restart either the leader, which may then remain the leader, or all nodes, so that no process survives.
 
 use super::{Case, Needs, Nemesis, Victim, always};
-use crate::chance::Chance;
+use crate::rng::Chance;
 use anyhow::Context;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// Longer than the drain and the shipping of usage rows.
+/// The shutdown timeout, which covers draining and shipping usage records.
 const ENDED_WITHIN: Duration = Duration::from_secs(30);
-/// Shorter than any election.
+/// The range of the downtime, which is shorter than any election.
 const DOWN_MS: (u64, u64) = (0, 300);
 
-/// The leader is killed.
+/// The nemesis that kills and immediately restarts the leader.
 pub(super) const LEADER: Nemesis = Nemesis {
     name: "restart-leader",
     about: "kill -9 of the leader, started again within 0.3 s",
@@ -27,7 +28,7 @@ pub(super) const LEADER: Nemesis = Nemesis {
     },
 };
 
-/// All nodes are killed.
+/// The nemesis that kills and immediately restarts all nodes.
 pub(super) const ALL: Nemesis = Nemesis {
     name: "restart-all",
     about: "kill -9 of all nodes at once, started again within 0.3 s",
@@ -41,7 +42,7 @@ pub(super) const ALL: Nemesis = Nemesis {
     },
 };
 
-/// All nodes are asked to end.
+/// The nemesis that gracefully stops and immediately restarts all nodes.
 pub(super) const TERM_ALL: Nemesis = Nemesis {
     name: "term-all",
     about: "SIGTERM to all nodes at once, started again within 0.3 s of the last one's end",

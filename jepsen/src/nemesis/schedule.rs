@@ -1,34 +1,37 @@
-//! When which nemesis strikes: lanes that run side by side, each a seeded round of its nemeses. The first round goes to
-//! its end, and who missed has another turn, even if the run's time is over: on a slow machine a run takes longer, and
-//! leaves nothing out.
+//! The fault schedule. Lanes run concurrently, and each lane runs its nemeses in rounds whose order depends on the
+//! seed.
+//!
+//! The first round runs to completion, and nemeses that missed get another turn, even after the run's time is up. A run
+//! on a slow machine therefore takes longer instead of skipping faults.
 
 use super::{ADMINISTRATION, ADMINISTRATION_ALL, Case, Ground, NEMESES, Nemesis, Scene};
-use crate::chance::Chance;
 use crate::history::Phase;
+use crate::rng::Chance;
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Clients work undisturbed first, so that there is something to compare with.
+/// The fault-free period at the start of a run, which provides a baseline.
 const CALM_FIRST: Duration = Duration::from_secs(3);
-/// No strike begins later than this before the end.
+/// The period at the end of a run in which no new fault starts.
 const CALM_LAST: Duration = Duration::from_secs(8);
-/// So often each nemesis may miss in the first round.
+/// The maximum number of attempts for each nemesis in the first round.
 const TRIES: usize = 3;
-/// Between two strikes of a lane.
+/// The range of the pause between two faults in a lane.
 const REST_MS: (u64, u64) = (1_500, 4_000);
-/// So long that a fault is over, and what was served before and after it can be told.
+/// The range of a pause that is long enough for a fault's effects to end, and for the served share to be measured
+/// before and after it.
 const LONG_REST_MS: (u64, u64) = (12_000, 14_000);
-/// A strike with such a rest.
+/// The approximate duration of a fault followed by a long pause.
 const LONG_TURN: Duration = Duration::from_secs(20);
 
-/// Nemeses that strike one after the other, in rounds, so that each has its turn.
+/// A sequence of nemeses that run one at a time, in rounds that give each nemesis a turn.
 #[derive(Clone)]
 pub(crate) struct Lane {
     nemeses: Vec<&'static Nemesis>,
     chance: Chance,
-    /// Whether there is time for long rests, in every other round.
+    /// Whether the run has time for long pauses in every other round.
     is_measured: bool,
 }
 
@@ -38,10 +41,11 @@ impl std::fmt::Debug for Lane {
     }
 }
 
-/// The nemeses that are named in a list of lanes; `all` is every one, `none` is none, `administration` what an operator does.
+/// Parses a list of lanes into their nemeses. `all` selects every nemesis, `none` selects no nemesis, and
+/// `administration` selects the operator tasks.
 ///
 /// # Errors
-/// When one of the names is none.
+/// Returns an error if a name is unknown.
 pub(crate) fn named(list: &str) -> anyhow::Result<Vec<Vec<&'static Nemesis>>> {
     if list == "none" {
         return Ok(Vec::new());
@@ -63,9 +67,10 @@ pub(crate) fn named(list: &str) -> anyhow::Result<Vec<Vec<&'static Nemesis>>> {
     list.split('+').map(lane).collect()
 }
 
-/// The lanes of a run, without what cannot work here, and that with its reason.
+/// Returns the lanes of a run, and the nemeses that were skipped because they cannot run here, each with the reason.
 pub(crate) fn lanes(named: &[Vec<&'static Nemesis>], seed: u64, ground: &Ground) -> (Vec<Lane>, Vec<(String, String)>) {
-    let (mut lanes, mut skipped) = (Vec::new(), Vec::new());
+    let mut lanes = Vec::new();
+    let mut skipped = Vec::new();
     for (number, nemeses) in named.iter().enumerate() {
         let mut able = Vec::new();
         for nemesis in nemeses {
@@ -84,7 +89,8 @@ pub(crate) fn lanes(named: &[Vec<&'static Nemesis>], seed: u64, ground: &Ground)
 }
 
 impl Lane {
-    /// Strikes again and again until the end is near, each nemesis once at least, but never after `latest`.
+    /// Injects faults until shortly before `until`. Each nemesis runs at least once, unless that would go beyond
+    /// `latest`.
     pub(crate) async fn run(mut self, scene: &Scene, until: Instant, latest: Instant) {
         let long = if self.is_measured { LONG_REST_MS } else { REST_MS };
         tokio::time::sleep(if self.is_measured { Duration::from_millis(long.0) } else { CALM_FIRST }).await;
@@ -113,7 +119,7 @@ impl Lane {
         round
     }
 
-    /// Strikes once, and rests, but not beyond `until`. Gives whether it was seen to strike.
+    /// Injects one fault and then pauses, at most until `until`. Returns whether the fault was observed to take effect.
     async fn strike(&mut self, scene: &Scene, nemesis: &'static Nemesis, rest_ms: (u64, u64), until: Instant) -> bool {
         let fault = scene.recorder.fault();
         scene.recorder.phase(fault, nemesis.name, Phase::Begin, &[], "");
@@ -133,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lanes_are_read_from_the_command_line() {
+    fn lanes_are_parsed_from_the_command_line() {
         let names = |list| -> Vec<Vec<&str>> {
             named(list).unwrap().iter().map(|lane| lane.iter().map(|nemesis| nemesis.name).collect()).collect()
         };

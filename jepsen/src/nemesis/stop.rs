@@ -1,14 +1,14 @@
-//! SIGTERM: a node drains and ends in good order, then starts again.
+//! A nemesis that sends SIGTERM to a node, which drains, exits gracefully, and is then restarted.
 
 use super::{Needs, Nemesis, always};
 use anyhow::Context;
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// Longer than the drain and the shipping of usage rows.
+/// The shutdown timeout, which covers draining and shipping usage records.
 const DRAINED_WITHIN: Duration = Duration::from_secs(30);
 
-/// A node is asked to end.
+/// The nemesis that gracefully stops and restarts a node.
 pub(super) const TERM: Nemesis = Nemesis {
     name: "term",
     about: "SIGTERM: a node drains, ends with 0, and starts again",

@@ -1,15 +1,15 @@
-//! The stores of keys and usage rows in trouble: gone, gone and empty, standing still. What is in memory serves on; rows
-//! wait in the journals.
+//! Nemeses that crash, empty or pause the stores for keys and usage records. Nodes keep serving from memory, and usage
+//! records wait in the journals.
 
 use super::{Case, Needs, Nemesis, Strike};
-use crate::chance::Chance;
 use crate::db::stores::{Server, cannot_postgres, cannot_redis};
+use crate::rng::Chance;
 use anyhow::Context;
 use rustix::process::Signal;
 
 const GONE_MS: (u64, u64) = (500, 5_000);
 
-/// PostgreSQL crashes.
+/// The nemesis that crashes and restarts PostgreSQL.
 pub(super) const POSTGRES_KILL: Nemesis = Nemesis {
     name: "postgres-kill",
     about: "PostgreSQL crashes, and starts again up to 5 s later",
@@ -18,7 +18,7 @@ pub(super) const POSTGRES_KILL: Nemesis = Nemesis {
     strike: |case, chance| kill(case, chance, case.scene.db.postgres.as_ref()),
 };
 
-/// PostgreSQL stands still.
+/// The nemesis that pauses PostgreSQL.
 pub(super) const POSTGRES_PAUSE: Nemesis = Nemesis {
     name: "postgres-pause",
     about: "SIGSTOP of PostgreSQL for up to 5 s",
@@ -27,7 +27,7 @@ pub(super) const POSTGRES_PAUSE: Nemesis = Nemesis {
     strike: |case, chance| pause(case, chance, case.scene.db.postgres.as_ref()),
 };
 
-/// PostgreSQL forgets everything, and remembers it again.
+/// The nemesis that temporarily replaces the PostgreSQL database with an empty one.
 pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
     name: "postgres-empty",
     about: "PostgreSQL crashes, starts again empty, and has its data back up to 5 s later",
@@ -49,7 +49,7 @@ pub(super) const POSTGRES_EMPTY: Nemesis = Nemesis {
     },
 };
 
-/// Redis is gone, and comes back empty.
+/// The nemesis that kills Redis and restarts it empty.
 pub(super) const REDIS_KILL: Nemesis = Nemesis {
     name: "redis-kill",
     about: "Redis is killed, and starts again, empty, up to 5 s later",
@@ -58,7 +58,7 @@ pub(super) const REDIS_KILL: Nemesis = Nemesis {
     strike: |case, chance| kill(case, chance, case.scene.db.redis.as_ref()),
 };
 
-/// Redis stands still.
+/// The nemesis that pauses Redis.
 pub(super) const REDIS_PAUSE: Nemesis = Nemesis {
     name: "redis-pause",
     about: "SIGSTOP of Redis for up to 5 s",

@@ -1,4 +1,5 @@
-//! A rolling upgrade under load, as an operator makes it: node after node ends in good order and starts with another build.
+//! A nemesis that performs a rolling upgrade under load. Each node in turn shuts down gracefully and starts with
+//! another build.
 
 use super::{Case, Ground, Needs, Nemesis};
 use crate::db::Node;
@@ -7,11 +8,13 @@ use rustix::process::Signal;
 use std::path::Path;
 use std::time::Duration;
 
-/// Longer than the drain and the shipping of usage rows.
+/// The shutdown timeout, which covers draining and shipping usage records.
 const DRAINED_WITHIN: Duration = Duration::from_secs(30);
 
-/// The group is upgraded. It begins with the previous build; who has the new one already goes back to it first, which is
-/// allowed as long as the new level is not finalized.
+/// The nemesis that upgrades the cluster, which starts on the previous build.
+///
+/// A cluster that already runs the new build is rolled back first. This is allowed as long as the new level is not
+/// finalized.
 pub(super) const UPGRADE: Nemesis = Nemesis {
     name: "upgrade",
     about: "one node after the other ends and starts again with the new build, before that with the previous one",

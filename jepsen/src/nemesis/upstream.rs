@@ -1,15 +1,15 @@
-//! An upstream that misbehaves: it refuses, cuts its answers off, says nothing of usage, or speaks no HTTP.
+//! Nemeses that make the upstream reject requests, truncate responses, misreport usage or send invalid HTTP.
 
 use super::{Case, Needs, Nemesis, always};
 use crate::db::PROMPT_TOKENS;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// More than ten times what was reserved the gateway does not believe.
+/// The largest amount by which usage is overstated. The gateway does not accept more than ten times the reservation.
 const MUCH: u64 = 300;
 const HOLD: Duration = Duration::from_secs(2);
 
-/// The upstream flaps.
+/// The nemesis that makes the upstream fail intermittently.
 pub(super) const FLAPS: Nemesis = Nemesis {
     name: "upstream-flaps",
     about: "the next requests are refused, cut off in the middle, or answered by what is no HTTP",
@@ -31,7 +31,7 @@ pub(super) const FLAPS: Nemesis = Nemesis {
     },
 };
 
-/// The upstream says wrong things of what it used.
+/// The nemesis that makes the upstream report incorrect usage.
 pub(super) const LIES: Nemesis = Nemesis {
     name: "upstream-lies",
     about: "the next answers say nothing of their usage, too little, too much, or what is no usage",

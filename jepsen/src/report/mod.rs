@@ -1,7 +1,8 @@
-//! The report of a run: a folder with the verdict, the history, the plots, the logs, and the command that replays it.
+//! The report of a run: a folder with the verdict, the history, the plots, the logs, and the command that replays the
+//! run.
 
 mod plots;
-mod shares;
+mod utilization;
 
 use crate::checker::{Finding, Verdict, shares_served, verdict};
 use crate::history::Folded;
@@ -10,17 +11,17 @@ use serde_json::json;
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// The name of the history in a report's folder.
+/// The file name of the history in a report folder.
 pub(crate) const HISTORY: &str = "history.jsonl";
 
-/// Writes everything but the history and the logs, which are there already.
+/// Writes the verdict and the plots. The history and the logs are already in the folder.
 ///
 /// # Errors
-/// When a file cannot be written.
+/// Returns an error if a file cannot be written.
 pub(crate) fn write(dir: &Path, history: &Folded, findings: &[Finding], command: &str) -> anyhow::Result<Verdict> {
     let verdict = verdict(findings);
     let header = &history.header;
-    let served = shares::numbers(&shares_served(history));
+    let served = utilization::numbers(&shares_served(history));
     let whole = json!({"verdict": verdict, "command": command, "run": header, "findings": findings, "served": served});
     put(dir, "verdict.json", &serde_json::to_string_pretty(&whole)?)?;
     put(dir, "verdict.txt", &text(verdict, history, findings, command))?;
@@ -29,12 +30,13 @@ pub(crate) fn write(dir: &Path, history: &Folded, findings: &[Finding], command:
     Ok(verdict)
 }
 
-/// The verdict for people. What is wrong stands last, where whoever keeps only the end of a log still sees it.
+/// Formats the verdict as text. The worst findings come last, so that they are visible when only the end of a log is
+/// kept.
 pub(crate) fn text(verdict: Verdict, history: &Folded, findings: &[Finding], command: &str) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{}\n", word(verdict).to_uppercase());
-    text.push_str(&shares::table(&shares_served(history)));
+    text.push_str(&utilization::table(&shares_served(history)));
     let mut worst_last: Vec<&Finding> = findings.iter().collect();
     worst_last.sort_by_key(|finding| finding.verdict);
     for finding in worst_last {

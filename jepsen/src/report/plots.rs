@@ -1,4 +1,5 @@
-//! Two plots as SVG, written by hand: who did what when, and how long it took, with the faults shaded.
+//! Generates two SVG plots without a library: a timeline of operations and their latencies. Both plots shade the
+//! faults.
 
 use crate::history::{Folded, Outcome};
 use std::fmt::Write as _;
@@ -8,7 +9,7 @@ const LEFT: f64 = 90.0;
 const RIGHT: f64 = 20.0;
 const TOP: f64 = 30.0;
 
-/// Latency of every operation over time, on a logarithmic scale.
+/// Plots the latency of every operation over time, on a logarithmic scale.
 pub(super) fn latency(history: &Folded) -> String {
     let mut plot = Plot::new(history, 420.0, "latency of operations: ok green, failed orange, unknown red");
     let height = |us: u64| {
@@ -32,7 +33,7 @@ pub(super) fn latency(history: &Folded) -> String {
     plot.finish()
 }
 
-/// Completions each second by node and outcome, and the faults by name.
+/// Plots completed operations over time by node and outcome, with the faults labeled.
 pub(super) fn timeline(history: &Folded) -> String {
     let nodes = history.header.nodes.max(1);
     let mut plot = Plot::new(history, 70.0 + 60.0 * nodes as f64, "operations by node, one dot each at its end");
@@ -41,7 +42,7 @@ pub(super) fn timeline(history: &Folded) -> String {
     }
     for op in &history.ops {
         let Some(ended_us) = op.ended_us else { continue };
-        // Spread over the lane by number, so that dots do not cover each other.
+        // Spread the dots across the node's lane by operation ID, so that they do not overlap.
         let offset = (op.id % 40) as f64;
         plot.dot(ended_us, TOP + 60.0 * op.node as f64 - 12.0 - offset, color(&op.outcome));
     }
@@ -90,8 +91,10 @@ impl Plot {
     }
 
     fn shade(&mut self, from_us: u64, to_us: u64, name: &str) {
-        let (from, to) = (self.x(from_us), self.x(to_us));
-        let (width, height) = ((to - from).max(2.0), self.height - TOP - 20.0);
+        let from = self.x(from_us);
+        let to = self.x(to_us);
+        let width = (to - from).max(2.0);
+        let height = self.height - TOP - 20.0;
         self.put(&format!(
             "<rect x=\"{from:.1}\" y=\"{TOP}\" width=\"{width:.1}\" height=\"{height:.1}\" fill=\"#4466cc\" \
              fill-opacity=\"0.15\"><title>{name}</title></rect>\n<text x=\"{from:.1}\" y=\"{:.1}\" fill=\"#334499\" \

@@ -1,11 +1,13 @@
-//! The table of shares: what of contended limits was served before, during and after the strikes of each nemesis.
+//! The utilization table, which shows the served share of contended limits before, during and after the faults of each
+//! nemesis.
 
 use crate::checker::{Kind, Phase, Share};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-/// For people: a row for each nemesis, and in each cell the lowest and the median share in percent.
+/// Formats the shares as a text table with one row per nemesis. Each cell shows the lowest and the median share in
+/// percent.
 pub(super) fn table(shares: &[Share]) -> String {
     let mut text = String::new();
     if shares.iter().all(|share| share.percent.is_none()) {
@@ -36,7 +38,7 @@ pub(super) fn table(shares: &[Share]) -> String {
     lines.join("\n") + "\n\n"
 }
 
-/// For programs: the same by nemesis, phase and kind, with the number of windows that told a share.
+/// Returns the shares as JSON, by nemesis, phase and kind, including the number of windows that could be measured.
 pub(super) fn numbers(shares: &[Share]) -> Value {
     let of_phase = |nemesis: &str, phase| -> Value {
         let cells = Kind::ALL.into_iter().filter_map(|kind| {
@@ -58,7 +60,7 @@ struct Cell {
 }
 
 impl Cell {
-    /// `None`: no window told a share.
+    /// Summarizes the matching shares. Returns `None` if no window could be measured.
     fn of(shares: &[Share], nemesis: &str, phase: Phase, kind: Kind) -> Option<Self> {
         let its = shares.iter().filter(|one| one.nemesis == nemesis && one.phase == phase && one.kind == kind);
         let mut told: Vec<f64> = its.filter_map(|share| share.percent).collect();
@@ -80,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_tells_the_lowest_and_the_median_share_of_its_nemesis() {
+    fn a_row_shows_the_lowest_and_median_share_of_its_nemesis() {
         let share = |nemesis: &str, phase, percent| Share::told(nemesis, phase, Kind::Tokens, percent);
         let shares = [
             share("kill", Phase::Before, Some(99.6)),

@@ -1,35 +1,35 @@
-//! The quotas and budgets whose rest is asked for after the run.
+//! The quotas and budgets whose remaining amounts are queried after the run.
 
 use super::Plan;
 use crate::db::NANO_USD_PER_TOKEN;
 use crate::history::Tenant;
 use crate::workload::Key;
 
-/// Quotas of a key, a user or a team.
+/// The quotas of a key, a user or a team.
 pub(super) struct Allowance {
-    /// Whose, for people.
+    /// The display name of the key, user or team.
     pub(super) of: String,
-    /// Names of the keys whose rows count in them.
+    /// The names of the keys whose usage records count toward the quotas.
     pub(super) keys: Vec<String>,
-    /// The name of the key that asks what is left.
+    /// The name of the key that is used to query the remaining amounts.
     pub(super) asked_by: String,
-    /// The pool that it asks.
+    /// The pool that receives the query.
     pub(super) model: &'static str,
-    /// At least one.
+    /// The quotas. The list is never empty.
     pub(super) quotas: Vec<Quota>,
 }
 
-/// One of them.
+/// One quota or budget.
 pub(super) struct Quota {
-    /// What it allows.
+    /// The amount that the quota allows.
     pub(super) limit: u64,
-    /// Nano-USD for a token when it is a budget; 0: it is of tokens.
+    /// The price per token in nano-USD for a budget, or 0 for a token quota.
     pub(super) price: u64,
-    /// The header of replies that tells what is left.
+    /// The response header that reports the remaining amount.
     pub(super) header: &'static str,
 }
 
-/// Those of a run, in an order in which no question takes from what was asked before.
+/// Returns the allowances of a run, ordered so that no query consumes a quota that was queried earlier.
 pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
     let keys: Vec<Key> = plan.workloads.iter().flat_map(|workload| (workload.keys)()).collect();
     let tenants = plan.workloads.iter().flat_map(|workload| (workload.tenants)());
@@ -50,7 +50,7 @@ pub(super) fn allowances(plan: &Plan) -> Vec<Allowance> {
     all.filter(|allowance| !allowance.quotas.is_empty()).collect()
 }
 
-/// Those that there are.
+/// Returns a quota for each limit that is set and nonzero.
 fn quotas(tokens: Option<u64>, budget: Option<u64>, session: Option<u64>) -> Vec<Quota> {
     let rows = [
         (tokens, 0, "x-tokligence-quota-remaining"),

@@ -1,11 +1,12 @@
-//! The clients of a run: each does what its generator says, on a node of chance each time or always on one, until the run is over.
+//! The clients of a run. Each client performs its generator's operations until the run ends, on either a random node or
+//! a fixed node.
 
 use super::Plan;
-use crate::chance::Chance;
 use crate::client::{Admin, ChatClient, Secret};
 use crate::db::{Db, Node};
 use crate::generator::{Generator, Step};
 use crate::history::{Call, Outcome, Recorder, Register, Value as Held};
+use crate::rng::Chance;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +14,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// A node that is down answers at once that it is; a client does not hammer it.
+/// The backoff after a refused connection. Connections to a stopped node fail immediately, so a client would otherwise
+/// spin.
 const AFTER_REFUSED_CONNECTION: Duration = Duration::from_millis(50);
 
-/// Starts them; they stop once `is_over` says so.
+/// Starts the clients, which stop once `is_over` becomes `true`.
 ///
 /// # Errors
-/// When an HTTP client cannot be built.
+/// Returns an error if an HTTP client cannot be built.
 pub(super) fn start_clients(
     plan: &Plan,
     db: &Arc<Db>,
@@ -49,7 +51,7 @@ pub(super) fn start_clients(
     Ok(clients)
 }
 
-/// One client.
+/// The state of one client.
 struct Client {
     process: u64,
     chance: Chance,
@@ -58,11 +60,11 @@ struct Client {
     keys: Arc<HashMap<String, String>>,
     http: ChatClient,
     admin: Admin,
-    /// When the run's work began.
+    /// The time at which the workloads started.
     began: Instant,
-    /// Keys that it has made itself.
+    /// The keys that this client has created.
     made: HashMap<String, Secret>,
-    /// What it last read of each register, with its version.
+    /// The value and version that this client last read from each register.
     read: HashMap<Register, (u64, u64)>,
 }
 
@@ -72,7 +74,7 @@ impl Client {
             let step = generator.next(&mut self.chance);
             tokio::select! {
                 biased;
-                // An error means that the run is gone: that is over, too.
+                // An error means that the run was dropped, which also ends the client.
                 _ = is_over.wait_for(|is_over| *is_over) => return,
                 () = self.think(&step) => {}
             }
@@ -129,7 +131,8 @@ impl Client {
         }
     }
 
-    /// The call with what this client last read in it; none when it has not read yet.
+    /// Fills in a compare-and-set with the client's last read. Returns `None` if the client has not read the register
+    /// yet, or lacks the key for a chat request.
     fn filled_in(&self, call: Call) -> Option<Call> {
         match call {
             Call::SwapLimit { register, value, .. } => {

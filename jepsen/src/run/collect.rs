@@ -1,4 +1,4 @@
-//! What is asked after the run, once everything is at rest.
+//! Collects the final state after the run, once the cluster is idle.
 
 use super::Plan;
 use super::allowances::{Allowance, Quota, allowances};
@@ -12,17 +12,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often a pool is asked that does not serve.
+/// The number of attempts for a pool that does not serve a request.
 const TRIES: u32 = 3;
 const PROBED_WITHIN: Duration = Duration::from_secs(2);
 
-/// After so long without a request of a caller, no node has slices of its limits, which count as used.
+/// The idle time after which no node has slices of a caller's limits. Leased slices count as used.
 const SLICES_KEPT: Duration = Duration::from_secs(3);
 
-/// Notes every node's last state, the quotas, and the usage rows.
+/// Records every node's final state, the remaining quotas, and the usage records.
 ///
 /// # Errors
-/// When they cannot be had: a fault of the harness or the machine.
+/// Returns an error if the data cannot be collected, which is a failure of the harness or the machine.
 pub(super) async fn collect(
     plan: &Plan,
     db: &Db,
@@ -56,9 +56,10 @@ pub(super) async fn collect(
     Ok(())
 }
 
-/// Asks every pool for one small answer: nothing else is under way, so that it must be served.
+/// Sends one small request to every pool. The request must be served, because there is no other traffic.
 async fn ask_each_pool(db: &Db, recorder: &Recorder) -> anyhow::Result<()> {
-    let (http, key) = (ChatClient::new()?, "afterwards");
+    let http = ChatClient::new()?;
+    let key = "afterwards";
     let secret = db.admin().create_key(&json!({"name": key, "priority_ceiling": 0})).await?.key;
     for (place, pool) in recorder.finish()?.header.pools.iter().enumerate() {
         let node = db.nodes.get(place % db.nodes.len().max(1)).context("there is no node")?;
@@ -77,17 +78,17 @@ async fn ask_each_pool(db: &Db, recorder: &Recorder) -> anyhow::Result<()> {
             if is_served {
                 break;
             }
-            // An open circuit is probed soon.
+            // An open circuit breaker allows a probe after a short time.
             sleep(PROBED_WITHIN).await;
         }
     }
     Ok(())
 }
 
-/// Every usage row, once there is one for each arrival, or patience ends.
+/// Waits until there is a usage record for each arrival or the timeout expires, and returns all records.
 async fn settled_rows(admin: &Admin, recorder: &Recorder) -> anyhow::Result<Vec<crate::history::Row>> {
     let arrivals = recorder.finish()?.arrivals.len();
-    // A node that could not ship its rows waits up to ten seconds before it tries again.
+    // A node that failed to ship its usage records waits up to ten seconds before it retries.
     let until = Instant::now() + Duration::from_secs(40);
     loop {
         let rows = admin.usage_rows().await?;
@@ -98,7 +99,7 @@ async fn settled_rows(admin: &Admin, recorder: &Recorder) -> anyhow::Result<Vec<
     }
 }
 
-/// Key ids to names, as the admin route tells them.
+/// Returns the key names by key ID, from the admin API.
 async fn key_names(admin: &Admin) -> anyhow::Result<BTreeMap<String, String>> {
     let reply = admin.read("/keys").await?;
     let keys = reply["keys"].as_array().cloned().unwrap_or_default();

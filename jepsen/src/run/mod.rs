@@ -1,4 +1,5 @@
-//! One run: start everything, let clients and nemeses work, mend, wait for rest, collect, check, report.
+//! Orchestrates one run: starts the processes, runs clients and nemeses, repairs faults, waits until the cluster is
+//! idle, collects data, checks the history, and writes the report.
 
 mod allowances;
 mod clients;
@@ -23,14 +24,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use watch::{drain_upstream, quiet, show_progress, watch_nodes, watch_stalls};
 
-/// Longer than a client waits for any reply.
+/// The time allowed for clients to stop, which is longer than their request timeout.
 const CLIENTS_END_WITHIN: Duration = Duration::from_secs(15);
-/// A nemesis that had no turn yet gets one after the run's time, but not later than this.
+/// The maximum time by which a run is extended for nemeses that have not had a turn.
 const LATE: Duration = Duration::from_secs(180);
-/// Log entries between two snapshots, by default.
+/// The default number of log entries between snapshots.
 const DEFAULT_SNAPSHOT: u64 = 20_000;
 
-/// What to run.
+/// The specification of a run.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
@@ -43,11 +44,11 @@ pub(crate) struct Plan {
     /// Whether every link uses TLS.
     pub(crate) tls: bool,
     pub(crate) binaries: Binaries,
-    /// Whether the gateways are of the test build, in which each node has clocks of its own.
+    /// Whether the gateways are the test build, in which each node has simulated clocks.
     pub(crate) with_clocks: bool,
-    /// What is broken on purpose, for the self-test.
+    /// The deliberate defect to enable, for the self-test.
     pub(crate) sabotage: Option<String>,
-    /// What was wanted of this machine and cannot be had, and why.
+    /// A requested feature that this machine does not support, with the reason.
     pub(crate) skipped: Option<(String, String)>,
     /// The report's folder.
     pub(crate) out: PathBuf,
@@ -55,10 +56,10 @@ pub(crate) struct Plan {
     pub(crate) command: String,
 }
 
-/// Runs, checks and reports. Ends every process it started, whatever happens.
+/// Executes a plan, checks the history and writes the report. Always terminates every process that it started.
 ///
 /// # Errors
-/// A fault of the harness or the machine: no verdict.
+/// Returns an error if the harness or the machine fails, in which case there is no verdict.
 pub(crate) async fn run(plan: &Plan, bar: &ProgressBar) -> anyhow::Result<Verdict> {
     let nodes_dir = plan.out.join("nodes");
     std::fs::create_dir_all(&nodes_dir).with_context(|| format!("cannot make {}", nodes_dir.display()))?;
@@ -70,7 +71,7 @@ pub(crate) async fn run(plan: &Plan, bar: &ProgressBar) -> anyhow::Result<Verdic
     worked?;
     let history = history?;
     bar.set_message("checking");
-    // A search may take long; Ctrl-C is heard meanwhile.
+    // A search can take a long time, and Ctrl-C must still work during it.
     let judged = tokio::task::spawn_blocking(move || (checker::judge(&history), history));
     let (findings, history) = judged.await.context("a checker broke off")?;
     let verdict = report::write(&plan.out, &history, &findings, &plan.command)?;
@@ -183,7 +184,7 @@ async fn exercise(
     collect::collect(plan, db, recorder, &keys).await
 }
 
-/// Makes users, teams and keys; gives the keys' secrets by name.
+/// Creates the users, teams and keys, and returns the key secrets by name.
 async fn make_keys(plan: &Plan, db: &Db) -> anyhow::Result<HashMap<&'static str, String>> {
     let tenants: Vec<Tenant> = plan.workloads.iter().flat_map(|workload| (workload.tenants)()).collect();
     for owner in tenants.iter().filter(|tenant| tenant.kind != "key") {
@@ -209,10 +210,10 @@ async fn make_keys(plan: &Plan, db: &Db) -> anyhow::Result<HashMap<&'static str,
     Ok(keys)
 }
 
-/// Keeps the logs in the report's folder and removes what else the nodes wrote.
+/// Moves the logs and configurations into the report folder, and removes the nodes' other files.
 fn keep_logs(out: &Path, nodes_dir: &Path) {
     let logs = out.join("logs");
-    // What cannot be moved stays where it is: a report without a log is better than no report.
+    // Ignore errors, because a report without a log is better than no report.
     let _ = std::fs::create_dir_all(&logs);
     for entry in std::fs::read_dir(nodes_dir).into_iter().flatten().flatten() {
         let path = entry.path();
@@ -225,10 +226,10 @@ fn keep_logs(out: &Path, nodes_dir: &Path) {
     let _ = std::fs::remove_dir_all(nodes_dir);
 }
 
-/// Judges a history again.
+/// Checks a recorded history again.
 ///
 /// # Errors
-/// When it cannot be read, or the report not be written.
+/// Returns an error if the history cannot be read or the report cannot be written.
 pub(crate) fn check_again(dir: &Path, command: &str) -> anyhow::Result<(Verdict, String)> {
     let history = Folded::read(&dir.join(report::HISTORY))?;
     let findings = checker::judge(&history);

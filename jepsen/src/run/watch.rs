@@ -1,4 +1,5 @@
-//! What is looked at beside the clients: stalls of the machine, the nodes' own words, the upstream's record, rest.
+//! Monitors that run alongside the clients. They track machine stalls, node states, upstream arrivals, and whether the
+//! cluster is idle.
 
 use crate::client::Admin;
 use crate::clock;
@@ -9,12 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A node that was killed gives its holds back at once, a silent one when its lease and the longest request are over.
+/// The time allowed for the cluster to become idle. A killed node releases its reservations immediately, and an
+/// unresponsive node after its lease and the longest request have ended.
 const QUIET_WITHIN: Duration = Duration::from_secs(30);
 
-/// Notes how long the machine keeps a 1 ms ticker waiting, by second.
+/// Records the longest delay of a 1 ms ticker in each second.
 pub(super) async fn watch_stalls(recorder: Arc<Recorder>) {
-    let (mut worst_us, mut noted_us) = (0, clock::boot_us());
+    let mut worst_us = 0;
+    let mut noted_us = clock::boot_us();
     loop {
         let began_us = clock::boot_us();
         sleep(Duration::from_millis(1)).await;
@@ -27,12 +30,12 @@ pub(super) async fn watch_stalls(recorder: Arc<Recorder>) {
     }
 }
 
-/// Asks every node for its state, again and again.
+/// Polls every node's state and records it.
 pub(super) async fn watch_nodes(db: Arc<Db>, recorder: Arc<Recorder>) {
     let admin = db.admin();
     loop {
         for node in &db.nodes {
-            // A node that is down or stopped says nothing.
+            // A node that is down or paused does not respond.
             if let Ok(Ok(state)) = tokio::time::timeout(Duration::from_millis(300), admin.state(node)).await {
                 recorder.note(What::Node(state));
             }
@@ -60,7 +63,7 @@ pub(super) async fn show_progress(bar: ProgressBar, recorder: Arc<Recorder>, tim
     }
 }
 
-/// Waits until nothing is under way anywhere, or patience ends; what is left is for the checker.
+/// Waits until the nodes and the upstream are idle or the timeout expires. The checker judges anything that remains.
 pub(super) async fn quiet(db: &Db) {
     let until = Instant::now() + QUIET_WITHIN;
     let admin = db.admin();
@@ -76,7 +79,8 @@ pub(super) async fn quiet(db: &Db) {
     }
 }
 
-/// What is left on a node once nothing is, or patience ends: a lease may still be on its way back.
+/// Waits until a node is idle or the timeout expires, and returns what is still outstanding. The wait is needed because
+/// a lease may still be in the process of being released.
 pub(super) async fn rest(admin: &Admin, node: &Node) -> anyhow::Result<Vec<String>> {
     let until = Instant::now() + QUIET_WITHIN;
     loop {

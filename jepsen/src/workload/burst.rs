@@ -1,16 +1,17 @@
-//! Bursts: everybody comes at once, rests, and comes again, so that what nodes hold between two waves and what they give
-//! back late would show at once if it were counted wrongly.
+//! The burst workload, in which all clients send requests in simultaneous waves with idle periods in between.
+//!
+//! This immediately exposes accounting errors in the capacity that nodes keep between waves and in late refunds.
 
 use super::{Key, Workload};
-use crate::chance::Chance;
 use crate::generator::{Generator, Mix, Waves};
 use crate::history::{Chat, Pool};
+use crate::rng::Chance;
 use serde_json::json;
 use std::time::Duration;
 
 const KEY: &str = "burst";
 
-/// The workload.
+/// The `burst` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "burst",
     about: "waves over a trickle, of a bucket that fills up between them and of one that never does; late refunds",
@@ -28,7 +29,7 @@ fn pools() -> Vec<Pool> {
         answer_ms,
         ..Pool::default()
     };
-    // What is saved up is worth two seconds, so that a slice too many is more than any stall of the machine.
+    // The burst equals two seconds of the rate, so that one extra slice exceeds the allowance for any machine stall.
     let waves = Pool { burst_tokens: 2_000, ..pool("waves", 1_000, 20) };
     vec![waves, pool("worn", 2_000, 20), pool("refunds", 4_000, 3_000)]
 }
@@ -39,8 +40,8 @@ fn keys() -> Vec<Key> {
 
 fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
     let mut clients: Vec<Box<dyn Generator>> = Vec::new();
-    // A trickle, by which nodes come to hold slices. That of the first bucket is steady, so that between two waves nodes hold half of
-    // what it can save up.
+    // A trickle of requests makes the nodes lease slices. The trickle on the first bucket is steady, so that the nodes
+    // have half of its burst between waves.
     for (pool, max_tokens, pause_ms) in [("waves", (76, 76), (300, 700)), ("worn", (300, 376), (700, 1_700))] {
         for _ in 0..nodes {
             clients.push(Box::new(Mix {
@@ -53,9 +54,9 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
             }));
         }
     }
-    // The first bucket fills up between two waves, each of which asks for three times of it, in calls that a slice has room for: so it is
-    // empty for seconds, and who comes back meanwhile with an old slice is found out. The second one never fills up: what it loses
-    // count of adds up.
+    // The first bucket refills between waves. Each wave requests three times its capacity, in requests that fit into a
+    // slice. The bucket is therefore empty for seconds, which exposes a node that uses an old slice during that time.
+    // The second bucket never fills up, so accounting errors accumulate.
     for _ in 0..20 {
         clients.push(Box::new(wave("waves", 76, 3, (13_000, 17_000), 0)));
     }
@@ -63,8 +64,8 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
         clients.push(Box::new(wave("worn", 376, 2, (3_000, 6_000), 0)));
     }
     for _ in 0..8 {
-        // 1,000 tokens each: first those that use next to nothing of it, then, before they end, those that use all of a
-        // bucket that is full again, then those who would use what the first ones gave back.
+        // Each request reserves 1,000 tokens. The first group uses almost none of them. Before it completes, the second
+        // group uses the whole refilled bucket. The third group would use the first group's refunds.
         for (output_tokens, late_ms) in [(1, 0), (976, 2_700), (976, 3_400)] {
             clients.push(Box::new(wave("refunds", output_tokens, 1, (11_000, 11_000), late_ms)));
         }
@@ -72,7 +73,8 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
     clients
 }
 
-/// Calls of 100 tokens, of which a slice holds some, or of 400; where refunds count, of 1,000.
+/// Creates a wave generator. Requests have 100 tokens (several fit into a slice), 400 tokens, or 1,000 tokens for the
+/// refund test.
 fn wave(model: &str, output_tokens: u64, calls: u64, gap_ms: (u64, u64), late_ms: u64) -> Waves {
     let chat = Chat {
         model: model.to_owned(),
@@ -86,6 +88,7 @@ fn wave(model: &str, output_tokens: u64, calls: u64, gap_ms: (u64, u64), late_ms
         output_tokens,
         ..Chat::default()
     };
-    let (late, at) = (Duration::from_millis(late_ms), Duration::from_secs(1));
+    let late = Duration::from_millis(late_ms);
+    let at = Duration::from_secs(1);
     Waves { chat, calls, gap_ms, late, tide: Chance::of(1, model), at, made: 0 }
 }

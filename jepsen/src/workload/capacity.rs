@@ -1,4 +1,4 @@
-//! Capacity: rates, tokens and permits of several pools, each asked for more than it has.
+//! The capacity workload, which overloads the request, token and concurrency limits of several pools.
 
 use super::{Key, Workload};
 use crate::generator::{Generator, Mix};
@@ -7,7 +7,7 @@ use serde_json::json;
 
 const KEY: &str = "capacity";
 
-/// The workload.
+/// The `capacity` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "capacity",
     about: "rate, tokens and permits over mixed models and priorities, at more than the limits",

@@ -1,4 +1,4 @@
-//! Circuits: an upstream target that fails for a while, again and again, so that its circuit opens, is probed, and closes.
+//! The circuit breaker workload. A target fails periodically, so that its circuit breaker opens, is probed, and closes.
 
 use super::{Key, Workload};
 use crate::generator::{Generator, Weather};
@@ -8,7 +8,7 @@ use serde_json::json;
 const POOL: &str = "shaky";
 const KEY: &str = "circuit";
 
-/// The workload.
+/// The `circuit` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "circuit",
     about: "a target that fails for 9 s of every 15 s: its circuit opens, and is probed by one request at a time",

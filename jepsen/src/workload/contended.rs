@@ -1,20 +1,23 @@
-//! Limits that more is asked of than they allow, at every node and all the time, so that the share that is served can be told: of a
-//! model's requests, tokens and slots, of a key's requests and tokens, and of the urgent requests among others.
+//! The contention workload, which keeps demand above the limits on every node so that the served share can be measured.
 //!
-//! A majority of the nodes has clients enough for it. Requests are few and small: two cores bear them beside three gateways. Each limit
-//! is of one kind, and nobody has two of them, so that what holds a request back is known.
+//! The workload covers a model's requests, tokens and slots, a key's requests and tokens, and urgent requests among
+//! other requests.
+//!
+//! Any majority of the nodes has enough clients to saturate the limits. Requests are few and small, so that two cores
+//! can run them alongside three gateways. Each request is subject to exactly one limit, so the cause of any wait is
+//! known.
 
 use super::{Key, Workload};
 use crate::generator::{Bound, Generator, Mix};
 use crate::history::{Pool, Tenant};
 use serde_json::json;
 
-/// Without limits of its own.
+/// The name of a key without limits.
 const KEY: &str = "contended";
-/// Without limits of its own: those of the keys that ask it are what counts.
+/// The name of a pool without limits, so that only the limits of the calling keys apply.
 const POOL: &str = "unlimited";
 
-/// The workload.
+/// The `contended` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "contended",
     about: "limits of models and keys, each of one kind and asked for more than it allows at every node, all the time",
@@ -27,11 +30,12 @@ pub(super) const WORKLOAD: Workload = Workload {
 fn pools() -> Vec<Pool> {
     let pool = |name: &str| Pool { name: name.to_owned(), answer_ms: 20, is_contended: true, ..Pool::default() };
     vec![
-        // What comes together in two seconds without a leader is served after them.
+        // The burst keeps the capacity that accumulates during two seconds without a leader, so that it is served
+        // afterward.
         Pool { rps: 10, burst_requests: 20, ..pool("contended-requests") },
         Pool { tokens_per_sec: 1_000, burst_tokens: 2_000, ..pool("contended-tokens") },
-        // Long answers, so that the way from one to the next is little of a slot's time; and many slots, so that one or two that a node was
-        // just given when it was cut off are few.
+        // Long responses make the handover a small part of a slot's time. With many slots, it matters little if a node
+        // is cut off just after it was granted one or two.
         Pool { concurrent: 24, answer_ms: 4_000, ..pool("contended-slots") },
         Pool { is_contended: false, ..pool(POOL) },
     ]
@@ -65,8 +69,8 @@ fn clients(nodes: u64) -> Vec<Box<dyn Generator>> {
         pause_ms,
         leaves_one_in: u64::MAX,
     };
-    // How many clients a majority has of each kind. Models have them wait, so that a few are enough; keys refuse at once, so that those
-    // come again soon.
+    // The number of clients of each kind that a majority needs. Model limits queue requests, so a few clients are
+    // enough. Key limits reject immediately, so those clients retry soon.
     let kinds = [
         (6, mix("contended-requests", KEY, 5, (50, 150))),
         (2, mix("contended-requests", KEY, 0, (600, 1_000))),

@@ -1,5 +1,5 @@
-//! Degraded modes: what a node does that hears of no majority. One pool closes, one serves each node's own share, one serves
-//! everything.
+//! The degraded mode workload, which tests nodes that cannot reach a majority. One pool rejects requests, one serves
+//! each node's own share, and one serves everything.
 
 use super::{Key, Workload};
 use crate::generator::{Generator, Mix};
@@ -8,7 +8,7 @@ use serde_json::json;
 
 const KEY: &str = "degraded";
 
-/// The workload.
+/// The `degraded` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "degraded",
     about: "pools of each degraded mode, asked for more than they have",
@@ -32,7 +32,7 @@ fn pools() -> Vec<Pool> {
 }
 
 fn keys() -> Vec<Key> {
-    // Without limits of its own: those only the ledger knows.
+    // The key has no limits, because only the ledger tracks key limits.
     vec![Key { name: KEY, fields: json!({"priority_ceiling": 0}), model: "mode-fail_open", ..Key::default() }]
 }
 

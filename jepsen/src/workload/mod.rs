@@ -1,11 +1,11 @@
-//! Workloads: pools, keys and clients that exercise one promise. Several run at once, each on its own pools and keys.
+//! Workloads. Each workload defines the pools, keys and clients that exercise one guarantee. Several workloads can run
+//! concurrently, each on separate pools and keys.
 
 mod burst;
 mod capacity;
 mod circuit;
 mod contended;
 mod degraded;
-mod limited;
 mod oversized;
 mod priority;
 mod purse;
@@ -13,6 +13,7 @@ mod quota;
 mod register;
 mod revocation;
 mod session;
+mod tenant_limits;
 mod usage;
 
 use crate::generator::Generator;
@@ -21,47 +22,47 @@ use crate::history::{Pool, Tenant};
 /// An API key of a workload.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Key {
-    /// Its name, by which calls refer to it.
+    /// The name by which operations refer to the key.
     pub(crate) name: &'static str,
-    /// The fields of its creation beside the name, as JSON.
+    /// The JSON fields of the request that creates the key, apart from the name.
     pub(crate) fields: serde_json::Value,
-    /// Tokens of its day, when they are checked after the run.
+    /// The daily token quota, if it is checked after the run.
     pub(crate) tokens_per_day: Option<u64>,
-    /// Nano-USD of its day, when they are checked after the run.
+    /// The daily budget in nano-USD, if it is checked after the run.
     pub(crate) budget_per_day: Option<u64>,
-    /// Nano-USD of its one session, when they are checked after the run.
+    /// The budget of the key's only session in nano-USD, if it is checked after the run.
     pub(crate) session_budget: Option<u64>,
-    /// Tokens of its day, when it is a purse: nearly all of them are used before the run.
+    /// The daily token quota, if the key is a purse. Nearly all of the quota is consumed before the run.
     pub(crate) purse: Option<u64>,
-    /// A pool that it is asked on.
+    /// A pool that the key can call.
     pub(crate) model: &'static str,
 }
 
-/// One workload.
+/// The definition of a workload.
 #[derive(Debug)]
 pub(crate) struct Workload {
-    /// Its name on the command line.
+    /// The name of the workload on the command line.
     pub(crate) name: &'static str,
-    /// What it exercises.
+    /// A description of what the workload exercises.
     pub(crate) about: &'static str,
-    /// Its pools.
+    /// The function that returns the workload's pools.
     pub(crate) pools: fn() -> Vec<Pool>,
-    /// Its keys.
+    /// The function that returns the workload's keys.
     pub(crate) keys: fn() -> Vec<Key>,
-    /// Its keys, users and teams with limits that are checked.
+    /// The function that returns the keys, users and teams whose limits are checked.
     pub(crate) tenants: fn() -> Vec<Tenant>,
-    /// Its clients, for a group of so many nodes.
+    /// The function that returns the workload's clients for a given number of nodes.
     pub(crate) clients: fn(u64) -> Vec<Box<dyn Generator>>,
 }
 
-/// Every workload. A new one is a file here and a row in this table.
+/// All workloads. To add a workload, create a file in this folder and add a row to this table.
 pub(crate) const WORKLOADS: [Workload; 14] = [
     capacity::WORKLOAD,
     burst::WORKLOAD,
     quota::WORKLOAD,
     purse::WORKLOAD,
     session::WORKLOAD,
-    limited::WORKLOAD,
+    tenant_limits::WORKLOAD,
     oversized::WORKLOAD,
     contended::WORKLOAD,
     usage::WORKLOAD,
@@ -72,10 +73,11 @@ pub(crate) const WORKLOADS: [Workload; 14] = [
     priority::WORKLOAD,
 ];
 
-/// The workloads of a comma-separated list; `all` is every one, and `all-except:LIST` is every one that is not in the list.
+/// Parses a comma-separated list of workloads. `all` selects every workload, and `all-except:LIST` selects every
+/// workload that is not in the list.
 ///
 /// # Errors
-/// When one of the names is none.
+/// Returns an error if a name is unknown.
 pub(crate) fn named(list: &str) -> anyhow::Result<Vec<&'static Workload>> {
     if list == "all" {
         return Ok(WORKLOADS.iter().collect());

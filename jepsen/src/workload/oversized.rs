@@ -16,7 +16,7 @@ const BURST_TOKENS: u64 = 20;
 const LARGE: (u64, u64) = (30, 60);
 const OVERSIZED: (u64, u64) = (320, 900);
 
-/// Each key with the kind and the name of the tenant that limits it, and its values of `max_tokens`.
+/// The callers, each with its key, the kind and name of the tenant that limits the key, and its range of `max_tokens`.
 const CALLERS: [(&str, &str, &str, (u64, u64)); 4] = [
     ("large", "key", "large", LARGE),
     ("oversized", "key", "oversized", OVERSIZED),
@@ -24,7 +24,7 @@ const CALLERS: [(&str, &str, &str, (u64, u64)); 4] = [
     ("of-small-team", "team", "small-team", OVERSIZED),
 ];
 
-/// The workload.
+/// The `oversized` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "oversized",
     about: "requests above the burst, and above one minute of the rate, of a key, a user and a team with full buckets",

@@ -12,7 +12,7 @@ const KEY: &str = "priority";
 /// Each of these clients always has one request waiting. More of them would reach the queue timeout.
 const BACKLOG_CLIENTS: u64 = 30;
 
-/// The workload.
+/// The `priority` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "priority",
     about: "a queue that is always full, and urgent requests that must pass it",

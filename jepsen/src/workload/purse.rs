@@ -1,6 +1,8 @@
-//! Purses: small quotas that several clients take from at once, by requests of one size that use all of it, while others put
-//! back into them; so that each grant and each refusal has to fit into one order of events. A new purse every 20 s: what is
-//! unknown of the old one does not blur the next.
+//! The purse workload, which tests that quota grants and rejections are linearizable.
+//!
+//! A purse is a small quota that several clients consume and refill concurrently. All requests have the same size and
+//! use their whole reservation. The clients switch to a new purse every 20 s, so that unknown outcomes on one purse do
+//! not affect the next.
 
 use super::{Key, Workload};
 use crate::generator::{Generator, Purses};
@@ -8,16 +10,16 @@ use crate::history::Pool;
 use serde_json::json;
 
 const POOL: &str = "purses";
-/// Their names; after the last one the first has another turn.
+/// The names of the purses, which are used in rotation.
 const KEYS: [&str; 20] = [
     "purse-1", "purse-2", "purse-3", "purse-4", "purse-5", "purse-6", "purse-7", "purse-8", "purse-9", "purse-10",
     "purse-11", "purse-12", "purse-13", "purse-14", "purse-15", "purse-16", "purse-17", "purse-18", "purse-19",
     "purse-20",
 ];
-/// So much is allowed, of which nearly all is used when the run begins: what is put back never meets the bottom.
+/// The size of each quota. Nearly all of it is consumed before the run, so that refills never reduce the usage to zero.
 const LIMIT: u64 = 10_000_000;
 
-/// The workload.
+/// The `purse` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "purse",
     about: "small quotas, taken from and put back into on any node, to be linearizable",

@@ -1,4 +1,5 @@
-//! Quotas and budgets: a day's tokens or money of a key, which what was used and what is left must always add up to.
+//! The quota workload, which uses keys with daily token quotas and budgets. The used and remaining amounts must always
+//! add up to the limit.
 
 use super::{Key, Workload};
 use crate::db::NANO_USD_PER_TOKEN;
@@ -6,12 +7,12 @@ use crate::generator::{Generator, Mix};
 use crate::history::Pool;
 use serde_json::json;
 
-/// Enough for any run.
+/// A quota that no run exhausts.
 const AMPLE: u64 = 1_000_000_000;
-/// Used up within the first minute.
+/// A quota that is exhausted within the first minute.
 const SCARCE: u64 = 30_000;
 
-/// The workload.
+/// The `quota` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "quota",
     about: "a day's tokens or money of ample and scarce keys, added up after the run",

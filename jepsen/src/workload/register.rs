@@ -1,5 +1,7 @@
-//! The admin registers: limits of pools that nobody uses, set, swapped and read on any node, as one register each. Two
-//! limits of one pool are two registers, so that a write of one that undoes a write of the other shows.
+//! The register workload, which writes, swaps and reads the limits of unused pools on any node.
+//!
+//! Each limit is a separate register. This exposes a write to one limit that undoes a write to another limit of the
+//! same pool.
 
 use super::Workload;
 use crate::generator::{Generator, Registers};
@@ -8,7 +10,7 @@ use crate::history::{Pool, Register};
 const NAMES: [&str; 2] = ["register-a", "register-b"];
 const FIELDS: [&str; 2] = ["concurrent", "rps"];
 
-/// The workload.
+/// The `register` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "register",
     about: "two limits of two pools each, set, compared-and-set and read on any node, to be linearizable",

@@ -1,10 +1,10 @@
-//! Revocations: keys that are made, used on every node, revoked on one, and used on.
+//! The revocation workload. Keys are created, used on any node, revoked on one node, and then used again.
 
 use super::Workload;
 use crate::generator::{Generator, Revoking};
 use crate::history::Pool;
 
-/// The workload.
+/// The `revocation` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "revocation",
     about: "keys that are made, used on any node, revoked on one, and used on",

@@ -1,4 +1,5 @@
-//! Sessions: one budget for all calls of a run, taken from on all nodes at once, some of which break off or outlive their node.
+//! The session workload, in which all requests of an agent run share one budget across all nodes. Some requests are
+//! interrupted or outlive their node.
 
 use super::{Key, Workload};
 use crate::db::NANO_USD_PER_TOKEN;
@@ -7,12 +8,12 @@ use crate::history::Pool;
 use serde_json::json;
 
 const POOL: &str = "agents";
-/// Tokens' worth of money, more than any run uses.
+/// A budget, expressed in tokens, that no run exhausts.
 const AMPLE: u64 = 1_000_000_000;
-/// Spent within the first minute.
+/// A budget, expressed in tokens, that is exhausted within the first minute.
 const SCARCE: u64 = 30_000;
 
-/// The workload.
+/// The `session` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "session",
     about: "budgets of agents' runs, an ample and a scarce one, added up after the run",

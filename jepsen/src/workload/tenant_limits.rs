@@ -1,4 +1,5 @@
-//! Keys with every kind of limit at once, whose user and team have limits, too: some ask for more than they may, one never comes near.
+//! A workload of keys that have every kind of limit, and whose user and team also have limits. Some keys exceed their
+//! limits, and one stays far below them.
 
 use super::{Key, Workload};
 use crate::db::NANO_USD_PER_TOKEN;
@@ -7,12 +8,12 @@ use crate::history::{Pool, Tenant};
 use serde_json::json;
 
 const POOL: &str = "shared";
-/// More than any run uses.
+/// A quota that no run exhausts.
 const AMPLE: u64 = 1_000_000_000;
-/// Used up within the first minute.
+/// A quota that is exhausted within the first minute.
 const SCARCE: u64 = 30_000;
 
-/// The workload.
+/// The `limited` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "limited",
     about: "keys with rates, concurrency, a budget and a day's tokens, of a user and a team with limits",
@@ -32,7 +33,7 @@ fn keys() -> Vec<Key> {
 }
 
 fn tenants() -> Vec<Tenant> {
-    // What replies tell is left of the smallest quota, so that each owner has more than those before it.
+    // Responses report the smallest remaining quota, so each owner gets larger limits than the tenants before it.
     let tenant = |kind: &str, name: &str, keys: &[&str], size: u64| Tenant {
         kind: kind.to_owned(),
         name: name.to_owned(),
@@ -47,7 +48,7 @@ fn tenants() -> Vec<Tenant> {
         is_ample: false,
         is_contended: false,
     };
-    // Rates that nobody comes near; a quota may not be much larger.
+    // Raise the rate limits far above the load. The quotas cannot be made much larger.
     let roomy = |tenant: Tenant| Tenant {
         tokens_per_sec: 1_000 * tenant.tokens_per_sec,
         burst_tokens: 1_000 * tenant.burst_tokens,

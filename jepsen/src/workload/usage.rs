@@ -1,5 +1,5 @@
-//! Usage rows: long answers, half of which their clients leave in the middle, so that rows are written for every way in which
-//! a call can end.
+//! The usage workload. Responses are long and half of the clients disconnect early, so that usage records are written
+//! for every way in which a request can end.
 
 use super::{Key, Workload};
 use crate::generator::{Generator, Mix};
@@ -9,7 +9,7 @@ use serde_json::json;
 const KEY: &str = "usage";
 const POOL: &str = "long";
 
-/// The workload.
+/// The `usage` workload.
 pub(super) const WORKLOAD: Workload = Workload {
     name: "usage",
     about: "long answers, many of which are left in the middle: each has its row",

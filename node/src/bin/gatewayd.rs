@@ -1,8 +1,9 @@
-//! The daemon. Everything stands in `node/src/daemon.rs`.
+//! The daemon's entry point. The implementation is in `node/src/daemon.rs`.
 
 use std::process::ExitCode;
 
-/// A request takes dozens of small pieces of memory and a dozen of several kilobytes, on any thread.
+/// The global allocator. Each request makes dozens of small allocations and a dozen of several kilobytes, on any
+/// thread.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,11 +1,13 @@
-//! What `gatewayd config check` finds in the certificate files that a configuration names. No start needs this: a node whose
-//! certificate has ended still starts, and takes up a new one when it is there.
+//! Checks the configured certificate files for `gatewayd config check`.
+//!
+//! Startup does not need this check. A node with an expired certificate still starts, and loads a new certificate when
+//! one appears.
 
 use super::{Fault, Loaded, placed};
 use base::Problem;
 use raft::group::certificates::{Ending, Nearness, check_files};
 
-/// Finds what is wrong with the certificates, and what will be soon; the second is no error.
+/// Returns the current certificate problems as errors, and upcoming problems as warnings.
 pub fn check(loaded: &Loaded) -> (Vec<Fault>, Vec<Fault>) {
     let (faults, warnings) = found(loaded);
     (placed(faults, &loaded.lines), placed(warnings, &loaded.lines))
@@ -17,9 +19,10 @@ fn found(loaded: &Loaded) -> (Vec<Fault>, Vec<Fault>) {
     let Some(files) = config.tls_files() else { return Default::default() };
     let named = [("peer.cert", &files.cert), ("peer.key", &files.key), ("peer.ca", &files.ca)];
     let absent = named.into_iter().filter(|(_, file)| !file.exists());
-    // A configuration may be checked on another machine than that of its node.
-    let absent: Vec<_> =
-        absent.map(|(key, file)| Problem::new(key, format!("{} is not here", file.display()))).collect();
+    // The configuration may be checked on a different machine from the one that runs the node.
+    let absent: Vec<_> = absent
+        .map(|(key, file)| Problem::new(key, format!("the file {} does not exist on this machine", file.display())))
+        .collect();
     if !absent.is_empty() {
         return (Vec::new(), absent.into_iter().map(fault).collect());
     }

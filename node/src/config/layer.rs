@@ -1,7 +1,7 @@
 //! One layer of configuration, flattened to single settings: a file, the environment, or command-line flags.
 
 use super::schema::Schema;
-use super::{Fault, Layer, first_names, key_of, syntax};
+use super::{Fault, Layer, key_of, legacy_keys, syntax};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -17,28 +17,29 @@ pub(super) struct Setting {
     pub(super) layer: Layer,
 }
 
-/// Names that look like configuration and are none: the CLI's, and the choice of the file itself.
+/// Variables that have the configuration prefix but set no key. They configure the CLI or select the file.
 const RESERVED: [&str; 3] = ["TOKLIGENCE_ADMIN_KEY", "TOKLIGENCE_ENDPOINT", "TOKLIGENCE_ENV"];
 
-/// Stands for "every pool" in the path of a default that the environment sets.
+/// The path segment that means "every pool" in a default set by the environment.
 pub(super) const EVERY_POOL: &str = "*every*";
 
 /// Reads the settings of a file.
 ///
 /// # Errors
-/// When it is not TOML.
+///
+/// Returns an error if the file is not valid TOML.
 pub(super) fn file(path: &Path, text: &str, schema: &Schema, faults: &mut Vec<Fault>) -> Result<Vec<Setting>, Fault> {
     let layer = Layer::File(path.to_owned());
     let mut settings = Vec::new();
     let mut table = text.parse::<Table>().map_err(|error| {
         let before = error.span().map_or("", |span| &text[..span.start.min(text.len())]);
         let line = before.matches('\n').count();
-        let mend = syntax::mend(text.lines().nth(line).unwrap_or_default(), error.message());
-        let mend = mend.map(|mend| format!("; {mend}")).unwrap_or_default();
-        let message = format!("is not TOML: {}{mend}", error.message());
+        let advice = syntax::mend(text.lines().nth(line).unwrap_or_default(), error.message());
+        let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
+        let message = format!("invalid TOML: {}{advice}", error.message());
         Fault { line: Some(line + 1), ..Fault::new(&layer, "", message) }
     })?;
-    first_names::moved(&mut table);
+    legacy_keys::moved(&mut table);
     flatten(schema, &mut Vec::new(), table, &layer, &mut settings, faults);
     Ok(settings)
 }
@@ -67,9 +68,13 @@ fn flatten(
             (Some(child @ Schema::Table { .. }), Value::Table(table)) => {
                 flatten(child, path, table, layer, settings, faults);
             }
-            (Some(Schema::Table { .. }), value) if *path == first_names::MODELS => match first_names::models(&value) {
+            (Some(Schema::Table { .. }), value) if *path == legacy_keys::MODELS => match legacy_keys::models(&value) {
                 Some(models) => settings.extend(listed(models, layer)),
-                None => faults.push(Fault::new(layer, key_of(path), "must be names of models, as \"gpt-4.1,o3\"")),
+                None => faults.push(Fault::new(
+                    layer,
+                    key_of(path),
+                    "must be a comma-separated list of model names, e.g. \"gpt-4.1,o3\"",
+                )),
             },
             (Some(Schema::Table { .. }), value) => faults.push(not_a_table(schema, path, &value, layer)),
             (Some(Schema::Tables(inner)), value) => {
@@ -81,8 +86,8 @@ fn flatten(
                 settings.push(Setting { path: path.clone(), value, layer: layer.clone() });
             }
             (Some(Schema::Strings), _) => {
-                let problem =
-                    "must be a string or an array of strings. Put numbers, and claim names with dots, in quotes";
+                let problem = "must be a string or an array of strings; put quotes around numbers and around claim names that \
+                     contain dots";
                 faults.push(Fault::new(layer, key_of(path), problem));
             }
             (Some(Schema::Leaf(default)), value) if value.same_type(default) => {
@@ -96,7 +101,7 @@ fn flatten(
     }
 }
 
-/// Pools of which nothing is said but their names.
+/// Returns an empty pool table for each model that is listed only by name.
 fn listed(models: Vec<String>, layer: &Layer) -> impl Iterator<Item = Setting> {
     models.into_iter().map(|model| {
         let path = ["provider".to_owned(), "local".to_owned(), model].to_vec();
@@ -107,13 +112,13 @@ fn listed(models: Vec<String>, layer: &Layer) -> impl Iterator<Item = Setting> {
 fn unknown(schema: &Schema, path: &[String], layer: &Layer) -> Fault {
     let key = path.last().map_or("", String::as_str);
     let message = match meant(key).or_else(|| nearest(key, schema.keys())) {
-        Some(known) => format!("unknown key; the nearest known one is `{known}`"),
+        Some(known) => format!("unknown key; did you mean `{known}`?"),
         None => "unknown key".to_owned(),
     };
     Fault::new(layer, key_of(path), message)
 }
 
-/// The key for what LiteLLM calls so.
+/// Returns the gateway key that corresponds to a LiteLLM key.
 fn meant(key: &str) -> Option<&'static str> {
     let names = [
         ("api_base", "base_url"),
@@ -130,7 +135,7 @@ fn meant(key: &str) -> Option<&'static str> {
     names.into_iter().find(|(name, _)| *name == key).map(|(_, known)| known)
 }
 
-/// Whether a table stands in one whose name people choose: below a pool, or a price.
+/// Returns whether a table is nested in a table with a user-chosen name: a pool or a price.
 fn in_free_name(path: &[String]) -> bool {
     match path {
         [provider, local, _, _] => provider == "provider" && local == "local",
@@ -139,12 +144,12 @@ fn in_free_name(path: &[String]) -> bool {
     }
 }
 
-/// Whether a table's name is likely that of a known one with a slip.
+/// Returns whether a table name is probably a misspelling of a known table.
 fn is_slip(schema: &Schema, key: &str) -> bool {
     nearest(key, schema.keys()).is_some_and(|known| ["targets", "rates"].contains(&known))
 }
 
-/// A name with a point was written without quotes, and so is several tables to TOML: says how to write it.
+/// Reports an unquoted name with a dot, which TOML parses as nested tables, and shows how to quote it.
 fn cut_name(path: &[String], mut table: &Table, layer: &Layer) -> Fault {
     let above = if path[0] == "provider" { 2 } else { 1 };
     let mut name = path[above..].join(".");
@@ -159,22 +164,22 @@ fn cut_name(path: &[String], mut table: &Table, layer: &Layer) -> Fault {
     } else {
         format!("[{}.\"{name}\"]", path[..above].join("."))
     };
-    Fault::new(layer, key_of(path), format!("a name with a point needs quotes: write `{line}`"))
+    Fault::new(layer, key_of(path), format!("a name that contains a dot must be quoted; write `{line}`"))
 }
 
-/// Where names are free, a plain value is more likely a mistyped key than a table.
+/// Reports a plain value where a table is expected. Among user-chosen names, such a value is probably a mistyped key.
 fn not_a_table(schema: &Schema, path: &[String], value: &Value, layer: &Layer) -> Fault {
     let key = path.last().map_or("", String::as_str);
     match nearest(key, schema.keys()).filter(|known| *known != key) {
         Some(_) => unknown(schema, path, layer),
-        None => Fault::new(layer, key_of(path), format!("must be a table, is {}", kind(value))),
+        None => Fault::new(layer, key_of(path), format!("must be a table, not {}", kind(value))),
     }
 }
 
 fn targets(schema: &Schema, path: &[String], value: &Value, layer: &Layer, faults: &mut Vec<Fault>) -> bool {
     let before = faults.len();
     let Value::Array(tables) = value else {
-        faults.push(Fault::new(layer, key_of(path), format!("must be an array of tables, is {}", kind(value))));
+        faults.push(Fault::new(layer, key_of(path), format!("must be an array of tables, not {}", kind(value))));
         return false;
     };
     for (at, table) in (1..).zip(tables) {
@@ -192,22 +197,22 @@ fn targets(schema: &Schema, path: &[String], value: &Value, layer: &Layer, fault
     faults.len() == before
 }
 
-/// What is wrong with a value of another type, and what to write where that is clear.
+/// Describes a type mismatch, and suggests a fix if there is an obvious one.
 fn other_type(default: &Value, value: &Value) -> String {
     let unquoted = value.as_str().filter(|text| parse(text, default).is_ok_and(|value| !value.is_array()));
-    let mend = match (default, value) {
+    let advice = match (default, value) {
         (Value::Array(_), Value::String(text)) => format!("; write `[\"{text}\"]`"),
         (Value::String(_), Value::Integer(_) | Value::Float(_) | Value::Boolean(_)) => format!("; write `\"{value}\"`"),
         _ => unquoted.map(|text| format!("; write `{}` without quotes", text.trim())).unwrap_or_default(),
     };
-    format!("must be {}, is {}{mend}", kind(default), kind(value))
+    format!("must be {}, not {}{advice}", kind(default), kind(value))
 }
 
 fn kind(value: &Value) -> &'static str {
     match value {
         Value::String(_) => "a string",
         Value::Integer(_) => "an integer",
-        Value::Float(_) => "a number with a fraction",
+        Value::Float(_) => "a decimal number",
         Value::Boolean(_) => "true or false",
         Value::Datetime(_) => "a date",
         Value::Array(_) => "an array",
@@ -215,8 +220,9 @@ fn kind(value: &Value) -> &'static str {
     }
 }
 
-/// Whether Kubernetes gives a container such a variable for a service called `tokligence`, or `tokligence-..`.
-/// <https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>
+/// Returns whether Kubernetes injects this variable for a service named `tokligence` or `tokligence-..`.
+///
+/// See <https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>.
 fn is_service_link(name: &str, value: Option<&str>) -> bool {
     let words: Vec<&str> = name.split('_').collect();
     let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
@@ -229,8 +235,10 @@ fn is_service_link(name: &str, value: Option<&str>) -> bool {
     }
 }
 
-/// Reads the settings of the environment. `below` are the settings of the layers below, which say what the free names
-/// are and which variables are secrets that they refer to.
+/// Reads settings from the environment.
+///
+/// `below` contains the settings of the lower layers. They determine the user-chosen names, and which variables are
+/// referenced as secrets.
 pub(super) fn environment(
     variables: &[(OsString, OsString)],
     below: &[Setting],
@@ -242,7 +250,7 @@ pub(super) fn environment(
     let ours = variables.iter().filter_map(|(name, value)| Some((name.to_str()?, value)));
     let ours = ours.filter(|(name, _)| name.starts_with("TOKLIGENCE_") && !RESERVED.contains(name));
     let ours: Vec<_> = ours.filter(|(name, _)| !secrets.contains(name)).collect();
-    // All names of thousands of pools would be hundreds of megabytes.
+    // With thousands of pools, generating every name would take hundreds of megabytes.
     let names = variable_names(below, schema, &|word| ours.iter().any(|(name, _)| name.contains(word)));
     let all_names = LazyCell::new(|| variable_names(below, schema, &|_| true));
     let mut settings: Vec<Setting> = Vec::new();
@@ -252,23 +260,23 @@ pub(super) fn environment(
         }
         let layer = Layer::Variable(name.to_owned());
         let Some(value) = value.to_str() else {
-            faults.push(Fault::new(&layer, name, "is not UTF-8 text"));
+            faults.push(Fault::new(&layer, name, "the value is not valid UTF-8"));
             continue;
         };
-        // What comes out of a file or of `echo` ends with one.
+        // Values that come from a file or from `echo` end with a line break.
         let value = value.trim_end_matches(['\r', '\n']);
         let Some(paths) = names.get(name) else {
             faults.push(unknown_variable(&layer, name, all_names.keys()));
             continue;
         };
-        if paths.iter().any(|path| *path == first_names::MODELS) {
-            settings.extend(first_names::models(&Value::from(value)).into_iter().flat_map(|all| listed(all, &layer)));
+        if paths.iter().any(|path| *path == legacy_keys::MODELS) {
+            settings.extend(legacy_keys::models(&Value::from(value)).into_iter().flat_map(|all| listed(all, &layer)));
             continue;
         }
         match variable(name, value, &layer, paths, schema) {
             Ok(setting) => {
                 if let Some(other) = settings.iter().find(|other| other.path == setting.path) {
-                    let message = format!("is set by {} too", other.layer);
+                    let message = format!("conflicts with {}, which sets the same key", other.layer);
                     faults.push(Fault::new(&layer, key_of(&setting.path), message));
                 } else {
                     settings.push(setting);
@@ -282,7 +290,7 @@ pub(super) fn environment(
 
 fn unknown_variable<'a>(layer: &Layer, name: &str, names: impl Iterator<Item = &'a String>) -> Fault {
     let message = match nearest(name, names.map(String::as_str)) {
-        Some(known) => format!("unknown variable; the nearest known one is `{known}`"),
+        Some(known) => format!("unknown variable; did you mean `{known}`?"),
         None => "unknown variable".to_owned(),
     };
     Fault::new(layer, name, message)
@@ -298,7 +306,7 @@ fn variable(
     let mut paths = paths.iter();
     let path = paths.next().expect("a name is listed with its first path");
     if let Some(other) = paths.next() {
-        let message = format!("is ambiguous: it may mean {} or {}", key_of(path), key_of(other));
+        let message = format!("is ambiguous because it could refer to {} or {}", key_of(path), key_of(other));
         return Err(Fault::new(layer, name, message));
     }
     let default = path.iter().try_fold(schema, |schema, key| schema.child(key));
@@ -310,8 +318,9 @@ fn variable(
     Ok(Setting { path: path.clone(), value, layer: layer.clone() })
 }
 
-/// The names by which the environment can set a key; of pools and the like, only of those whose word in such names passes `is_named`. A
-/// name with several keys is ambiguous.
+/// Maps environment variable names to the keys that they set. A name that maps to several keys is ambiguous.
+///
+/// Pools and other user-named tables are included only if their part of the variable name satisfies `is_named`.
 fn variable_names(
     below: &[Setting],
     schema: &Schema,
@@ -334,8 +343,8 @@ fn variable_names(
     for key in pool.iter().flat_map(|pool| pool.keys()).filter(|key| key.starts_with("max_")) {
         leaves.push(["provider", "local", EVERY_POOL, key].map(str::to_owned).to_vec());
     }
-    leaves.push(first_names::MODELS.map(str::to_owned).to_vec());
-    for ([section, key], today) in first_names::KEYS {
+    leaves.push(legacy_keys::MODELS.map(str::to_owned).to_vec());
+    for ([section, key], today) in legacy_keys::KEYS {
         let path: Vec<String> = today.iter().map(|&word| word.to_owned()).collect();
         for join in ["__", "_"] {
             let name = [section, key].map(screaming).join(join);
@@ -363,22 +372,23 @@ fn screaming(word: &str) -> String {
 fn parse(text: &str, default: &Value) -> Result<Value, String> {
     match default {
         Value::Integer(_) => {
-            text.trim().parse().map(Value::Integer).map_err(|_| format!("must be an integer, is `{text}`"))
+            text.trim().parse().map(Value::Integer).map_err(|_| format!("must be an integer, not `{text}`"))
         }
         Value::Boolean(_) => match text.trim().to_ascii_lowercase().as_str() {
             "true" | "1" => Ok(Value::Boolean(true)),
             "false" | "0" => Ok(Value::Boolean(false)),
-            _ => Err(format!("must be true or false, is `{text}`")),
+            _ => Err(format!("must be true or false, not `{text}`")),
         },
         Value::Array(_) => parse_array(text),
         _ => Ok(Value::String(text.to_owned())),
     }
 }
 
-/// Reads a TOML array, or strings with commas between them.
+/// Parses a TOML array or a comma-separated list of strings.
 fn parse_array(text: &str) -> Result<Value, String> {
     if text.trim_start().starts_with('[') {
-        let mut table: Table = format!("it = {text}").parse().map_err(|_| format!("is not a TOML array: `{text}`"))?;
+        let mut table: Table =
+            format!("it = {text}").parse().map_err(|_| format!("must be a TOML array, not `{text}`"))?;
         return table.remove("it").ok_or_else(|| "must be an array".to_owned());
     }
     let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());

@@ -1,17 +1,17 @@
-//! Keys as the project's first configuration files have them: they stay good, and mean what they said.
+//! Legacy keys from the project's first configuration files. They remain valid and keep their meaning.
 
 use toml::{Table, Value};
 
-/// A key, and where it stands today.
+/// Each legacy key with its current path.
 pub(super) const KEYS: [([&str; 2], &[&str]); 2] = [
     (["marketplace", "base_url"], &["provider", "marketplace", "base_url"]),
     (["marketplace", "api_key"], &["provider", "marketplace", "api_key"]),
 ];
 
-/// Where models are listed that have no table of their own.
+/// The path of the key that lists models without their own table.
 pub(super) const MODELS: [&str; 3] = ["provider", "local", "models"];
 
-/// Puts what a file says under a first name where it stands today, unless something is there.
+/// Moves the values of legacy keys to their current paths, unless the current key is already set.
 pub(super) fn moved(file: &mut Table) {
     for ([section, key], today) in KEYS {
         let Some(table) = file.get_mut(section).and_then(Value::as_table_mut) else { continue };
@@ -27,7 +27,7 @@ pub(super) fn moved(file: &mut Table) {
     }
 }
 
-/// The models that a text or a list names.
+/// Parses model names from a comma-separated string or an array.
 pub(super) fn models(said: &Value) -> Option<Vec<String>> {
     match said {
         Value::String(text) => {

@@ -1,11 +1,11 @@
-//! Says in which line of a file a key stands.
+//! Finds the line numbers of keys in a configuration file.
 
 use super::key_of;
 use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// A file of which the lines of keys may be asked.
+/// The text of a configuration file, kept for looking up the line numbers of keys.
 #[derive(Clone, Debug, Default)]
 pub struct Lines(String);
 
@@ -14,7 +14,7 @@ impl Lines {
         Self(text.to_owned())
     }
 
-    /// The line of each key, counted from 1. Tables of an array are counted, too: `targets[2].base_url`.
+    /// Returns the 1-based line number of each key. Tables in an array are also numbered from 1: `targets[2].base_url`.
     pub(super) fn find(&self) -> BTreeMap<String, usize> {
         let ends: Vec<usize> = self.0.match_indices('\n').map(|(at, _)| at).collect();
         let mut found = BTreeMap::new();
@@ -46,7 +46,7 @@ fn collect(table: &DeTable<'_>, above: &str, line: &dyn Fn(usize) -> usize, foun
     }
 }
 
-/// The line of a key, or of the table that it is missing in.
+/// Returns the line number of a key, or of its table if the key is missing.
 pub(super) fn line_of(lines: &BTreeMap<String, usize>, key: &str) -> Option<usize> {
     let above = || key.rsplit_once('.').and_then(|(table, _)| lines.get(table));
     lines.get(key).or_else(above).copied()

@@ -1,24 +1,24 @@
-//! The keys that exist, taken from the configuration structs themselves, so that there is no second list to keep.
+//! The schema of valid keys, derived from the configuration structs so that there is no second list to maintain.
 
 use super::Config;
 use std::collections::BTreeMap;
 use store::config::{ImagePrice, Issuer, Pool, Price, Publication, Rate, Target, TimeRule};
 use toml::Value;
 
-/// What may stand at one place of the file.
+/// The kind of value that is allowed at one position in the file.
 pub(super) enum Schema {
-    /// A value, with its default, which also gives its type.
+    /// A single value. Its default also determines its type.
     Leaf(Value),
     /// A string, or an array of strings.
     Strings,
-    /// A table: keys that have a meaning, and what stands under any other name, where names are free.
+    /// A table with its known keys and, if user-chosen names are allowed, the schema for any other name.
     Table { known: BTreeMap<String, Schema>, rest: Option<Box<Schema>> },
     /// An array of tables.
     Tables(Box<Schema>),
 }
 
 impl Schema {
-    /// The schema of the whole file.
+    /// Returns the schema of the whole file.
     pub(super) fn of_config() -> Self {
         let mut root = Self::of(&Config::default());
         let mut pool = Self::of(&Pool::default());
@@ -69,7 +69,7 @@ impl Schema {
         }
     }
 
-    /// What stands under `key`.
+    /// Returns the schema of the value at `key`.
     pub(super) fn child(&self, key: &str) -> Option<&Schema> {
         match self {
             Schema::Table { known, rest } => known.get(key).or(rest.as_deref()),
@@ -77,7 +77,7 @@ impl Schema {
         }
     }
 
-    /// The keys of a table that have a meaning.
+    /// Returns the known keys of a table.
     pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
         let known = match self {
             Schema::Table { known, .. } => Some(known),
@@ -86,7 +86,7 @@ impl Schema {
         known.into_iter().flatten().map(|(key, _)| key.as_str())
     }
 
-    /// Every value that can be set, where `names` are the free names in use below a path.
+    /// Returns the path of every value that can be set. `names` returns the user-chosen names in use below a path.
     pub(super) fn leaves(&self, names: &dyn Fn(&[String]) -> Vec<String>) -> Vec<Vec<String>> {
         let mut found = Vec::new();
         self.collect(&mut Vec::new(), names, &mut found);

@@ -1,16 +1,16 @@
-//! Says what to write where a file is not TOML: the slips that people make in one.
+//! Suggests fixes for common TOML syntax mistakes.
 
-/// What to write instead of this line, where it is known.
+/// Returns a suggested fix for an invalid line, if the mistake is recognized.
 pub(super) fn mend(line: &str, said: &str) -> Option<String> {
     let line = line.trim();
     if line.contains(['“', '”', '„', '‘', '’']) {
-        return Some("write straight quotes: \"..\"".to_owned());
+        return Some("use straight quotes (\"...\") instead of curly quotes".to_owned());
     }
     if said.contains("escape") && line.contains('\\') {
-        return Some("write a path with `\\` in single quotes: '..'".to_owned());
+        return Some("put a path that contains `\\` in single quotes ('...')".to_owned());
     }
     if said.contains("duplicate key") {
-        return Some("it is there twice: remove one".to_owned());
+        return Some("the key is defined twice, so remove one definition".to_owned());
     }
     if !said.contains("unquoted key") {
         return None;
@@ -31,13 +31,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_known_slip_hears_what_to_write() {
+    fn a_common_mistake_gets_a_suggested_fix() {
         let unquoted = "invalid unquoted key, expected letters, numbers, `-`, `_`";
         for (line, said, expected) in [
             ("[provider.local.llama3:8b]", unquoted, Some("write `[provider.local.\"llama3:8b\"]`")),
             ("[prices.meta/llama]  # cheap", unquoted, Some("write `[prices.\"meta/llama\"]`")),
             ("fast:1 = \"gpt-4\"", unquoted, Some("write `\"fast:1\" = \"gpt-4\"`")),
-            ("base_url = “http://a”", "string values must be quoted", Some("write straight quotes: \"..\"")),
+            (
+                "base_url = “http://a”",
+                "string values must be quoted",
+                Some("use straight quotes (\"...\") instead of curly quotes"),
+            ),
             ("max_rps = 5 5", "unexpected", None),
         ] {
             assert_eq!(mend(line, said).as_deref(), expected);

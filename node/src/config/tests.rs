@@ -1,4 +1,4 @@
-//! What the three layers promise.
+//! Tests for the three configuration layers.
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn faults(file: &str, variables: &[(&str, &str)]) -> Vec<String> {
 const POOL: &str = "[provider.local.\"gpt-4.1\"]\nbase_url = \"http://localhost/v1\"\n";
 
 #[test]
-fn each_layer_beats_the_one_below() {
+fn each_layer_overrides_the_one_below() {
     let both =
         loaded("[http]\nmax_headers = 7\n[scheduling]\nqueue_depth = 3\n", &[("TOKLIGENCE_HTTP__MAX_HEADERS", "9")]);
     assert_eq!(both.config.api.http.max_headers, 9);
@@ -36,14 +36,14 @@ fn each_layer_beats_the_one_below() {
 }
 
 #[test]
-fn a_flag_beats_them_all() {
+fn a_flag_overrides_all_layers() {
     let mut sources = sources("[http]\nlisten = \"127.0.0.1:1\"\n", &[("TOKLIGENCE_HTTP__LISTEN", "127.0.0.1:2")]);
     sources.flags.push(("--listen", "http.listen", "127.0.0.1:3".into()));
     assert_eq!(load(&sources).unwrap().config.api.http.listen, "127.0.0.1:3");
 }
 
 #[test]
-fn the_seeds_one_underscore_forms_work() {
+fn single_underscore_variables_from_the_seed_work() {
     let variables = [
         ("TOKLIGENCE_SCHEDULING_ENABLED", "false"),
         ("TOKLIGENCE_SCHEDULER_PRIORITY_LEVELS", "4"),
@@ -56,7 +56,7 @@ fn the_seeds_one_underscore_forms_work() {
 }
 
 #[test]
-fn a_pool_default_of_the_environment_fills_only_what_a_pool_leaves_open() {
+fn an_env_pool_default_fills_only_unset_fields() {
     let file = format!("{POOL}max_rpm = 60\n[provider.local.other]\nbase_url = \"http://localhost/v1\"\n");
     let variables = [("TOKLIGENCE_PROVIDER_LOCAL_MAX_RPS", "5"), ("TOKLIGENCE_PROVIDER_LOCAL_MAX_TOKENS_PER_SEC", "9")];
     let pools = loaded(&file, &variables).config.api.provider.local.pools;
@@ -65,16 +65,16 @@ fn a_pool_default_of_the_environment_fills_only_what_a_pool_leaves_open() {
 }
 
 #[test]
-fn the_environment_names_a_pool_with_underscores() {
+fn env_vars_spell_pool_names_with_underscores() {
     for name in ["TOKLIGENCE_PROVIDER__LOCAL__GPT_4_1__MAX_RPS", "TOKLIGENCE_PROVIDER_LOCAL_GPT_4_1_MAX_RPS"] {
         assert_eq!(loaded(POOL, &[(name, "5")]).config.api.provider.local.pools["gpt-4.1"].max_rps, 5, "{name}");
     }
 }
 
 #[test]
-fn a_variable_with_a_slip_in_a_pools_name_hears_the_right_one() {
+fn a_misspelled_pool_name_in_a_variable_gets_a_suggestion() {
     let found = faults(POOL, &[("TOKLIGENCE_PROVIDER__LOCAL__GTP_4_1__MAX_RPS", "5")]);
-    let nearest = "the nearest known one is `TOKLIGENCE_PROVIDER__LOCAL__GPT_4_1__MAX_RPS`";
+    let nearest = "did you mean `TOKLIGENCE_PROVIDER__LOCAL__GPT_4_1__MAX_RPS`?";
     assert!(found.len() == 1 && found[0].contains(nearest), "{found:?}");
 }
 
@@ -82,12 +82,12 @@ fn a_variable_with_a_slip_in_a_pools_name_hears_the_right_one() {
 fn an_ambiguous_pool_name_is_an_error() {
     let file = format!("{POOL}[provider.local.gpt-4-1]\nbase_url = \"http://localhost/v1\"\n");
     let found = faults(&file, &[("TOKLIGENCE_PROVIDER__LOCAL__GPT_4_1__MAX_RPS", "5")]);
-    let may_mean = "it may mean provider.local.gpt-4-1.max_rps or provider.local.\"gpt-4.1\".max_rps";
+    let may_mean = "it could refer to provider.local.gpt-4-1.max_rps or provider.local.\"gpt-4.1\".max_rps";
     assert!(found.len() == 1 && found[0].contains(may_mean), "{found:?}");
 }
 
 #[test]
-fn reserved_names_and_referred_secrets_are_no_configuration() {
+fn reserved_names_and_referenced_secrets_are_not_config() {
     let variables = [
         ("TOKLIGENCE_ADMIN_KEY", "x"),
         ("TOKLIGENCE_ENDPOINT", "x"),
@@ -96,13 +96,13 @@ fn reserved_names_and_referred_secrets_are_no_configuration() {
         ("OTHER", "x"),
     ];
     let file = format!("{POOL}api_key = \"env:TOKLIGENCE_UPSTREAM\"\n");
-    // The process does not have the variable, so reading the secret fails; nothing else does.
+    // The variable is not set in this process, so reading the secret is the only failure.
     let found = faults(&file, &variables);
     assert!(found.len() == 1 && found[0].contains("`TOKLIGENCE_UPSTREAM` is not set"), "{found:?}");
 }
 
 #[test]
-fn what_kubernetes_tells_of_a_service_is_no_configuration() {
+fn kubernetes_service_variables_are_not_config() {
     let links = [
         ("TOKLIGENCE_SERVICE_HOST", "10.0.0.1"),
         ("TOKLIGENCE_SERVICE_PORT", "8081"),
@@ -118,52 +118,52 @@ fn what_kubernetes_tells_of_a_service_is_no_configuration() {
 }
 
 #[test]
-fn every_problem_of_every_layer_is_told_at_once() {
+fn all_problems_in_all_layers_are_reported_together() {
     let file = "[scheduling]\npolcy = \"strict\"\npolicy = \"fair\"\nqueue_depth = \"many\"\npriority_levels = 40\n\
                 [htpp]\nlisten = \"x\"\n[provider.local]\nenabeld = true\n[provider.local.a]\nbase_url = \"nowhere\"\n";
     let found = faults(file, &[("TOKLIGENCE_HTTP__LISTN", "x"), ("TOKLIGENCE_HTTP__MAX_HEADERS", "many")]);
     let expected = [
-        "live/gateway.toml: line 8: htpp: unknown key; the nearest known one is `http`",
-        "live/gateway.toml: line 11: provider.local.enabeld: unknown key; the nearest known one is `enabled`",
-        "live/gateway.toml: line 4: scheduling.polcy: unknown key; the nearest known one is `policy`",
-        "live/gateway.toml: line 6: scheduling.queue_depth: must be an integer, is a string",
-        "environment variable TOKLIGENCE_HTTP__LISTN: unknown variable; the nearest known one \
-         is `TOKLIGENCE_HTTP__LISTEN`",
-        "environment variable TOKLIGENCE_HTTP__MAX_HEADERS: http.max_headers: must be an integer, is `many`",
+        "live/gateway.toml: line 8: htpp: unknown key; did you mean `http`?",
+        "live/gateway.toml: line 11: provider.local.enabeld: unknown key; did you mean `enabled`?",
+        "live/gateway.toml: line 4: scheduling.polcy: unknown key; did you mean `policy`?",
+        "live/gateway.toml: line 6: scheduling.queue_depth: must be an integer, not a string",
+        "environment variable TOKLIGENCE_HTTP__LISTN: unknown variable; did you mean \
+         `TOKLIGENCE_HTTP__LISTEN`?",
+        "environment variable TOKLIGENCE_HTTP__MAX_HEADERS: http.max_headers: must be an integer, not `many`",
         "live/gateway.toml: line 5: scheduling.policy: unknown variant `fair`, expected one of `strict`, `weighted_fair`, `hybrid`",
-        "live/gateway.toml: line 7: scheduling.priority_levels: must be 2 to 32",
-        "live/gateway.toml: line 13: provider.local.a.base_url: `nowhere` is not an http:// or https:// address",
+        "live/gateway.toml: line 7: scheduling.priority_levels: must be between 2 and 32",
+        "live/gateway.toml: line 13: provider.local.a.base_url: `nowhere` is not a valid http:// or https:// URL",
     ];
     assert_eq!(found, expected);
 }
 
 #[test]
-fn a_problem_of_a_default_says_so() {
+fn a_problem_in_a_default_is_attributed_to_the_default() {
     let found = load(&Sources::default()).unwrap_err();
     assert_eq!(found.len(), 1);
-    assert!(found[0].to_string().starts_with("default: identity.admin_key: must be set"), "{}", found[0]);
+    assert!(found[0].to_string().starts_with("default: identity.admin_key: is required"), "{}", found[0]);
 }
 
 #[test]
-fn a_file_that_is_no_toml_is_named_with_its_line() {
+fn invalid_toml_is_reported_with_its_file_and_line() {
     let found = faults("[http\n", &[]);
-    assert!(found[0].starts_with("live/gateway.toml: line 3: is not TOML"), "{found:?}");
+    assert!(found[0].starts_with("live/gateway.toml: line 3: invalid TOML"), "{found:?}");
 }
 
 #[test]
-fn of_a_file_that_is_no_toml_nothing_else_is_said() {
+fn invalid_toml_suppresses_other_errors_for_the_file() {
     let said =
         |file: &str| load(&Sources { file: Some(("a.toml".into(), file.into())), ..Sources::default() }).unwrap_err();
     let found = said("[identity]\r\nadmin_key = \"k\"\r\n[provider.local.llama3:8b]\r\n");
     assert_eq!(found.len(), 1, "{found:?}");
     let found = found[0].to_string();
-    assert!(found.starts_with("a.toml: line 3: is not TOML: invalid unquoted key"), "{found}");
+    assert!(found.starts_with("a.toml: line 3: invalid TOML: invalid unquoted key"), "{found}");
     assert!(found.ends_with("; write `[provider.local.\"llama3:8b\"]`"), "{found}");
 }
 
 #[test]
-fn a_name_with_a_point_and_no_quotes_hears_how_to_write_it() {
-    let point = "a name with a point needs quotes: write";
+fn an_unquoted_dotted_name_gets_a_suggested_fix() {
+    let point = "a name that contains a dot must be quoted; write";
     for (file, expected) in [
         (
             "[provider.local.gpt-4.1]\nbase_url = \"http://a/v1\"\n",
@@ -181,14 +181,14 @@ fn a_name_with_a_point_and_no_quotes_hears_how_to_write_it() {
 }
 
 #[test]
-fn a_value_of_another_type_hears_what_to_write() {
+fn a_value_of_the_wrong_type_gets_a_suggested_fix() {
     let targets = "[[provider.local.a.targets]]\nname = \"x\"\nbase_url = \"http://a/v1\"\n";
     for (file, expected) in [
         (
             "[scheduling]\nqueue_depth = \"5\"\n",
-            "line 4: scheduling.queue_depth: must be an integer, is a string; write `5` without quotes",
+            "line 4: scheduling.queue_depth: must be an integer, not a string; write `5` without quotes",
         ),
-        ("[node]\ndata_dir = 5\n", "line 4: node.data_dir: must be a string, is an integer; write `\"5\"`"),
+        ("[node]\ndata_dir = 5\n", "line 4: node.data_dir: must be a string, not an integer; write `\"5\"`"),
         (
             &format!("{targets}{}dialect = \"openAI\"\n", targets.replace('x', "y")),
             "line 9: provider.local.a.targets[2].dialect: unknown variant `openAI`, expected one of `openai`, `anthropic`, `gemini`, \
@@ -196,7 +196,7 @@ fn a_value_of_another_type_hears_what_to_write() {
         ),
         (
             &format!("{targets}{}", targets.replace("http://", "")),
-            "line 7: provider.local.a.targets[2].name: `x` is there twice",
+            "line 7: provider.local.a.targets[2].name: more than one target is named \"x\"",
         ),
     ] {
         assert_eq!(faults(file, &[])[0], format!("live/gateway.toml: {expected}"));
@@ -214,7 +214,7 @@ fn a_variable_may_end_with_a_line_break() {
 }
 
 #[test]
-fn what_keeps_a_node_from_starting_is_found_before() {
+fn startup_problems_are_detected_in_advance() {
     for (file, key) in [
         ("[log]\nlevel = \"info,,=x=y\"\n", "log.level"),
         ("[upstream]\nproxy = \"a proxy:1\"\n", "upstream.proxy"),
@@ -237,31 +237,31 @@ fn what_keeps_a_node_from_starting_is_found_before() {
 }
 
 #[test]
-fn what_is_hardly_meant_is_no_fault_and_has_its_line() {
+fn a_suspicious_setting_is_a_warning_with_its_line() {
     let advice = loaded(&format!("{POOL}[prices.gpt-4]\nfree = true\n"), &[]).advice();
     let advice: Vec<_> = advice.iter().map(Fault::to_string).collect();
-    let expected = "live/gateway.toml: line 5: prices.gpt-4: is the price of a model that no pool serves; the nearest one is `gpt-4.1`";
+    let expected = "live/gateway.toml: line 5: prices.gpt-4: sets a price for a model that is not configured; did you mean `gpt-4.1`?";
     assert_eq!(advice, [expected]);
 }
 
 #[test]
-fn an_unknown_key_of_a_target_is_found() {
+fn an_unknown_target_key_is_detected() {
     let found = faults(&format!("{POOL}[[provider.local.\"gpt-4.1\".targets]]\nbase_ulr = \"x\"\n"), &[]);
     assert_eq!(
         found,
         [
-            "live/gateway.toml: line 6: provider.local.\"gpt-4.1\".targets[1].base_ulr: unknown key; the nearest known one is `base_url`"
+            "live/gateway.toml: line 6: provider.local.\"gpt-4.1\".targets[1].base_ulr: unknown key; did you mean `base_url`?"
         ]
     );
 }
 
 #[test]
-fn a_command_gives_a_secret_where_the_configuration_names_it() {
+fn a_configured_command_supplies_a_secret() {
     let file = "[secrets]\nvault = \"command:echo sk-of-vault\"\n";
     let config = loaded(file, &[]).config;
     assert_eq!(config.api.secrets["vault"].reveal().unwrap(), "sk-of-vault");
     let other = Secret::new("command:echo sk-of-vault; id").reveal().unwrap_err().to_string();
-    assert!(other.contains("does not name it"), "{other}");
+    assert!(other.contains("is not listed in this node's configuration"), "{other}");
 }
 
 #[test]
@@ -270,9 +270,9 @@ fn no_secret_shows_in_debug() {
     assert!(!format!("{config:?}").contains("hunter2"));
 }
 
-/// The golden test of `gatewayd config default`: the documented file says what the structs say, no more and no less.
+/// The golden test of `gatewayd config default`: the documented file matches the structs exactly.
 #[test]
-fn the_documented_file_holds_every_key_with_its_default() {
+fn the_documented_file_has_every_key_with_its_default() {
     let table: Table = DEFAULT_FILE.parse().unwrap();
     assert_eq!(table.clone().try_into::<Config>().unwrap(), Config::default());
     let with_pool: String = DEFAULT_FILE
@@ -297,7 +297,7 @@ fn the_documented_file_holds_every_key_with_its_default() {
 }
 
 #[test]
-fn a_price_has_rates_or_says_that_it_is_free() {
+fn a_price_has_rates_or_is_marked_free() {
     let file = "[prices.own]\nfree = true\n[prices.m]\ninput_nano_usd_per_1k = 2\nweb_search_nano_usd = 0\n\
                 [[prices.m.rates]]\nclass = \"batch\"\ninput_nano_usd_per_1k = 1\n";
     let prices = loaded(file, &[("TOKLIGENCE_PRICES__M__REGION_PERCENT", "110")]).config.api.prices;
@@ -305,9 +305,9 @@ fn a_price_has_rates_or_says_that_it_is_free() {
     assert_eq!((prices["m"].region_percent, prices["m"].web_search_nano_usd), (Some(110), Some(0)));
     assert_eq!((prices["m"].rates.len(), prices["m"].rates[0].input_nano_usd_per_1k), (1, 1));
     for (file, said) in [
-        ("[prices.m]\nfree = true\ninput_nano_usd_per_1k = 2\n", "prices.m.free: is for models that cost nothing"),
-        ("[prices.m]\nfre = true\n", "the nearest known one is `free`"),
-        ("[[prices.m.rates]]\nabove_token = 5\n", "the nearest known one is `above_tokens`"),
+        ("[prices.m]\nfree = true\ninput_nano_usd_per_1k = 2\n", "prices.m.free: cannot be combined with prices"),
+        ("[prices.m]\nfre = true\n", "did you mean `free`?"),
+        ("[[prices.m.rates]]\nabove_token = 5\n", "did you mean `above_tokens`?"),
         ("[[prices.m.rates]]\nclass = \"best\"\n", "unknown variant `best`"),
     ] {
         let faults = faults(file, &[]);
@@ -320,7 +320,7 @@ fn is_toml(rest: &&str) -> bool {
 }
 
 #[test]
-fn the_shipped_files_are_in_order() {
+fn the_shipped_files_are_valid() {
     let text = std::fs::read_to_string("../config/dev/gateway.toml").unwrap();
     assert_eq!(text, DEV_FILE);
     let with_key = |config: &mut Config| {
@@ -337,11 +337,11 @@ fn the_shipped_files_are_in_order() {
     }
 }
 
-/// What the project began with, as it stood in its document.
+/// The project's first configuration file, as originally documented.
 const FIRST: &str = include_str!("../../../tests/it/input/first_gateway.ini");
 
 #[test]
-fn the_first_configuration_file_passes_and_does_what_it_says() {
+fn the_starter_config_is_valid_and_works_as_documented() {
     let config = loaded(FIRST, &[]).config.api;
     let pools = &config.provider.local.pools;
     let at = |name: &str| (pools[name].base_url.as_str(), pools[name].max_rps);
@@ -356,7 +356,7 @@ fn the_first_configuration_file_passes_and_does_what_it_says() {
 }
 
 #[test]
-fn the_marketplace_goes_by_its_first_names_too() {
+fn the_marketplace_accepts_its_original_names() {
     let first = "[marketplace]\nmarketplace_enabled = true\nbase_url = \"https://market.example.org\"\n";
     let market = |file: &str, variables: &[(&str, &str)]| loaded(file, variables).config.api.provider.marketplace;
     let without_account = loaded(first, &[]);
@@ -365,7 +365,7 @@ fn the_marketplace_goes_by_its_first_names_too() {
     let with_account = market(&format!("{first}api_key = \"k\"\n"), &[]);
     assert_eq!((with_account.enabled, with_account.base_url.as_str()), (true, "https://market.example.org"));
     assert!(with_account.sells);
-    // What is said twice in one file counts where all else stands; a later layer beats both.
+    // If a file sets a value twice, `[provider.marketplace]` wins. A later layer overrides both.
     let twice =
         format!("{first}[provider.marketplace]\nenabled = false\napi_key = \"k\"\nbase_url = \"http://other\"\n");
     assert!(!market(&twice, &[]).enabled && market(&twice, &[]).base_url == "http://other");
@@ -375,16 +375,16 @@ fn the_marketplace_goes_by_its_first_names_too() {
 }
 
 #[test]
-fn models_are_listed_as_a_text_a_list_or_a_variable() {
+fn models_can_be_a_string_a_list_or_a_variable() {
     let names = |file: &str, variables: &[(&str, &str)]| {
         let pools = loaded(file, variables).config.api.provider.local.pools;
         pools.keys().cloned().collect::<Vec<_>>().join(" ")
     };
     assert_eq!(names("[provider.local]\nmodels = [\"gpt-4.1\", \"o3\"]\n", &[]), "gpt-4.1 o3");
     assert_eq!(names("", &[("TOKLIGENCE_PROVIDER_LOCAL_MODELS", "gpt-4.1, o3")]), "gpt-4.1 o3");
-    // One may be called so, too.
+    // A model can also be named `models`.
     assert_eq!(names("[provider.local.models]\nbase_url = \"http://a/v1\"\n", &[]), "models");
     let found = faults("[provider.local]\nmodels = \"llama\"\n", &[]);
-    assert!(found.len() == 1 && found[0].contains("base_url: must be set"), "{found:?}");
-    assert!(faults("[provider.local]\nmodels = 5\n", &[])[0].contains("names of models"));
+    assert!(found.len() == 1 && found[0].contains("base_url: is required"), "{found:?}");
+    assert!(faults("[provider.local]\nmodels = 5\n", &[])[0].contains("list of model names"));
 }

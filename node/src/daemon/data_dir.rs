@@ -1,4 +1,4 @@
-//! The node's data directory: made, locked against a second process, and the home of small private files.
+//! Creates the node's data directory, locks it against other processes, and writes small private files to it.
 
 use anyhow::{Context, bail};
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
@@ -7,12 +7,12 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// With less room a disk counts as full: no log could go on for long.
+/// The free space, in bytes, below which a disk counts as full. No log could keep growing for long with less.
 const ROOM_MIN: u64 = 1 << 20;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// A data directory that is this process's alone for as long as the value lives.
+/// A data directory that this process has locked until the value is dropped.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
@@ -20,36 +20,39 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Makes the directory when it is not there, and locks it.
+    /// Creates the directory if needed, and locks it.
     ///
     /// # Errors
-    /// When it cannot be made or written, or another process holds it.
+    ///
+    /// Returns an error if the directory cannot be created or written, or another process has locked it.
     pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
         let shown = path.display();
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(path)
-            .with_context(|| format!("the data directory {shown} cannot be made"))?;
+            .with_context(|| format!("failed to create the data directory {shown}"))?;
         let lock =
             OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path.join("gatewayd.lock"));
-        let lock = lock.with_context(|| format!("the data directory {shown} cannot be written to"))?;
+        let lock = lock.with_context(|| format!("failed to write to the data directory {shown}"))?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
             Err(TryLockError::WouldBlock) => bail!("the data directory {shown} is in use by another process"),
             Err(TryLockError::Error(error)) => {
-                Err(error).with_context(|| format!("the data directory {shown} cannot be locked"))
+                Err(error).with_context(|| format!("failed to lock the data directory {shown}"))
             }
         }
     }
 
-    /// Waits while the disk is full. Until then the process stays, not ready, and `/health` says why; whoever watches over it starts
-    /// it anew when that is of use.
+    /// Waits until the disk is no longer full.
+    ///
+    /// In the meantime the process stays alive but not ready, and `/health` reports the cause. The supervisor thus
+    /// restarts the process only when a restart can help.
     pub(crate) async fn room(&self) {
         let mut is_logged = false;
         while self.is_full() {
             if !std::mem::replace(&mut is_logged, true) {
-                tracing::error!(path = %self.path.display(), "the disk is full: make room, and start this node again");
+                tracing::error!(path = %self.path.display(), "the disk is full; free up space and restart this node");
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
@@ -59,7 +62,9 @@ impl DataDir {
         rustix::fs::statvfs(&self.path).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < ROOM_MIN)
     }
 
-    /// Says so where what is in here was copied from a directory that another process may use. A move keeps the directory's number on its disk.
+    /// Returns a message if the data was copied from another directory, which another process may be using.
+    ///
+    /// The check uses the directory's inode number, which a move on the same disk preserves.
     pub(crate) fn was_copied(&self) -> Option<String> {
         let number = std::fs::metadata(&self.path).ok()?.ino().to_string();
         let file = self.path.join("place");
@@ -67,22 +72,23 @@ impl DataDir {
         if before.as_deref().map(str::trim) != Some(&number)
             && let Err(error) = write_private(&file, &format!("{number}\n"))
         {
-            tracing::warn!(%error, "a copy of this directory cannot be told from it later");
+            tracing::warn!(%error, "failed to record the location of the data directory; copies of it will not be detected");
         }
         let is_copy = before.is_some_and(|before| before.trim() != number);
-        is_copy.then(|| format!("the data in {} was copied there from another directory", self.path.display()))
+        is_copy.then(|| format!("the data in {} was copied from another directory", self.path.display()))
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 }
 
-/// Writes a file that only its owner may read, whole or not at all.
+/// Atomically writes a file that only its owner can read.
 ///
 /// # Errors
-/// Whatever the file system says, with the file's name.
+///
+/// Returns an error if a file system operation fails. The error includes the file name.
 pub(super) fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
     let temporary = path.with_extension("tmp");
     let write = || -> std::io::Result<()> {
@@ -91,7 +97,7 @@ pub(super) fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
         file.sync_all()?;
         std::fs::rename(&temporary, path)
     };
-    write().with_context(|| format!("{} cannot be written", path.display()))
+    write().with_context(|| format!("failed to write {}", path.display()))
 }
 
 #[cfg(test)]
@@ -100,7 +106,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn a_copy_of_a_directory_is_told_from_it_once() {
+    fn a_copied_directory_is_detected_once() {
         let dir = tempfile::tempdir().unwrap();
         let [first, copy, moved] = ["first", "copy", "moved"].map(|name| dir.path().join(name));
         let of = |path: &Path| DataDir::open(path).unwrap().was_copied();
@@ -114,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_held_by_one_process_at_a_time() {
+    fn a_directory_is_locked_by_one_process_at_a_time() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("new/data");
         let held = DataDir::open(&path).unwrap();
@@ -125,16 +131,17 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_made_is_one_sentence() {
+    fn an_uncreatable_directory_gives_one_error_message() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         std::fs::write(&path, "").unwrap();
         let error = format!("{:#}", DataDir::open(&path.join("data")).unwrap_err());
-        assert!(error.ends_with("cannot be made: Not a directory (os error 20)"), "{error}");
+        assert!(error.starts_with("failed to create the data directory"), "{error}");
+        assert!(error.ends_with("data: Not a directory (os error 20)"), "{error}");
     }
 
     #[test]
-    fn a_private_file_is_its_owners_only() {
+    fn a_private_file_is_accessible_only_to_its_owner() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         write_private(&path, "secret\n").unwrap();

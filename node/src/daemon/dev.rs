@@ -1,13 +1,14 @@
-//! `gatewayd dev`: one node on loopback, with keys of its own making, so that the first request takes one command.
+//! `gatewayd dev`: runs one node on loopback with generated keys, so that one command is enough to get started.
 //!
-//! It differs from `serve` only in its configuration and in what it prints: the node is the same.
+//! Dev mode runs the same node as `serve`. Only the configuration and the output differ.
 
 use super::data_dir::{DataDir, write_private};
 use super::dev_models::{self, Found};
 use super::{Plan, one, sentences};
-use crate::config::{self, Config, DEV_FILE, Sources};
+use crate::config::{self, Config, DEV_FILE, Layer, Sources};
 use anyhow::Context;
 use clap::Args;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
@@ -15,22 +16,22 @@ use std::path::{Path, PathBuf};
 use store::config::{Dialect, Secret};
 use store::identity::{Actor, Identity, KeyRef, LookupError, NewKey, StoreError};
 
-/// The name of the API key that dev mode makes.
+/// The name of the API key that dev mode creates.
 const KEY_NAME: &str = "dev";
 
 /// What `gatewayd dev` takes.
 #[derive(Debug, Args)]
 pub(super) struct DevArgs {
-    /// Where everything is kept [default: data/dev].
+    /// Directory for keys, usage records and other data [default: data/dev].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Where to listen, on loopback; port 0 takes any free one [default: 127.0.0.1:8081].
+    /// Loopback address and port to listen on. Use port 0 to pick a free port [default: 127.0.0.1:8081].
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
-    /// A configuration file, or a directory that holds dev/gateway.toml [default: config].
+    /// Configuration file, or a directory that contains dev/gateway.toml [default: config].
     #[arg(long, value_name = "DIR_OR_FILE")]
     config: Option<PathBuf>,
-    /// Serve the models of an Ollama, vLLM or LM Studio that runs on this machine.
+    /// Serve the models of an Ollama, vLLM or LM Studio server running on this machine.
     #[arg(long)]
     local: bool,
     /// Do not open the console in a browser.
@@ -39,17 +40,22 @@ pub(super) struct DevArgs {
 }
 
 impl DevArgs {
-    /// Reads the configuration, locks the data directory and sees to the admin key.
+    /// Loads the configuration, locks the data directory and ensures that an admin key exists.
     pub(super) fn plan(self) -> Result<Plan, Vec<String>> {
-        let (mut data, mut found) = (None, Vec::new());
-        let loaded = config::load_with(&self.sources()?, |config| {
+        let mut data = None;
+        let mut found = Vec::new();
+        let loaded = config::load_with_origin(&self.sources()?, |config, origin| {
+            if let Some(warning) = apply_defaults(config, origin, Path::new("")) {
+                // If standard error is closed, there is nowhere to report the failure.
+                let _ = writeln!(std::io::stderr(), "gatewayd: warning: {warning}");
+            }
             found = dev_models::add_providers(&mut config.api);
             if self.local {
                 found.extend(dev_models::add_local(&mut config.api));
             }
             data = Some(DataDir::open(&config.raft.node.data_dir).and_then(|data| admin_key(config, data)));
             if config.api.identity.admin_key.is_empty() {
-                // The directory's own problem is shown below, without this one on top.
+                // The data directory error is reported below. Avoid an additional error about the admin key.
                 config.api.identity.admin_key = Secret::new("unavailable");
             }
             Ok(())
@@ -58,7 +64,10 @@ impl DevArgs {
         let data = data.expect("load_with prepares every configuration").map_err(one)?;
         for (key, listen) in [("http.listen", &config.api.http.listen), ("peer.listen", &config.raft.peer.listen)] {
             if !listen.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback()) {
-                return Err(vec![format!("{key}: dev mode listens on loopback only, not on {listen}")]);
+                return Err(vec![format!(
+                    "{key}: dev mode can only listen on a loopback address, not on {listen}; use `gatewayd serve` to \
+                     accept remote connections"
+                )]);
             }
         }
         let banner = Banner { found, asked: self.local, opens: !self.no_browser, ..Banner::of(&config) };
@@ -69,11 +78,11 @@ impl DevArgs {
         let file = match config::find_file(self.config.as_deref(), "dev") {
             Ok(file) => file,
             Err(fault) if self.config.is_some() => return Err(vec![fault.to_string()]),
-            Err(_) => (PathBuf::from("built-in dev file"), DEV_FILE.to_owned()),
+            Err(_) => (PathBuf::from("built-in dev configuration"), DEV_FILE.to_owned()),
         };
         let mut flags = Vec::new();
         if let Some(dir) = &self.data_dir {
-            let dir = dir.to_str().ok_or_else(|| vec!["--data-dir: is not UTF-8 text".to_owned()])?;
+            let dir = dir.to_str().ok_or_else(|| vec!["--data-dir: the path is not valid UTF-8".to_owned()])?;
             flags.push(("--data-dir", "node.data_dir", dir.to_owned()));
         }
         if let Some(listen) = self.listen {
@@ -83,12 +92,42 @@ impl DevArgs {
     }
 }
 
-/// Makes the admin key at the first start; a configured one is left alone.
+/// Fills in the data directory and the built-in model of dev mode where the configuration sets none.
+///
+/// Earlier releases used the default data directory of `serve` when a file did not set one. If that directory contains
+/// dev data, it stays in use and a warning is returned. `root` is the directory that relative paths start from.
+fn apply_defaults(config: &mut Config, origin: &BTreeMap<String, Layer>, root: &Path) -> Option<String> {
+    let sources = Sources { file: Some((PathBuf::new(), DEV_FILE.to_owned())), ..Sources::default() };
+    let built_in = config::load_with(&sources, |config| {
+        config.api.identity.admin_key = Secret::new("unused");
+        Ok(())
+    });
+    let built_in = built_in.expect("the built-in dev configuration is valid").config;
+    if config.api.provider.local.pools.is_empty() {
+        config.api.provider.local.pools = built_in.api.provider.local.pools;
+    }
+    if origin.contains_key("node.data_dir") {
+        return None;
+    }
+    // Only dev mode writes this file.
+    if root.join(&config.raft.node.data_dir).join("key").exists() {
+        let earlier = config.raft.node.data_dir.display();
+        let default = built_in.raft.node.data_dir.display();
+        return Some(format!(
+            "using the data directory {earlier} because it contains dev data from an earlier release. The default is \
+             now {default}. To choose a directory, pass `--data-dir {earlier}` or `--data-dir {default}`"
+        ));
+    }
+    config.raft.node.data_dir = built_in.raft.node.data_dir;
+    None
+}
+
+/// Generates the admin key on the first start, unless an admin key is configured.
 fn admin_key(config: &mut Config, data: DataDir) -> anyhow::Result<DataDir> {
     if config.api.identity.admin_key.is_empty() {
         let path = data.path().join("admin-key");
         if !path.exists() {
-            let random = store::identity::Secret::generate().context("the system has no randomness to give")?;
+            let random = store::identity::Secret::generate().context("failed to generate the admin key")?;
             write_private(&path, &format!("{}\n", random.expose().replacen("tok_", "adm_", 1)))?;
         }
         config.api.identity.admin_key = Secret::new(format!("file:{}", path.display()));
@@ -96,41 +135,42 @@ fn admin_key(config: &mut Config, data: DataDir) -> anyhow::Result<DataDir> {
     Ok(data)
 }
 
-/// The API key of dev mode: the one in `<data-dir>/key`, or a new one when that one is gone, unknown or revoked.
+/// Returns the dev mode API key from `<data-dir>/key`. Creates a new key if that key is missing, unknown or revoked.
 ///
 /// # Errors
-/// When the key store or the file system does not answer.
+///
+/// Returns an error if the key store or the file system fails.
 pub(super) async fn key(identity: &Identity, data_dir: &Path) -> anyhow::Result<String> {
     let path = data_dir.join("key");
     if let Ok(text) = std::fs::read_to_string(&path) {
         match identity.lookup(text.trim()).await {
             Ok(_) => return Ok(text.trim().to_owned()),
-            Err(LookupError::StoresDown) => anyhow::bail!("the key store does not answer"),
+            Err(LookupError::StoresDown) => anyhow::bail!("the key database is unavailable"),
             Err(LookupError::Unknown | LookupError::Revoked | LookupError::Expired | LookupError::Token(_)) => {}
         }
     }
-    // A key of that name whose secret nobody has any more is of no use, and in the way.
+    // An existing key with this name is useless without its secret, and would conflict with the new key.
     match identity.revoke_key(&KeyRef::Name(KEY_NAME.to_owned()), &Actor::node()).await {
         Ok(_) | Err(StoreError::NotFound(_)) => {}
-        Err(error) => return Err(error).context("the old dev key cannot be revoked"),
+        Err(error) => return Err(error).context("failed to revoke the previous dev API key"),
     }
     let (_, secret) = identity
         .create_key(&NewKey::named(KEY_NAME), None, &Actor::node())
         .await
-        .context("the dev key cannot be made")?;
+        .context("failed to create the dev API key")?;
     write_private(&path, &format!("{}\n", secret.expose()))?;
     Ok(secret.expose().to_owned())
 }
 
-/// What dev mode prints once it serves.
+/// The message that dev mode prints once the node is serving.
 #[derive(Debug)]
 pub(super) struct Banner {
     model: Option<String>,
-    /// Who else is served.
+    /// The providers and local servers that were discovered.
     found: Vec<Found>,
-    /// Servers on this machine were looked for.
+    /// Whether discovery of local servers was requested.
     asked: bool,
-    /// The console is opened, too.
+    /// Whether to open the console in a browser.
     opens: bool,
     admin_key: Secret,
 }
@@ -145,14 +185,14 @@ impl Banner {
         Self { model, found: Vec::new(), asked: false, opens: false, admin_key }
     }
 
-    /// Prints the address, the key, and two lines to paste.
+    /// Prints the address, the API key and two example lines to paste.
     pub(super) fn print(&self, address: SocketAddr, key: &str, data_dir: &Path) {
         let console = self.admin_key.reveal().ok().map(|admin_key| console::link(address, &admin_key));
         let text = self.text(address, key, data_dir, console.as_deref().unwrap_or_default());
-        // Nobody reading is no reason to stop.
+        // A closed standard output is no reason to stop.
         let _ = std::io::stdout().write_all(text.as_bytes());
         if let Some(console) = console.filter(|_| self.opens && has_browser()) {
-            // Who has no browser has the link.
+            // If no browser opens, the user can still use the printed link.
             let _ = open::that_detached(console);
         }
     }
@@ -165,24 +205,27 @@ impl Banner {
         let url = format!("http://{host}:{}", address.port());
         let dir = data_dir.display();
         let mut text = format!(
-            "Tokligence Gateway {}, one node in dev mode\n\n  URL        {url}/v1\n  key        {key}\n  \
-             admin key  in {dir}/admin-key\n  console    {console}\n",
+            "Tokligence Gateway {} is running in dev mode (single node)\n\n  Base URL   {url}/v1\n  API key    {key}\n  Admin key  stored in {dir}/admin-key\n  Console    {console}\n",
             env!("CARGO_PKG_VERSION")
         );
         for Found { by, models, .. } in &self.found {
-            let _ = writeln!(text, "  models     {} (by {by})", models.join(", "));
+            let _ = writeln!(text, "  Models     {} (from {by})", models.join(", "));
         }
         if self.found.is_empty() {
             let next = if self.asked {
-                "no Ollama, vLLM or LM Studio answers here"
+                "No Ollama, vLLM or LM Studio server was found on this machine."
             } else {
-                "--local serves those of an Ollama or vLLM here"
+                "To use Ollama, vLLM or LM Studio on this machine, restart with --local."
             };
-            let _ =
-                writeln!(text, "  models     a built-in one; OPENAI_API_KEY and its like add their providers', {next}");
+            let _ = writeln!(
+                text,
+                "\nTo use a provider's models, set its API key (e.g. OPENAI_API_KEY) and restart.\n{next}"
+            );
         }
         let Some(model) = &self.model else { return text };
-        for (title, flag, stream) in [("Paste to try it", "", ""), ("the same, streamed", " -N", r#","stream":true"#)] {
+        for (title, flag, stream) in
+            [("Send a test request", "", ""), ("Send a streaming request", " -N", r#","stream":true"#)]
+        {
             let _ = write!(
                 text,
                 "\n{title}:\n\ncurl{flag} {url}/v1/chat/completions -H 'Authorization: Bearer {key}' \
@@ -191,14 +234,14 @@ impl Banner {
             );
         }
         if let Some(Found { example, .. }) = self.found.first() {
-            let _ = write!(text, "\nWith \"model\":\"{example}\" a real one answers.\n");
+            let _ = write!(text, "\nTo call a real model, use \"model\":\"{example}\".\n");
         }
         text.push('\n');
         text
     }
 }
 
-/// Whether somebody sits before a screen: elsewhere a browser would open in the terminal, or nowhere.
+/// Returns whether the user is at a graphical desktop. Otherwise a browser would open in the terminal or not at all.
 fn has_browser() -> bool {
     let has_screen = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
     std::io::stdout().is_terminal() && (has_screen || !cfg!(target_os = "linux"))
@@ -208,8 +251,44 @@ fn has_browser() -> bool {
 mod tests {
     use super::*;
 
+    fn with_defaults(file: &str, root: &Path) -> (Config, Option<String>) {
+        let sources = Sources { file: Some(("gateway.toml".into(), file.to_owned())), ..Sources::default() };
+        let mut warning = None;
+        let loaded = config::load_with_origin(&sources, |config, origin| {
+            warning = apply_defaults(config, origin, root);
+            config.api.identity.admin_key = Secret::new("unused");
+            Ok(())
+        });
+        (loaded.unwrap().config, warning)
+    }
+
+    #[test]
+    fn a_config_file_keeps_the_dev_data_directory_and_model() {
+        let root = tempfile::tempdir().unwrap();
+        let (config, warning) = with_defaults("[quotas]\ntime_zone = \"UTC\"\n", root.path());
+        assert_eq!(config.raft.node.data_dir, Path::new("data/dev"));
+        assert!(config.api.provider.local.pools.contains_key("loopback"));
+        assert_eq!(warning, None);
+
+        let file = "[node]\ndata_dir = \"data/n1\"\n[provider.local.own]\ndialect = \"loopback\"\n";
+        let (config, warning) = with_defaults(file, root.path());
+        assert_eq!(config.raft.node.data_dir, Path::new("data/n1"));
+        assert!(!config.api.provider.local.pools.contains_key("loopback"));
+        assert_eq!(warning, None);
+    }
+
+    #[test]
+    fn dev_data_from_an_earlier_release_stays_in_use_with_a_warning() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(root.path().join("data/n1")).unwrap();
+        std::fs::write(root.path().join("data/n1/key"), "tok_x\n").unwrap();
+        let (config, warning) = with_defaults("", root.path());
+        assert_eq!(config.raft.node.data_dir, Path::new("data/n1"));
+        assert!(warning.unwrap().contains("`--data-dir data/dev`"));
+    }
+
     #[tokio::test]
-    async fn the_dev_key_is_made_once_and_found_again() {
+    async fn the_dev_key_is_created_once_and_reused() {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", dir.path().join("identity.db").display());
         let first = key(&Identity::open(&url).await.unwrap(), dir.path()).await.unwrap();

@@ -1,5 +1,5 @@
-//! What `gatewayd dev` serves beside its built-in model: providers whose usual keys stand in the environment, and servers on this machine where the
-//! user says so.
+//! Discovers additional models for `gatewayd dev`: providers whose standard API key variables are set, and local
+//! servers if the user requests them.
 
 use base::clock;
 use serde_json::Value;
@@ -8,19 +8,21 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 use store::config::{Config, Dialect, Pool, Secret};
 
-/// A provider that is found by the variable in which its own SDK looks for a key.
+/// A provider that is detected by the environment variable from which its SDK reads the API key.
 struct Provider {
     variable: &'static str,
     dialect: Dialect,
     base_url: &'static str,
-    /// Names that no other provider gives.
+    /// The model names that are unique to this provider.
     models: &'static [&'static str],
-    /// One that costs little.
+    /// An inexpensive model to use in examples.
     example: &'static str,
 }
 
-/// Sources: platform.openai.com, platform.claude.com, ai.google.dev, docs.mistral.ai, api-docs.deepseek.com and docs.x.ai, each its page on the API,
-/// 2026-12.
+/// The providers that dev mode detects.
+///
+/// Sources: the API pages of platform.openai.com, platform.claude.com, ai.google.dev, docs.mistral.ai,
+/// api-docs.deepseek.com and docs.x.ai, 2026-12.
 const PROVIDERS: [Provider; 6] = [
     Provider {
         variable: "OPENAI_API_KEY",
@@ -66,28 +68,30 @@ const PROVIDERS: [Provider; 6] = [
     },
 ];
 
-/// Servers that people run on their own machine, and where these listen unless told otherwise.
-/// Sources: docs.ollama.com/api, docs.vllm.ai/en/latest/serving/openai_compatible_server, lmstudio.ai/docs, 2026-12.
+/// Common local model servers and their default ports.
+///
+/// Sources: `docs.ollama.com/api`, `docs.vllm.ai/en/latest/serving/openai_compatible_server`, `lmstudio.ai/docs`,
+/// 2026-12.
 const LOCAL: [(&str, u16); 3] = [("Ollama", 11_434), ("vLLM", 8_000), ("LM Studio", 1_234)];
 
 /// The maximum time that a local server can take to list its models. It is on loopback, so distance does not matter.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
-/// The longest list of models.
+/// The maximum size of a model list response, in bytes.
 const BYTES_MAX: u64 = 1 << 20;
 
-/// Somebody whose models are served.
+/// A discovered provider or local server whose models are served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Found {
-    /// Where it was found: the name of a variable, or an address.
+    /// The variable name or address through which the models were discovered.
     pub(super) by: String,
-    /// Its models, or patterns of their names.
+    /// The model names or name patterns.
     pub(super) models: Vec<String>,
-    /// One to try.
+    /// A model to use in examples.
     pub(super) example: String,
 }
 
-/// Adds what the environment has keys for; what the configuration names stays as it is.
+/// Adds the providers whose API keys are in the environment. Models that are already configured are unchanged.
 pub(super) fn add_providers(config: &mut Config) -> Vec<Found> {
     let mut found = Vec::new();
     for provider in &PROVIDERS {
@@ -109,7 +113,7 @@ pub(super) fn add_providers(config: &mut Config) -> Vec<Found> {
     found
 }
 
-/// Adds the models of servers on this machine that answer.
+/// Adds the models of the local servers that respond.
 pub(super) fn add_local(config: &mut Config) -> Vec<Found> {
     let answering = LOCAL.iter().filter_map(|(name, port)| {
         let address = SocketAddr::from(([127, 0, 0, 1], *port));
@@ -127,14 +131,15 @@ fn add_server(config: &mut Config, by: String, address: SocketAddr, models: Vec<
     Some(Found { by, models, example })
 }
 
-/// What a server of OpenAI's dialect says that it serves; none where nobody answers.
+/// Returns the models that an OpenAI-compatible server lists, or `None` if no server responds.
 fn models_at(address: SocketAddr) -> Option<Vec<String>> {
     let mut stream = TcpStream::connect_timeout(&address, ANSWER_WITHIN).ok()?;
     stream.set_read_timeout(Some(ANSWER_WITHIN)).ok()?;
-    // Before HTTP/1.1 an answer ends with its connection, and comes in no chunks.
+    // An HTTP/1.0 response is never chunked, and ends when the connection closes.
     let request = format!("GET /v1/models HTTP/1.0\r\nHost: {address}\r\nAccept: application/json\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
-    let (began, mut answer) = (clock::boot(), Vec::new());
+    let began = clock::boot();
+    let mut answer = Vec::new();
     let mut reader = stream.take(BYTES_MAX);
     let mut piece = [0; 4_096];
     while let Ok(read) = reader.read(&mut piece) {
@@ -167,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_on_this_machine_is_served_under_the_names_that_it_gives() {
+    fn a_local_servers_models_are_served_under_their_reported_names() {
         let address = serving(
             "HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n{\"object\":\"list\",\"data\":[{\"id\":\"llama3:8b\"},{\"id\":\"m\"}]}",
         );
@@ -182,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn another_program_on_that_port_is_no_server_of_models() {
+    fn another_program_on_the_port_is_not_treated_as_a_model_server() {
         assert_eq!(models_at(serving("HTTP/1.0 404 Not Found\r\n\r\n{\"data\":[]}")), None);
         assert_eq!(models_at(serving("SSH-2.0-x\r\n")), None);
         assert_eq!(add_server(&mut Config::default(), "Ollama".into(), ([127, 0, 0, 1], 1).into(), Vec::new()), None);

@@ -1,26 +1,27 @@
-//! Open files: each client holds a socket, and each upstream call another one. At the limit of the process nothing can be opened, neither the
-//! way to a healthy upstream nor a file of the log; so a quarter is
-//! kept for them.
+//! Manages the open file limit.
+//!
+//! Each client connection and each upstream request needs a socket. At the process limit, neither a connection to a
+//! healthy upstream nor a log file can be opened, so a quarter of the limit is reserved for them.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// For databases, Redis, other nodes, the log and what else is open.
+/// The file descriptors reserved for databases, Redis, other nodes, the log and other files.
 const OTHERS: u64 = 256;
 
-/// Fewer clients make no gateway.
+/// The minimum number of client connections for a usable gateway.
 const LEAST: usize = 16;
 
-/// Lifts the soft limit to the hard one; gives what then holds, if anything does.
+/// Raises the soft limit to the hard limit. Returns the resulting limit, or `None` if there is no limit.
 pub(super) fn raise_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
-    // Failing is fine: the limit then stays what the system's owner chose.
+    // On failure, the limit that the system administrator chose stays in effect.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
     getrlimit(Resource::Nofile).current
 }
 
-/// How many clients may be connected at once: as many as are wanted, and fit.
+/// Returns the maximum number of concurrent client connections: `wanted`, capped by the open file limit.
 pub(super) fn connections(wanted: usize, files_max: Option<u64>) -> usize {
-    // Most clients that are connected wait, or are idle.
+    // Most connected clients are waiting or idle.
     let fit = files_max.map_or(u64::MAX, |files| (files / 4 * 3).saturating_sub(OTHERS));
     let fit = usize::try_from(fit).unwrap_or(usize::MAX);
     wanted.min(fit.max(LEAST))
@@ -31,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_are_as_many_clients_as_leave_sockets_for_their_calls() {
+    fn the_client_limit_leaves_sockets_for_upstream_requests() {
         for (wanted, files, expected) in [
             (20_000, None, 20_000),
             (20_000, Some(1 << 20), 20_000),

@@ -1,19 +1,20 @@
-//! Log lines on standard error: JSON for machines, or lines for people. `RUST_LOG` beats the configuration.
+//! Logs to standard error, as JSON or human-readable lines. `RUST_LOG` overrides the configuration.
 
-mod flood;
+mod rate_limit;
 
 use crate::config::{Log, LogFormat};
 use anyhow::Context;
-use flood::Flood;
+use rate_limit::Flood;
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, fmt};
 
-/// Starts logging for the life of the process.
+/// Starts logging for the lifetime of the process.
 ///
 /// # Errors
-/// When the filter cannot be read.
+///
+/// Returns an error if the log filter is invalid.
 pub(super) fn start(log: &Log) -> anyhow::Result<()> {
     let (directives, source) = match std::env::var("RUST_LOG") {
         Ok(directives) if !directives.is_empty() => (directives, "RUST_LOG"),
@@ -21,8 +22,8 @@ pub(super) fn start(log: &Log) -> anyhow::Result<()> {
     };
     let filter = EnvFilter::builder()
         .parse(&directives)
-        .with_context(|| format!("{source}: `{directives}` is not a filter of log lines"))?;
-    // It repeats parameters of `database_url` that it does not know, and what they are set to: a password, after a slip.
+        .with_context(|| format!("{source}: `{directives}` is not a valid log filter"))?;
+    // This module logs unknown `database_url` parameters with their values, so a typo could expose a password.
     let filter = filter.add_directive("sqlx_postgres::options=off".parse()?);
     let lines = tracing_subscriber::registry().with(filter).with(Flood::default());
     let is_json = log.format == LogFormat::Json;
@@ -33,10 +34,10 @@ pub(super) fn start(log: &Log) -> anyhow::Result<()> {
         }
         LogFormat::Human => lines.with(shown.with_target(false).with_ansi(std::io::stderr().is_terminal())).try_init(),
     };
-    started.map_err(|error| anyhow::anyhow!("logging cannot start: {error}"))
+    started.map_err(|error| anyhow::anyhow!("failed to initialize logging: {error}"))
 }
 
-/// Writes a line to standard error, with the trace of the request that it is of.
+/// A writer that sends a log line to standard error along with the trace of its request.
 struct TracedLine {
     is_json: bool,
 }
@@ -68,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_a_traced_request_names_its_trace() {
+    fn a_traced_requests_log_line_includes_its_trace_id() {
         let named = |line: &str, trace, is_json| {
             String::from_utf8(with_trace(line.as_bytes(), trace, is_json).into_owned()).unwrap()
         };

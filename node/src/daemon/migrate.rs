@@ -1,4 +1,4 @@
-//! `gatewayd migrate`: brings the database to this version's form, and ends. A node that starts does the same by itself.
+//! `gatewayd migrate`: migrates the database to this version's schema and exits. Nodes also migrate on startup.
 
 use super::{FileArgs, one, print, sentences};
 use crate::compose::database_address;
@@ -10,31 +10,32 @@ use std::time::Duration;
 use store::config::Secret;
 use store::db::{Database, DatabaseError};
 
-/// How long a database may take to answer that has just been started.
+/// The maximum time to wait for a database that has just been started.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Migrates the database that a configuration names.
+/// Migrates the configured database.
 ///
 /// # Errors
-/// One sentence for each problem of the configuration, or why the database stays as it is.
+///
+/// Returns an error if the configuration is invalid, with one message per problem, or if the migration fails.
 pub(super) fn run(args: &FileArgs) -> Result<ExitCode, Vec<String>> {
     let file = config::find_file(args.config.as_deref(), &args.env).map_err(|fault| vec![fault.to_string()])?;
     let sources = Sources { file: Some(file), environment: std::env::vars_os().collect(), flags: Vec::new() };
     let loaded = config::load_with(&sources, |config| {
         if config.api.identity.admin_key.is_empty() {
-            // Nobody asks for it here.
+            // Migration does not use the admin key.
             config.api.identity.admin_key = Secret::new("unused");
         }
         Ok(())
     });
     let config = loaded.map_err(sentences)?.config;
     let url = database_address(&config.api, &config.raft.node.data_dir).map_err(one)?;
-    // Another one may be there already where a test runs this.
+    // A crypto provider may already be installed when a test runs this.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| one(error.into()))?;
     runtime.block_on(migrate(&url)).map_err(|error| one(error.into()))?;
-    print("the database has this version's form\n")
+    print("The database schema is up to date.\n")
 }
 
 async fn migrate(url: &str) -> Result<(), DatabaseError> {
@@ -43,8 +44,8 @@ async fn migrate(url: &str) -> Result<(), DatabaseError> {
         let database = Database::open(url).await?;
         match database.prepare().await {
             Err(error) if database.is_absent(&error) && clock::boot() < began + PATIENCE => {
-                // Nobody reading is no reason to stop.
-                let _ = writeln!(std::io::stderr(), "gatewayd: {error}; waits for it");
+                // A closed standard error is no reason to stop.
+                let _ = writeln!(std::io::stderr(), "gatewayd: {error}; waiting for the database");
                 database.close().await;
                 tokio::time::sleep(Duration::from_secs(2)).await;
             }

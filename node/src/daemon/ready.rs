@@ -1,11 +1,11 @@
-//! `ready.json` in the data directory: there while the node serves, with the address that it is bound to.
+//! The `ready.json` file in the data directory, which exists while the node is serving and contains its address.
 
 use anyhow::Context;
 use serde::Serialize;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// Shape: `{"address":"127.0.0.1:8081","node_id":1,"pid":4711,"version":"0.1.0"}`.
+/// The file contents, e.g. `{"address":"127.0.0.1:8081","node_id":1,"pid":4711,"version":"0.1.0"}`.
 #[derive(Debug, Serialize)]
 struct Content {
     address: SocketAddr,
@@ -14,23 +14,24 @@ struct Content {
     version: &'static str,
 }
 
-/// The file, which is removed at the latest when the value is dropped.
+/// A guard for the file. Dropping the guard removes the file.
 #[derive(Debug)]
 pub(super) struct Ready {
     path: PathBuf,
 }
 
 impl Ready {
-    /// Removes the file of an earlier life that was killed; it would name the wrong address.
+    /// Removes the file left by a killed process, because it would contain the wrong address.
     pub(super) fn clear(data_dir: &Path) {
-        // Most often there is none; and if it cannot be removed, writing the new one says so.
+        // The file usually does not exist. If it cannot be removed, writing the new file reports the error.
         let _ = std::fs::remove_file(data_dir.join("ready.json"));
     }
 
-    /// Says that the node serves. Readers see the whole file or none.
+    /// Writes the file atomically to signal that the node is serving.
     ///
     /// # Errors
-    /// When it cannot be written.
+    ///
+    /// Returns an error if the file cannot be written.
     pub(super) fn write(data_dir: &Path, address: SocketAddr, node_id: u64) -> anyhow::Result<Self> {
         let path = data_dir.join("ready.json");
         let content = Content { address, node_id, pid: std::process::id(), version: env!("CARGO_PKG_VERSION") };
@@ -39,11 +40,11 @@ impl Ready {
             std::fs::write(&temporary, serde_json::to_vec(&content)?)?;
             std::fs::rename(&temporary, &path)
         };
-        write().with_context(|| format!("{} cannot be written", path.display()))?;
+        write().with_context(|| format!("failed to write {}", path.display()))?;
         Ok(Self { path })
     }
 
-    /// Says that the node no longer takes requests.
+    /// Removes the file to signal that the node no longer accepts requests.
     pub(super) fn remove(self) {
         drop(self);
     }
@@ -52,7 +53,7 @@ impl Ready {
 impl Drop for Ready {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_file(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "cannot be removed");
+            tracing::warn!(path = %self.path.display(), %error, "failed to delete the readiness file");
         }
     }
 }
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_is_there_exactly_while_the_node_serves() {
+    fn the_file_exists_exactly_while_the_node_serves() {
         let dir = tempfile::tempdir().unwrap();
         let ready = Ready::write(dir.path(), "127.0.0.1:8081".parse().unwrap(), 3).unwrap();
         let text = std::fs::read_to_string(dir.path().join("ready.json")).unwrap();

@@ -1,16 +1,18 @@
-//! Follows the configuration file while the node runs: changed models and aliases are taken over at once, anything else waits for the
-//! next start. A file that is not in order changes nothing.
+//! Reloads the configuration file while the node runs.
+//!
+//! Changes to models and aliases apply immediately. All other changes require a restart. An invalid file changes
+//! nothing.
 
 use super::FileArgs;
 use crate::config::{Config, find_file};
+use admin::Admin;
 use jobs::{Job, Jobs, Schedule, blocking};
-use operator::Admin;
 use std::time::Duration;
 
-/// How often the file is looked at.
+/// The interval between checks of the file.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// The configuration as it was last read.
+/// The most recently loaded configuration.
 pub(super) struct Reload {
     files: FileArgs,
     text: String,
@@ -20,9 +22,9 @@ pub(super) struct Reload {
 }
 
 impl Reload {
-    /// Begins with what the node was started with.
+    /// Creates a reloader from the node's startup configuration.
     pub(super) fn new(files: FileArgs, config: Config) -> Self {
-        // Read before the node serves: a change that is made at once is one, too.
+        // Read the file before the node serves, so that an edit right after startup is detected as a change.
         Self { text: read(&files).unwrap_or_default(), files, config, is_valid: true }
     }
 
@@ -54,30 +56,30 @@ impl Reload {
                 for sentence in sentences {
                     tracing::error!(
                         sentence,
-                        "the changed configuration is not in order; models and aliases stay as they were"
+                        "the edited configuration file is invalid; keeping the previous models and aliases"
                     );
                 }
                 return;
             }
         };
         self.is_valid = true;
-        let (api, known) = (&loaded.api, &mut self.config.api);
+        let api = &loaded.api;
+        let known = &mut self.config.api;
         if (&api.aliases, &api.provider.local) != (&known.aliases, &known.provider.local) {
             admin.set_file(api.clone()).await;
-            let (models, aliases) = (api.provider.local.pools.len(), api.aliases.len());
-            tracing::info!(models, aliases, "models and aliases were reloaded");
+            let models = api.provider.local.pools.len();
+            let aliases = api.aliases.len();
+            tracing::info!(models, aliases, "reloaded models and aliases");
             known.aliases.clone_from(&api.aliases);
             known.provider.local.clone_from(&api.provider.local);
         }
         if loaded != self.config {
-            tracing::warn!(
-                "the configuration file has other changes too; they take effect when the node is started again"
-            );
+            tracing::warn!("the configuration file contains other changes that will take effect after a restart");
         }
     }
 }
 
 fn read(files: &FileArgs) -> Result<String, &'static str> {
     let found = find_file(files.config.as_deref(), &files.env);
-    found.map(|(_, text)| text).map_err(|_| "the configuration file cannot be read")
+    found.map(|(_, text)| text).map_err(|_| "failed to read the configuration file")
 }

@@ -1,26 +1,29 @@
-//! SIGTERM and SIGINT: the first asks the node to finish what runs and stop, the second to stop at once. SIGHUP does so where somebody
-//! closed the terminal of a node in dev mode; elsewhere it is the word of service managers and of logrotate for "read anew", which the
-//! node does by itself.
+//! Handles shutdown signals.
+//!
+//! The first SIGTERM or SIGINT starts a graceful shutdown, and the second stops the node immediately. In dev mode
+//! SIGHUP has the same effect, because it means that the terminal was closed. Otherwise SIGHUP is ignored: service
+//! managers and logrotate use it to request a reload, and the node reloads automatically.
 
 use anyhow::Context;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-/// Counts the signals that ask for an end.
+/// A counter of the shutdown signals received.
 #[derive(Debug)]
 pub(super) struct Stop {
     signals: watch::Receiver<u32>,
 }
 
 impl Stop {
-    /// Listens from now on. To be called before anything slow, so that no early signal is lost.
+    /// Starts listening for signals. Call this before any slow work, so that no early signal is lost.
     ///
     /// # Errors
-    /// When the system does not let us.
+    ///
+    /// Returns an error if a signal handler cannot be installed.
     pub(super) fn listen(dev: bool, jobs: &jobs::Jobs) -> anyhow::Result<Self> {
-        let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
-        let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
-        let mut hangup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
+        let mut terminate = signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
+        let mut interrupt = signal(SignalKind::interrupt()).context("failed to install the SIGINT handler")?;
+        let mut hangup = signal(SignalKind::hangup()).context("failed to install the SIGHUP handler")?;
         let (sender, signals) = watch::channel(0);
         jobs.critical("signals", async move {
             loop {
@@ -28,7 +31,8 @@ impl Stop {
                     _ = terminate.recv() => {}
                     _ = interrupt.recv() => {}
                     _ = hangup.recv() => if !dev {
-                        tracing::info!("SIGHUP: the node goes on; of its configuration file it follows the aliases by itself");
+                        tracing::info!("ignoring SIGHUP; models and aliases are reloaded automatically when the configuration \
+                             file changes");
                         continue;
                     }
                 }
@@ -49,7 +53,7 @@ impl Stop {
     }
 
     async fn at_least(&self, count: u32) {
-        // The sender lives as long as the runtime; without it no signal can come any more.
+        // The sender lives as long as the runtime. Once it is gone, no more signals can arrive.
         if self.signals.clone().wait_for(|seen| *seen >= count).await.is_err() {
             std::future::pending::<()>().await;
         }

@@ -1,11 +1,13 @@
-//! `make proto`: writes `proto/src/messages/*.rs` from `proto/proto/*.proto`, in pure Rust; no protoc is needed. With
-//! `--check` it writes nothing and fails when a file is not what it would write.
+//! The code generator behind `make proto`. It writes `proto/src/messages/*.rs` from `proto/proto/*.proto`.
+//!
+//! The generator is pure Rust and does not need `protoc`. With `--check`, it writes nothing and fails if a generated
+//! file is out of date.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-/// The protocol files, and the one lint that each generated file breaks.
+/// The protocol files, each with an attribute for the one lint that its generated code violates.
 const FILES: [(&str, &str); 2] = [
     (
         "ledger",
@@ -31,7 +33,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     Ok(if stale { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// The module of one protocol file, formatted as the rest of the code.
+/// Generates the Rust module for one protocol file and formats it with the project's rustfmt settings.
 fn generate(proto: &Path, name: &str, lints: &str) -> Result<String, Box<dyn Error>> {
     let out = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("target/out").join(name);
     std::fs::create_dir_all(&out)?;
@@ -40,7 +42,7 @@ fn generate(proto: &Path, name: &str, lints: &str) -> Result<String, Box<dyn Err
     let mut builder = tonic_prost_build::configure().out_dir(&out);
     if name != "ledger" {
         builder = builder.extern_path(".tokligence.ledger.v1", "crate::pb");
-        // Its body may be a secret; `proto/src/lib.rs` says what is shown.
+        // The body of a setting may be a secret, so `proto/src/redacted_debug.rs` implements `Debug` by hand.
         builder = builder.skip_debug([".tokligence.peer.v1.Setting"]);
     }
     builder.compile_fds(files)?;

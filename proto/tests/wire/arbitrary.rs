@@ -1,4 +1,4 @@
-//! Any entry, over every kind of operation.
+//! Proptest strategies that generate arbitrary entries with every type of operation.
 
 use ledger::entry::{
     Amounts, End, Entry, LeaseId, Op, PoolReport, ProbeId, ProviderReport, RateReport, Refund, Report, SessionStart,
@@ -168,7 +168,7 @@ fn mode() -> impl Strategy<Value = DegradedMode> {
     prop_oneof![Just(DegradedMode::FailClosed), Just(DegradedMode::FairShare), Just(DegradedMode::FailOpen)]
 }
 
-/// Small and zero as often as anything.
+/// Generates a number. Zero and small values are as likely as arbitrary values.
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![Just(0), 1..300_u64, any::<u64>(), Just(u64::MAX)]
 }

@@ -1,4 +1,4 @@
-//! Bytes that a release once wrote. They must decode forever: never edit one, add another beside it.
+//! Golden bytes written by past releases. They must always decode, so add new fixtures and never edit existing ones.
 
 use ledger::entry::{
     Amounts, End, Entry, LeaseId, Op, PoolReport, ProbeId, ProviderReport, RateReport, Refund, Report, SessionStart,
@@ -14,7 +14,7 @@ use ledger::time::Stamp;
 const EVERY_OP: &str = include_str!("every_op_1.hex");
 const LATER_OPS: &str = include_str!("later_ops.hex");
 
-/// The entry whose bytes stand in `every_op_1.hex`: every op, every field set to a value of its own.
+/// Returns the entry encoded in `every_op_1.hex`. It contains every operation, with a distinct value in each field.
 pub(crate) fn every_op() -> Entry {
     let ops = vec![
         Op::SetPool {
@@ -45,7 +45,7 @@ pub(crate) fn every_op() -> Entry {
     Entry { proposer_term: 5, stamp: Stamp(1_234_567_890), ops }
 }
 
-/// What a contended request costs: its reservation, and the contact that reports its end.
+/// Returns the two entries that a contended request costs: its reservation and the contact that reports its completion.
 pub(crate) fn per_request() -> [Entry; 2] {
     let one = |op| Entry { proposer_term: 5, stamp: Stamp(1_234_567_890), ops: vec![op] };
     let pools = vec![PoolReport {
@@ -105,7 +105,7 @@ fn report() -> Report {
     Report { pools, absorbed: vec![3_999, 4_000, u64::MAX], ends, low: 3_998, ..Report::default() }
 }
 
-/// Entries of later releases, oldest first: a line of `later_ops.hex` each.
+/// Returns the entries of later releases, oldest first. Each entry corresponds to one line of `later_ops.hex`.
 fn later() -> Vec<Entry> {
     let one = |ops| Entry { proposer_term: 6, stamp: Stamp(2_345_678_901), ops };
     let quotas = tenant(ScopeKind::Key, 0x60).quotas;
@@ -236,7 +236,7 @@ fn later() -> Vec<Entry> {
     ]
 }
 
-/// Tokens of prompts and answers apart, and what a provider says.
+/// Returns operations that cover separate input and output token limits, and provider reports.
 fn apart() -> Vec<Op> {
     let limit = |units| Some(BucketLimit { rate: Rate::per_min(units), burst: units });
     let limits = PoolLimits { input_tokens: limit(2_000_000), output_tokens: limit(400_000), ..PoolLimits::default() };
@@ -264,7 +264,7 @@ fn apart() -> Vec<Op> {
     ]
 }
 
-/// Every kind of change, subject and value of rules by time.
+/// Returns operations that cover every type of time rule change, subject and value.
 fn time_rules() -> Vec<Op> {
     let key = tenant(ScopeKind::Key, 0xc0);
     let pool = TimedSubject::Pool("gpt-5@azure-1".into());
@@ -291,7 +291,7 @@ fn time_rules() -> Vec<Op> {
 }
 
 #[test]
-fn what_later_releases_wrote_is_read_and_written_alike() {
+fn fixtures_from_later_releases_round_trip() {
     let written: Vec<&str> = LATER_OPS.lines().collect();
     let entries = later();
     assert_eq!(entries.iter().map(|entry| hex::encode(proto::encode(entry))).collect::<Vec<_>>(), written);
@@ -301,7 +301,7 @@ fn what_later_releases_wrote_is_read_and_written_alike() {
 }
 
 #[test]
-fn what_version_1_wrote_is_read_and_written_alike() {
+fn fixtures_from_version_1_round_trip() {
     let written: String = EVERY_OP.split_whitespace().collect();
     assert_eq!(hex::encode(proto::encode(&every_op())), written, "left is written now, right is what was written");
     let entry = proto::decode(&hex::decode(written).unwrap());

@@ -1,4 +1,4 @@
-//! Entries as bytes: what is written is read back, what was not written is refused, what was once written stays legible.
+//! Wire format tests: entries round-trip, invalid bytes are rejected, and entries from past releases still decode.
 
 mod arbitrary;
 mod envelope;

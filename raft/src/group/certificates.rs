@@ -1,4 +1,5 @@
-//! Follows the certificate files of a node: puts changed ones in force for connections to come, and says when one ends.
+//! Watches a node's certificate files. Reloads changed files for new connections, and warns before a certificate
+//! expires.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,24 +14,22 @@ use base::clock;
 /// The interval at which the certificate files are checked for changes. Local; no network is involved.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// The end is reported from so long before.
+/// The time before a certificate expires at which warnings start.
 const SOON_S: u64 = 30 * DAY_S;
 const DAY_S: u64 = 86_400;
 
-/// How near the end of a certificate is.
+/// The expiration status of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Nearness {
-    /// Further than 30 days.
+    /// The certificate expires in more than 30 days.
     Far,
-    /// Within 30 days.
+    /// The certificate expires within 30 days.
     Soon,
-    /// It is over.
+    /// The certificate has expired.
     Past,
 }
 
-/// How near this end is now.
-///
-/// Units: seconds since 1970.
+/// Returns the current status of a certificate that expires at `ends`, in seconds since the Unix epoch.
 pub fn nearness(ends: u64) -> Nearness {
     let now = clock::agreed_us() / 1_000_000;
     match ends {
@@ -41,7 +40,7 @@ pub fn nearness(ends: u64) -> Nearness {
 }
 
 impl Ending {
-    /// How near it is now.
+    /// Returns the current expiration status of the certificate.
     pub fn nearness(&self) -> Nearness {
         nearness(self.ends)
     }
@@ -49,28 +48,31 @@ impl Ending {
 
 impl std::fmt::Display for Ending {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let verb = if self.nearness() == Nearness::Past { "ended" } else { "ends" };
-        write!(f, "{}: the certificate {verb} on {}: {RENEW}", self.file.display(), day(self.ends))
+        let verb = if self.nearness() == Nearness::Past { "expired" } else { "expires" };
+        write!(f, "{}: the certificate {verb} on {}; {RENEW}", self.file.display(), day(self.ends))
     }
 }
 
 impl Participant {
-    /// When this node's certificate for others, and its authority's, end; empty without one.
+    /// Returns the expiration times of this node's peer certificate and its CA certificate. The list is empty if TLS is
+    /// off.
     pub fn certificates(&self) -> Vec<Ending> {
         self.dial().tls().map(Tls::endings).unwrap_or_default()
     }
 
-    /// Why a member does not talk with this node, if it or its certificates say so.
+    /// Returns the reason why a member cannot communicate with this node, if the member reported one or there is a
+    /// certificate error.
     pub fn refusal(&self, node: NodeId) -> Option<String> {
         self.dial().refusal(node)
     }
 }
 
-/// Follows for as long as the node takes part.
+/// Watches the certificate files until the node leaves the cluster.
 pub(super) async fn follow(group: Participant, reporter: &jobs::Reporter) {
     let Some(tls) = group.dial().tls().cloned() else { return };
     let node = group.identity().node_id;
-    let (mut changes, mut reported) = (Changes::default(), ReportedEndings::default());
+    let mut changes = Changes::default();
+    let mut reported = ReportedEndings::default();
     while !group.has_ended() {
         reported.report(&tls.endings());
         tokio::time::sleep(EVERY).await;
@@ -82,7 +84,7 @@ pub(super) async fn follow(group: Participant, reporter: &jobs::Reporter) {
     }
 }
 
-/// Changed files that are not in force.
+/// Changes to the certificate files that have not been applied.
 #[derive(Debug, Default)]
 struct Changes {
     seen: Option<Result<Pem, Problem>>,
@@ -90,7 +92,8 @@ struct Changes {
 }
 
 impl Changes {
-    /// Three files are not written at once: what they hold counts when it is the same at the next look.
+    /// Applies changed files once their contents are the same in two consecutive checks. The delay is needed because
+    /// the three files are not written atomically.
     fn look(&mut self, tls: &Tls, node: NodeId, read: Result<Pem, Problem>) {
         if read.as_ref().is_ok_and(|pem| tls.has(pem)) {
             return *self = Self::default();
@@ -102,19 +105,20 @@ impl Changes {
         match read.and_then(|pem| tls.take_up(node, pem)) {
             Ok(()) => {
                 let ends = tls.endings().iter().map(|ending| ending.ends).min().map(day).unwrap_or_default();
-                tracing::info!(ends, "changed certificates are in force for new connections");
+                tracing::info!(ends, "reloaded the certificates; new connections will use them");
                 *self = Self::default();
             }
             Err(problem) if self.reported.as_ref() == Some(&problem) => {}
             Err(problem) => {
-                tracing::error!(%problem, "changed certificates do not do; those from before stay in force");
+                tracing::error!(%problem, "the new certificates are invalid; keeping the previous certificates");
                 self.reported = Some(problem);
             }
         }
     }
 }
 
-/// When the end of a file was last reported, by the boot clock, and how near it was.
+/// The most recent expiration warning for each file: the status that was reported, and the boot clock time of the
+/// report.
 #[derive(Debug, Default)]
 struct ReportedEndings(BTreeMap<&'static str, (Nearness, u64)>);
 

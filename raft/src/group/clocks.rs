@@ -1,7 +1,7 @@
-//! Compares the wall clocks of the members, whenever they are asked where they stand: names those that are off, and has a
-//! majority's time hold where a wrong clock would decide.
+//! Compares the members' wall clocks whenever their status is queried.
 //!
-//! Leases do not need this: they run on boot clocks.
+//! Skewed clocks are reported, and the majority's time is used for decisions that a skewed clock would get wrong.
+//! Leases do not depend on this comparison, because they use boot clocks.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -10,13 +10,14 @@ use super::{Member, MemberStatus, Participant, Role};
 use crate::types::NodeId;
 use base::clock;
 
-/// Clocks that differ by less agree: far more than the way between nodes takes, and than clocks that are set by a server differ.
+/// The maximum difference between clocks that are considered to agree. It far exceeds both the network latency between
+/// nodes and the skew between synchronized clocks.
 pub const CLOSE_US: u64 = 5_000_000;
 
-/// A clock that stays off is reported again after so long.
+/// The interval at which the warning about a skewed clock is repeated.
 const AGAIN_US: u64 = 3_600_000_000;
 
-/// When a member was asked, by the boot clock.
+/// The boot clock time at which a member's clock was queried.
 pub(super) struct ClockQuestion(u64);
 
 impl ClockQuestion {
@@ -24,8 +25,8 @@ impl ClockQuestion {
         Self(clock::boot_us())
     }
 
-    /// What the member's wall clock is ahead of this node's, wrong by half of the time that the answer took at the most; none from
-    /// a build that does not say.
+    /// Returns how far the member's wall clock is ahead of this node's, or `None` if the member's build does not report
+    /// its time. The error is at most half of the response time.
     pub(super) fn ahead_us(&self, theirs_us: u64) -> Option<i64> {
         let way_us = clock::boot_us().saturating_sub(self.0) / 2;
         let ours_us = clock::wall_us().saturating_sub(way_us);
@@ -33,49 +34,51 @@ impl ClockQuestion {
     }
 }
 
-/// What the last comparison gave.
+/// The result of the latest clock comparison.
 #[derive(Debug, Default)]
 pub(super) struct Clocks(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     now: ClockComparison,
-    /// Whether a majority has answered since this node began.
+    /// Whether a majority has reported its time since this node started.
     is_known: bool,
-    /// Who was reported to be off, and when by the boot clock.
+    /// The nodes whose clocks were reported as skewed, with the boot clock time of each report.
     reported: BTreeMap<NodeId, u64>,
 }
 
-/// How far the wall clocks of the members are off.
+/// The offsets of the members' wall clocks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClockComparison {
-    /// What each is ahead of a majority's; of this node's, where no majority agrees.
+    /// The offset of each member's clock from the majority's time, or from this node's clock if no majority agrees.
+    /// Positive values mean that the clock is ahead.
     pub ahead_us: BTreeMap<NodeId, i64>,
     /// Whether a majority of the voters agrees on the time.
     pub is_agreed: bool,
 }
 
 impl ClockComparison {
-    /// Those that are off.
+    /// Returns the members whose clocks are skewed, with their offsets.
     pub fn off(&self) -> impl Iterator<Item = (NodeId, i64)> {
         self.ahead_us.iter().map(|(&node, &ahead)| (node, ahead)).filter(|(_, ahead)| ahead.unsigned_abs() > CLOSE_US)
     }
 }
 
 impl Participant {
-    /// How far the wall clocks of the members are off, as was last found.
+    /// Returns the offsets of the members' wall clocks from the latest comparison.
     pub fn clocks(&self) -> ClockComparison {
         self.inner.clocks.state().now.clone()
     }
 }
 
 impl Clocks {
-    /// Whether a majority has sent its time since this node began.
+    /// Returns whether a majority has reported its time since this node started.
     pub(super) fn is_known(&self) -> bool {
         self.state().is_known
     }
 
-    /// Compares what members said, each measured from this node's clock, and measures them from the majority's instead.
+    /// Compares the members' clocks, and converts their offsets from this node's clock into offsets from the majority's
+    /// time.
     pub(super) fn compare(&self, own: NodeId, members: &mut [(Member, Option<MemberStatus>)]) {
         let voters = members.iter().filter(|(member, _)| member.role == Role::Voter).count();
         let of_voters = members.iter().filter(|(member, _)| member.role == Role::Voter);
@@ -84,10 +87,10 @@ impl Clocks {
         let agreed = agreed(ahead, voters);
         match agreed {
             _ if voters < 2 => clock::agree(None),
-            // This node is one of those that agree. Its own clock is as good as theirs, and was not measured over a network.
+            // This node agrees with the majority. Its own clock is equally good and has no network measurement error.
             Some(ahead) if ahead.unsigned_abs() <= CLOSE_US => clock::agree(Some(0)),
             Some(ahead) => clock::agree(Some(ahead)),
-            // What was agreed before goes on.
+            // Keep the previously agreed time.
             None => {}
         }
         let mut now = ClockComparison { ahead_us: BTreeMap::new(), is_agreed: agreed.is_some() };
@@ -108,13 +111,17 @@ impl Clocks {
                 continue;
             }
             state.reported.insert(node, at_us);
-            let (seconds, side) =
-                ((ahead_us.unsigned_abs() + 500_000) / 1_000_000, if ahead_us > 0 { "ahead of" } else { "behind" });
+            let seconds = (ahead_us.unsigned_abs() + 500_000) / 1_000_000;
+            let side = if ahead_us > 0 { "ahead of" } else { "behind" };
             if now.is_agreed {
-                tracing::warn!("the wall clock of node {node} is {seconds} s {side} those of a majority: set it");
+                tracing::warn!(
+                    "the clock of node {node} is {seconds} s {side} the majority of nodes; check its time \
+                     synchronization"
+                );
             } else {
                 tracing::warn!(
-                    "the wall clock of node {node} is {seconds} s {side} that of node {own}, and no majority says which is right"
+                    "the clock of node {node} is {seconds} s {side} the clock of node {own}; check time \
+                     synchronization on both nodes"
                 );
             }
         }
@@ -126,7 +133,8 @@ impl Clocks {
     }
 }
 
-/// The time that a majority of all voters shows; none when too few answered, or they differ.
+/// Returns the clock offset that a majority of all voters agrees on. Returns `None` if too few voters responded or
+/// their clocks differ.
 fn agreed(mut ahead_us: Vec<i64>, voters: usize) -> Option<i64> {
     ahead_us.sort_unstable();
     let majority = voters / 2 + 1;
@@ -157,17 +165,17 @@ mod tests {
     }
 
     #[test]
-    fn who_is_off_is_measured_from_a_majority_and_not_from_who_asks() {
+    fn clock_skew_is_measured_from_the_majority_not_the_querying_node() {
         assert_eq!(compared(&[Some(0), Some(900), Some(-2_000_000)]), (vec![], true));
         assert_eq!(compared(&[Some(0), Some(10), Some(2 * DAY_US)]), (vec![(3, 2 * DAY_US - 10)], true));
-        // This node is the wrong one.
+        // This node's own clock is wrong.
         assert_eq!(compared(&[Some(0), Some(-DAY_US), Some(-DAY_US)]), (vec![(1, DAY_US)], true));
         assert_eq!(compared(&[Some(0), Some(DAY_US), None]), (vec![(2, DAY_US)], false), "nobody knows which");
         assert_eq!(compared(&[Some(0), None, None]), (vec![], false));
     }
 
     #[test]
-    fn a_member_that_does_not_answer_has_no_say_and_counts() {
+    fn an_unresponsive_member_has_no_vote_but_counts_toward_the_total() {
         assert_eq!(agreed(vec![], 3), None);
         assert_eq!(agreed(vec![0], 3), None);
         assert_eq!(agreed(vec![0, 7], 3), Some(7));

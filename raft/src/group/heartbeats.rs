@@ -1,8 +1,8 @@
 //! Sends the leader's heartbeats.
 //!
-//! openraft uses one setting as both the interval and the timeout of heartbeats, so it ignores every response from a member that is
-//! farther away than the interval. That setting is therefore only the timeout here (see `Settings::heartbeat_timeout_ms`), and this task
-//! provides the interval.
+//! openraft uses one setting as both the interval and the timeout of heartbeats, so it ignores every response from a
+//! member that is farther away than the interval. This crate therefore uses that setting only as the timeout (see
+//! `Settings::heartbeat_timeout_ms`), and this task provides the interval.
 
 use std::time::Duration;
 

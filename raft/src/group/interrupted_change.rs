@@ -1,5 +1,7 @@
-//! Ends a change of voters that its caller no longer waits for, or whose leader was lost in the middle. Half done it needs a majority of the
-//! voters before it and of those after it, so that one more death could stop the group.
+//! Completes a change of voters that was interrupted because its caller stopped waiting or the leader was lost.
+//!
+//! An incomplete change needs a majority of both the old and the new voters, so one more node failure could stop the
+//! cluster.
 
 use std::time::Duration;
 
@@ -12,20 +14,23 @@ use base::clock;
 /// The interval at which the leader checks its own membership. Local; no network is involved.
 const EVERY: Duration = Duration::from_millis(500);
 
-/// Whoever began it takes the second step within so long after the first. Both happen on the leader, and the time counts from the
-/// first step's commit, so distance cannot affect it.
+/// The time within which the initiator of a change is expected to start the second step.
+///
+/// Both steps run on the leader, and the time is measured from the commit of the first step, so distance cannot affect
+/// it.
 const AFTER: Duration = Duration::from_secs(2);
 
-/// How long the second step may take before it is tried again.
+/// The timeout for the second step, after which the step is retried.
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// Looks for as long as the node takes part; only a leader acts.
+/// Checks for interrupted membership changes until the node leaves the cluster. Only the leader completes them.
 pub(super) async fn finish(group: Participant, reporter: &jobs::Reporter) {
     let mut seen = None;
     while !group.has_ended() {
         tokio::time::sleep(EVERY).await;
         let now = group.inner.raft.metrics().borrow_watched().clone();
-        let (at, change) = (now.membership_config.log_id(), now.membership_config.membership());
+        let at = now.membership_config.log_id();
+        let change = now.membership_config.membership();
         let is_half_done = change.get_joint_config().len() > 1 && now.last_applied >= *at;
         if !is_half_done || now.current_leader != Some(group.identity().node_id) {
             if reporter.may_run() {
@@ -40,13 +45,13 @@ pub(super) async fn finish(group: Participant, reporter: &jobs::Reporter) {
         else {
             continue;
         };
-        tracing::info!(?voters, "a change of voters was left half done; this node ends it");
-        // Only a removal takes a vote away, and whoever loses it leaves the group.
+        tracing::info!(?voters, "completing an interrupted membership change");
+        // Only a removal takes away a vote, so a node that is no longer a voter is not kept as a learner.
         let ended = group.inner.raft.change_membership(ChangeMembers::ReplaceAllVoters(voters.clone()), false);
         match tokio::time::timeout(WITHIN, ended).await {
             Ok(Ok(_)) => reporter.success(),
             Ok(Err(error)) => {
-                tracing::debug!(%error, "the change of voters has not completed yet");
+                tracing::debug!(%error, "the membership change has not completed yet");
                 reporter.failure(&error);
             }
             Err(timeout) => reporter.failure(&timeout),

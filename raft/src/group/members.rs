@@ -1,4 +1,4 @@
-//! Who is in the group, and changes of that.
+//! Queries and changes the cluster membership.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -13,56 +13,59 @@ use super::{Participant, clocks};
 use crate::network::{self, ChangeResult};
 use crate::types::NodeId;
 
-/// How long a change follows a leadership that moves.
+/// The maximum number of attempts for a membership change while the leader is changing.
 const TRIES: usize = 20;
 
-/// The pause before a change is retried while there is no leader. All tries together outlast an election at any supported distance.
+/// The pause before a change is retried while there is no leader. All attempts together outlast an election at any
+/// supported distance.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// What a member may do.
+/// A member's role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It votes.
+    /// The member receives the log and can vote.
     Voter,
-    /// It gets everything and has no vote.
+    /// The member receives the log but cannot vote.
     Learner,
 }
 
-/// One member, as this node knows it.
+/// A cluster member, according to this node's view of the membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its number.
+    /// The member's node ID.
     pub id: NodeId,
-    /// Where it is reached.
+    /// The member's peer address.
     pub addr: String,
-    /// What it may do.
+    /// The member's role.
     pub role: Role,
-    /// The last entry that it has, as the leader knows; none elsewhere.
+    /// The index of the last entry that the leader has replicated to the member. It is `None` on other nodes.
     pub matched: Option<u64>,
 }
 
-/// Where a member stands, as it says itself.
+/// The status that a member reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// The newest term it knows.
+    /// The latest term that the member has seen.
     pub term: u64,
-    /// Who leads, as far as it knows.
+    /// The current leader, if the member knows of one.
     pub leader: Option<NodeId>,
-    /// The index of the last entry it applied.
+    /// The index of the last entry that the member has applied.
     pub applied: Option<u64>,
-    /// Digests of its state by the indexes at which they were taken.
+    /// The digests of the member's state, keyed by the log index at which they were calculated.
     pub marks: BTreeMap<u64, u128>,
-    /// The form of what they were taken of; others cannot be compared.
+    /// The format of the digested state. Digests of different formats cannot be compared.
     pub form: u32,
-    /// Its state is not what the log made of it; known only after a thorough look.
+    /// Whether the member's state differs from what applying the log produced. Only a thorough check detects this.
     pub is_damaged: bool,
-    /// The version of its build.
+    /// The version of the member's build.
     pub version: String,
-    /// What its build knows.
+    /// The highest feature level that the member's build supports.
     pub level: u32,
-    /// The end of its certificate or of its authority's, whichever is first, in seconds since 1970; none without one.
+    /// The earlier of the expiration times of the member's certificate and its CA certificate, in seconds since the
+    /// Unix epoch. It is `None` if the member has no certificate.
     pub certificate_ends: Option<u64>,
-    /// What its wall clock is ahead of a majority's, and below zero behind; of this node's, where no majority agrees.
+    /// The offset of the member's wall clock from the majority's time, or from this node's clock if no majority agrees.
+    /// Positive values mean that the clock is ahead.
     pub clock_ahead_us: Option<i64>,
 }
 
@@ -89,25 +92,26 @@ impl From<peer::StatusResponse> for MemberStatus {
 /// The maximum time that a member may take to report its status. The measured network time is added to it.
 const SURVEY_WITHIN: Duration = Duration::from_millis(700);
 
-/// The same when it looks at all of its state first.
+/// The status timeout for a thorough check, in which the member first verifies its entire state.
 const INSPECT_WITHIN: Duration = Duration::from_secs(5);
 
-/// Why a change of membership did not come into force; named by what the caller does next.
+/// The reason why a membership change did not complete. The variants are distinguished by what the caller should do
+/// next.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// Nobody leads.
-    #[error("the group has no leader")]
+    /// The cluster has no leader.
+    #[error("the cluster has no leader")]
     NoLeader,
-    /// It cannot be done.
+    /// The change was rejected.
     #[error("{0}")]
     Refused(String),
-    /// It may or may not come into force.
+    /// The change might or might not take effect.
     #[error("the outcome is unknown: {0}")]
     Indeterminate(String),
 }
 
 impl Participant {
-    /// The members, by id.
+    /// Returns the members, ordered by ID.
     pub fn members(&self) -> Vec<Member> {
         let metrics = self.inner.raft.metrics().borrow_watched().clone();
         let members = metrics.membership_config.membership();
@@ -121,17 +125,18 @@ impl Participant {
         nodes.collect()
     }
 
-    /// Whether a change of voters has begun and not ended: it needs a majority of those before it, and of those after it.
+    /// Returns whether a change of voters is in progress. During the change, the cluster needs a majority of both the
+    /// old and the new voters.
     pub fn is_changing(&self) -> bool {
         self.inner.raft.metrics().borrow_watched().membership_config.membership().get_joint_config().len() > 1
     }
 
-    /// Asks every member where it stands; none for those that do not answer.
+    /// Queries the status of every member. The status is `None` for members that do not respond.
     pub fn survey(&self) -> BoxFuture<'_, Vec<(Member, Option<MemberStatus>)>> {
         Box::pin(async move { self.look(false).await })
     }
 
-    /// The same, after each has looked at all of its state.
+    /// Queries the status of every member like [`Self::survey`], but each member first verifies its entire state.
     pub fn inspect(&self) -> BoxFuture<'_, Vec<(Member, Option<MemberStatus>)>> {
         Box::pin(async move { self.look(true).await })
     }
@@ -159,7 +164,7 @@ impl Participant {
         members
     }
 
-    /// Whether ledgers differ, and no majority says whose is right.
+    /// Returns whether the members' ledgers differ and no majority agrees on any of them.
     pub fn ledgers_differ(&self) -> bool {
         self.inner.ledgers_differ.load(Ordering::Relaxed)
     }
@@ -168,48 +173,50 @@ impl Participant {
         self.inner.ledgers_differ.store(differ, Ordering::Relaxed);
     }
 
-    /// Where a member is reached.
+    /// Returns a member's peer address.
     pub(crate) fn address_of(&self, node: NodeId) -> Option<String> {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         Some(metrics.membership_config.membership().get_node(&node)?.addr.clone())
     }
 
-    /// Takes a node in that gets everything and has no vote.
+    /// Adds a node as a learner, which receives the log but cannot vote.
     ///
     /// # Errors
-    /// [`ChangeError`].
+    /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
     pub fn add(&self, node: NodeId, addr: String) -> BoxFuture<'_, Result<u64, ChangeError>> {
         Box::pin(async move {
             self.change(Change::Learn(proto::peer::Member { id: node, addr, store_uuid: Vec::new() })).await
         })
     }
 
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voter.
     ///
     /// # Errors
-    /// [`ChangeError`].
+    /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
     pub fn promote(&self, node: NodeId) -> BoxFuture<'_, Result<u64, ChangeError>> {
         Box::pin(async move { self.change(Change::Promote(node)).await })
     }
 
-    /// Takes a member out.
+    /// Removes a member from the cluster.
     ///
     /// # Errors
-    /// [`ChangeError`].
+    /// Returns a [`ChangeError`] if there is no leader, the change is rejected, or the outcome is unknown.
     pub fn remove(&self, node: NodeId) -> BoxFuture<'_, Result<u64, ChangeError>> {
         Box::pin(async move { self.change(Change::Remove(node)).await })
     }
 
-    /// Has another voter lead.
+    /// Transfers leadership to another voter.
     ///
     /// # Errors
-    /// [`ChangeError`].
+    /// Returns a [`ChangeError`] if there is no leader, the transfer is rejected, or the outcome is unknown.
     pub fn transfer_leader(&self, node: NodeId) -> BoxFuture<'_, Result<u64, ChangeError>> {
         Box::pin(async move { self.change(Change::TransferTo(node)).await })
     }
 
-    /// The voter that is furthest, apart from the one that leads, and rather one that stays; none when no other voter answers.
+    /// Returns the best voter to succeed the current leader, or `None` if no other voter responds.
+    ///
+    /// Voters that are not leaving are preferred. Among them, the voter that has applied the most entries is chosen.
     pub fn successor(&self) -> BoxFuture<'_, Option<NodeId>> {
         Box::pin(async move {
             let leader = self.leadership().borrow().leader;
@@ -223,10 +230,11 @@ impl Participant {
         })
     }
 
-    /// Has another voter lead, if this node does and there is one: before it stops, so that nobody waits for an election.
+    /// Transfers leadership to another voter if this node is the leader and a successor is available. Call this before
+    /// shutdown, so that the cluster does not have to wait for an election.
     ///
     /// # Errors
-    /// [`ChangeError`].
+    /// Returns a [`ChangeError`] if the transfer fails or its outcome is unknown.
     pub fn hand_over(&self) -> BoxFuture<'_, Result<(), ChangeError>> {
         Box::pin(async move {
             if !self.leadership().borrow().is_leader {
@@ -239,17 +247,20 @@ impl Participant {
         })
     }
 
-    /// Has a voter lead that stays, if there is one: while an operator drains this node.
+    /// Transfers leadership to a voter that is not leaving, if there is one. This is used while an operator drains this
+    /// node.
     pub(crate) async fn step_aside(&self) {
         let stays = |&node: &NodeId| self.inner.applier.with_machine(|machine| !machine.is_leaving(node));
         let Some(node) = self.successor().await.filter(stays) else { return };
         match self.transfer_leader(node).await {
-            Ok(_) => tracing::info!(node, "this node is drained: another one leads"),
-            Err(error) => tracing::warn!(%error, node, "this node is drained, and the other one does not lead yet"),
+            Ok(_) => tracing::info!(node, "transferred leadership because this node is draining"),
+            Err(error) => {
+                tracing::warn!(%error, node, "this node is draining, but the leadership transfer has not completed yet")
+            }
         }
     }
 
-    /// Carries the change to whoever leads.
+    /// Sends a change to the current leader, and retries if the leader is unknown or has changed.
     async fn change(&self, change: Change) -> Result<u64, ChangeError> {
         for _ in 0..TRIES {
             let leadership = *self.leadership().borrow();

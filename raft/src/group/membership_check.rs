@@ -1,4 +1,5 @@
-//! Whether a majority counts this node in. The node asks by itself, so that no client has to find out.
+//! Checks whether a majority still recognizes this node as a member. The check runs in the background, so that
+//! isolation is detected without a client request.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,30 +10,34 @@ use super::Participant;
 use crate::network;
 use base::clock;
 
-/// The interval at which the node checks. A check does not wait for the previous one, so distance cannot affect the interval.
+/// The interval between membership checks. A check does not wait for the previous check, so distance cannot affect the
+/// interval.
 const EVERY: Duration = Duration::from_millis(700);
 
-/// The timeout of one check, which takes at most three round trips on an open connection. The rest is for busy machines.
+/// The timeout for one check. A check takes at most three round trips on an open connection, and the remaining time is
+/// a margin for busy machines.
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// A node without confirmation for this long counts as isolated. It is longer than a failover between nearby nodes.
+/// The time without confirmation after which a node counts as isolated. It is longer than a failover between nearby
+/// nodes.
 const ALONE_AFTER_US: u64 = 2_200_000;
 
-/// The round trips that are added to that: pre-vote, vote, the first heartbeat, a check, and a margin for a second election.
+/// The number of round trips added to `ALONE_AFTER_US`: the pre-vote, the vote, the first heartbeat, a check, and a
+/// margin for a second election.
 const FAILOVER_ROUND_TRIPS: u64 = 10;
 
-/// Whether others count this node in.
+/// The status of this node's contact with the rest of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Contact {
-    /// A majority does, or did a moment ago.
+    /// A majority has recently confirmed this node's membership.
     Confirmed,
-    /// Nobody has said so for a while.
+    /// No majority has confirmed this node's membership for some time.
     Alone,
-    /// The group goes on without it.
+    /// This node has been removed from the cluster.
     Removed,
 }
 
-/// What the answers were.
+/// The results of the membership checks.
 #[derive(Debug)]
 pub(super) struct Confirmed {
     at_us: AtomicU64,
@@ -42,7 +47,7 @@ pub(super) struct Confirmed {
 }
 
 impl Confirmed {
-    /// A node that starts has some time to find the others.
+    /// Creates a state that counts as confirmed, which gives a starting node time to reach the other members.
     pub(super) fn new() -> Self {
         Self {
             at_us: AtomicU64::new(clock::boot_us()),
@@ -70,7 +75,7 @@ impl Confirmed {
     }
 }
 
-/// Asks as long as the node takes part.
+/// Checks this node's membership periodically until the node leaves the cluster.
 pub(super) async fn ask(group: Participant, reporter: &jobs::Reporter) {
     while !group.has_ended() {
         let farthest = group.members().iter().filter_map(|member| group.round_trip(member.id)).max();
@@ -86,7 +91,7 @@ pub(super) async fn ask(group: Participant, reporter: &jobs::Reporter) {
         if group.inner.confirmed.at_us.load(Ordering::Relaxed) > confirmed_us {
             reporter.success();
         } else if group.inner.confirmed.contact() != Contact::Confirmed {
-            reporter.failure(&"no majority has confirmed this node");
+            reporter.failure(&"a majority of nodes has not confirmed this node yet");
         }
     }
 }

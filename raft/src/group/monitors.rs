@@ -1,7 +1,8 @@
-//! Starts the jobs that monitor a member and its peers. They hold no consensus state, so they are safe to restart after a panic.
+//! Starts the jobs that monitor a member and its peers. The jobs hold no consensus state, so they are safe to restart
+//! after a panic.
 
-use super::{Participant, certificates, confirm, distance, stalls, unfinished};
-use crate::compare;
+use super::{Participant, certificates, interrupted_change, membership_check, round_trip, stalls};
+use crate::divergence;
 use jobs::Job;
 
 /// Starts the jobs, which run until the node leaves the cluster.
@@ -15,7 +16,7 @@ pub(super) async fn start(group: &Participant) {
         return;
     }
     jobs.supervise(job("peer-latency"), group.clone(), |group, reporter| {
-        Box::pin(distance::watch(group.clone(), reporter))
+        Box::pin(round_trip::watch(group.clone(), reporter))
     });
     // The clocks are compared before the node serves, so that no key is rejected because this node's clock is wrong.
     group.survey().await;
@@ -23,12 +24,12 @@ pub(super) async fn start(group: &Participant) {
         Box::pin(certificates::follow(group.clone(), reporter))
     });
     jobs.supervise(job("state-comparison"), group.clone(), |group, reporter| {
-        Box::pin(compare::watch(group.clone(), reporter))
+        Box::pin(divergence::watch(group.clone(), reporter))
     });
     jobs.supervise(job("majority-check"), group.clone(), |group, reporter| {
-        Box::pin(confirm::ask(group.clone(), reporter))
+        Box::pin(membership_check::ask(group.clone(), reporter))
     });
     jobs.supervise(job("membership-repair").leader_only(), group.clone(), |group, reporter| {
-        Box::pin(unfinished::finish(group.clone(), reporter))
+        Box::pin(interrupted_change::finish(group.clone(), reporter))
     });
 }

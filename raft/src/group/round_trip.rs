@@ -16,16 +16,19 @@ use crate::types::NodeId;
 /// The interval at which the membership is checked and the estimates are updated. It polls local state.
 const UPDATE_EVERY: Duration = Duration::from_millis(250);
 
-/// The pause between probes that measure the round trip or reconnect. A probe has no timeout, so distance cannot fail it.
+/// The pause between probes that measure the round trip or reconnect. A probe has no timeout, so distance cannot make
+/// it fail.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
 /// The pause between probes of the other open connections.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
-/// Below this round-trip time, waiting for the previous message costs less than the batching that it provides saves.
+/// The round-trip time from which a peer counts as distant. Below this value, waiting for the previous message costs
+/// less than the resulting batching saves.
 const DISTANT_FROM: Duration = Duration::from_millis(5);
 
-/// A distant peer counts as nearby again below this round-trip time. The gap keeps the leader from copying its ledger repeatedly.
+/// The round-trip time below which a distant peer counts as nearby again. The gap to `DISTANT_FROM` keeps the leader
+/// from copying its ledger repeatedly.
 const NEARBY_BELOW: Duration = Duration::from_millis(4);
 
 /// Estimates that the request path reads, in microseconds. Zero means nearby.
@@ -51,7 +54,8 @@ impl Participant {
         self.dial().round_trips().current(node)
     }
 
-    /// Returns the members that are too far away for the configured election timeouts, with the round-trip time to each.
+    /// Returns the members that are too far away for the configured election timeouts, with the round-trip time to
+    /// each.
     pub fn members_too_far(&self) -> Vec<(NodeId, Duration)> {
         let measured = self.members().into_iter().filter_map(|member| Some((member.id, self.round_trip(member.id)?)));
         measured.filter(|&(_, round_trip)| round_trip > self.inner.distances.supported).collect()
@@ -62,7 +66,8 @@ impl Participant {
         distant(self.inner.distances.majority_us.load(Ordering::Relaxed))
     }
 
-    /// Returns the longer of the two round trips of a decision, to the leader and to a majority; `None` if both are nearby.
+    /// Returns the longer of a decision's two round trips: to the leader, and to a majority. Returns `None` if both are
+    /// nearby.
     pub fn decision_round_trip(&self) -> Option<Duration> {
         let Distances { majority_us, leader_us, .. } = &self.inner.distances;
         distant(majority_us.load(Ordering::Relaxed).max(leader_us.load(Ordering::Relaxed)))

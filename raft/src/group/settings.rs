@@ -1,6 +1,7 @@
-//! What a group needs to know: where its data stands, who it is, and its timing.
+//! The settings of a cluster member: its data directory, ID and timeouts.
 //!
-//! The part of the crate's configuration that consensus needs, with the timing that tests shorten.
+//! These settings are the part of the crate's configuration that consensus needs, plus timing values that tests
+//! shorten.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,9 +14,7 @@ use crate::config;
 use crate::network::TlsFiles;
 use crate::types::NodeId;
 
-/// Takes how long something took, each time.
-///
-/// Units: microseconds.
+/// A callback that receives the duration of each operation, in microseconds.
 #[derive(Clone)]
 pub struct LatencyHook(pub Arc<dyn Fn(u64) + Send + Sync>);
 
@@ -25,48 +24,50 @@ impl std::fmt::Debug for LatencyHook {
     }
 }
 
-/// The listener for other members.
+/// The settings for connections to and from other members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     /// The address to listen on.
     pub listen: std::net::SocketAddr,
-    /// Certificates; none in plain text.
+    /// The certificate files, or `None` for plaintext connections.
     pub tls: Option<TlsFiles>,
-    /// Members that this node reaches elsewhere than where the group knows them.
+    /// Address overrides for members that this node cannot reach at their registered address.
     pub detours: std::collections::BTreeMap<NodeId, String>,
 }
 
-/// How a node takes part in its group.
+/// The settings of a cluster member.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Holds identity, log and snapshots; made if it does not exist.
+    /// The directory that contains the identity file, the log and the snapshots. It is created if it does not exist.
     pub data_dir: PathBuf,
-    /// This node's number; it must stay what it was at the first start.
+    /// This node's ID, which must not change after the first start.
     pub node_id: NodeId,
-    /// How the other members reach this node; none in a group of one that nobody joins.
+    /// The peer connection settings, or `None` for a single-node cluster that no other node joins.
     pub peer: Option<Peer>,
-    /// The members that a new group begins with, this node among them; empty when it waits to be taken in by a group.
+    /// The initial members of a new cluster, including this node. The list is empty if the node waits to be added to an
+    /// existing cluster.
     pub members: Vec<(NodeId, String)>,
-    /// How often a leader says that it is there. The same on every node.
+    /// The interval between the leader's heartbeats. It must be the same on every node.
     pub heartbeat_ms: u64,
-    /// The shortest and longest time without a leader before a node stands for election. The same on every node.
+    /// The minimum and maximum time without a leader before a node starts an election. The values must be the same on
+    /// every node.
     pub election_ms: (u64, u64),
-    /// A snapshot is taken after so many entries since the last one.
+    /// The number of log entries between two snapshots.
     pub snapshot_every: u64,
-    /// So many entries that a snapshot already covers are kept for members that are a little behind.
+    /// The number of entries that stay in the log after a snapshot covers them, for members that lag slightly behind.
     pub keep_entries: u64,
-    /// How long a start may take until the group has a leader and this node has applied what it had before.
+    /// The maximum time at startup for the cluster to elect a leader and for this node to apply its existing log.
     pub start_ms_max: u64,
-    /// Feeds a histogram of the time from each write to the log, or vote, until that is on disk.
+    /// A histogram hook that receives the time from each log write or vote until it is durable.
     pub on_append: Option<LatencyHook>,
-    /// Feeds a histogram of sync durations.
+    /// A histogram hook that receives the duration of each sync.
     pub on_fsync: Option<LatencyHook>,
     /// The job runner that supervises this member's tasks.
     pub jobs: jobs::Jobs,
 }
 
 impl Settings {
-    /// The defaults for a data directory and a node.
+    /// Creates the default settings for a data directory and a node ID.
     pub fn new(data_dir: impl Into<PathBuf>, node_id: NodeId) -> Self {
         Self {
             data_dir: data_dir.into(),
@@ -84,13 +85,15 @@ impl Settings {
         }
     }
 
-    /// Whether this node makes the group when there is none: the first of its first members does.
+    /// Returns whether this node bootstraps the cluster if it does not exist yet. The initial member with the lowest ID
+    /// has this job.
     pub(crate) fn founds(&self) -> bool {
         self.members.iter().map(|&(id, _)| id).min() == Some(self.node_id)
     }
 
-    /// The longest round-trip time between members at which elections are reliable: a vote times out after the shortest election
-    /// timeout, and needs a margin for jitter and a disk sync.
+    /// Returns the longest round-trip time between members at which elections are reliable.
+    ///
+    /// A vote request times out after the minimum election timeout, and needs a margin for jitter and a disk sync.
     pub(crate) fn round_trip_max(&self) -> Duration {
         Duration::from_millis(self.election_ms.0 / 2)
     }
@@ -101,7 +104,7 @@ impl Settings {
         self.heartbeat_ms.max(self.election_ms.0 * 5 / 8)
     }
 
-    /// The same in openraft's words, checked.
+    /// Converts these settings into a validated openraft configuration.
     pub(crate) fn to_openraft(&self, cluster: &str) -> Result<Arc<openraft::Config>, StartError> {
         let (election_timeout_min, election_timeout_max) = self.election_ms;
         let config = openraft::Config {
@@ -111,19 +114,21 @@ impl Settings {
             heartbeat_interval: self.heartbeat_timeout_ms(),
             election_timeout_min,
             election_timeout_max,
-            // Bounds every call that carries a snapshot, the small ones included: the default of 200 ms would fail.
+            // This timeout applies to every snapshot transfer, even a small one. The default of 200 ms is too short.
             install_snapshot_timeout: 30_000,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
             max_in_snapshot_log_to_keep: self.keep_entries,
-            // A leader that lost its quorum probes for it instead of flooding; twice the longest election at least.
+            // A leader that has lost its quorum sends probes instead of flooding its peers. The interval is at least
+            // twice the maximum election timeout.
             quorum_loss_probe_interval: Some(2 * election_timeout_max),
-            // Switched on once the start is through (`start.rs`).
+            // Elections are enabled once startup is complete (`start.rs`).
             enable_elect: false,
             enable_pre_vote: Some(true),
-            // The machine is rebuilt from snapshot and log, and no committed index is saved: a restarted leader must
-            // be elected again, or it could serve a state older than what it acknowledged.
+            // The state machine is rebuilt from the snapshot and the log, and the commit index is not saved. A
+            // restarted leader must therefore be elected again. Otherwise, it could serve a state that is older than
+            // what it acknowledged.
             enable_leader_restore: Some(false),
-            // A batch of entries stays well below the largest message.
+            // Keep each batch of entries well below the maximum message size.
             max_payload_entries: 64,
             ..Default::default()
         };
@@ -140,7 +145,8 @@ impl From<&config::Config> for Settings {
             heartbeat_ms: cluster.heartbeat_ms,
             election_ms: (cluster.election_ms_min, cluster.election_ms_max),
             snapshot_every: cluster.snapshot_entries,
-            // The log reaches back to the snapshot before the newest, and a little further since one is taken while it grows.
+            // Keep the log back to the previous snapshot, plus a margin because the log grows while a snapshot is
+            // taken.
             keep_entries: (cluster.snapshot_entries + cluster.snapshot_entries / 8).max(1_000),
             ..Self::new(&config.node.data_dir, config.node.id)
         }
@@ -151,7 +157,7 @@ fn peer(config: &config::Config) -> Option<Peer> {
     if !config.has_peers() {
         return None;
     }
-    // `validate` has seen it.
+    // `validate` has already checked the address.
     let listen = config.peer.listen.parse().ok()?;
     Some(Peer { listen, tls: config.tls_files(), detours: config.detours() })
 }

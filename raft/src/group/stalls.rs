@@ -1,8 +1,9 @@
-//! Notices that this process or its machine stood still, and that the wall clock was set.
+//! Detects process stalls, machine suspension and wall clock jumps.
 //!
-//! Three clocks log the cases apart. A process that is stopped finds all of them further on. While a machine sleeps, the clock
-//! of timers stands and the boot clock goes on. A virtual machine that its host pauses may find both where they were: then
-//! only the wall clock shows, once it is set right, or is compared with those of others (`clocks`).
+//! Three clocks distinguish these cases. If the process was stopped, all three clocks have advanced. While the machine
+//! is suspended, the timer clock stops but the boot clock continues. If a host pauses a virtual machine, both of these
+//! clocks might stop. The pause is then visible only when the wall clock is corrected or compared with other nodes
+//! (`clocks`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -19,7 +20,7 @@ const EVERY: Duration = Duration::from_millis(500);
 /// The shortest stall that is reported, which is almost as long as a lease. It is measured on local clocks.
 const NOTABLE: Duration = Duration::from_secs(2);
 
-/// How long this process stood still, in all, and the last time.
+/// The total time for which this process has stalled, and the most recent stall.
 #[derive(Debug, Default)]
 pub(super) struct Stalls {
     all_us: AtomicU64,
@@ -27,19 +28,19 @@ pub(super) struct Stalls {
 }
 
 impl Participant {
-    /// How long this process stood still since it began, all times of more than two seconds together.
+    /// Returns the total duration of all stalls of two seconds or more since this process started.
     pub fn stalled(&self) -> Duration {
         Duration::from_micros(self.inner.stalls.all_us.load(Ordering::Relaxed))
     }
 
-    /// How long it stood still the last time, and how long ago that ended.
+    /// Returns the duration of the most recent stall and the time since it ended.
     pub fn last_stall(&self) -> Option<(Duration, Duration)> {
         let last = *self.inner.stalls.last.lock().unwrap_or_else(PoisonError::into_inner);
         last.map(|(ended, length)| (length, ended.elapsed()))
     }
 }
 
-/// What the clocks show.
+/// A reading of the timer clock, the boot clock and the wall clock.
 struct Reading {
     timers: Instant,
     boot_us: u64,
@@ -52,14 +53,14 @@ impl Reading {
     }
 }
 
-/// What happened between two looks.
+/// The stalls and clock jumps between two readings.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Interval {
-    /// The machine slept.
+    /// The time for which the machine was suspended.
     asleep: Duration,
-    /// The machine ran, and this process did not.
+    /// The time for which the machine was running but this process was not.
     stopped: Duration,
-    /// What the wall clock went further than the boot clock; below zero: less far.
+    /// The amount by which the wall clock jumped relative to the boot clock. Negative values mean a backward jump.
     set_us: i64,
 }
 
@@ -80,25 +81,23 @@ impl Interval {
     fn log(&self) {
         if !self.stopped.is_zero() {
             let seconds = self.stopped.as_secs_f64();
-            tracing::warn!(
-                "this process stood still for {seconds:.0} s: it was stopped, or its machine did not get to it"
-            );
+            tracing::warn!("this process stalled for {seconds:.0} s; it was paused or the machine is overloaded");
         }
         if !self.asleep.is_zero() {
-            tracing::warn!("this machine slept for {:.0} s", self.asleep.as_secs_f64());
+            tracing::warn!("this machine was suspended for {:.0} s", self.asleep.as_secs_f64());
         }
         let seconds = self.set_us.unsigned_abs() / 1_000_000;
         match self.set_us {
             0 => {}
             1.. => tracing::warn!(
-                "the wall clock jumped ahead by {seconds} s: it was set, perhaps since this virtual machine had been paused"
+                "the system clock jumped forward by {seconds} s; it was adjusted, or this virtual machine was paused"
             ),
-            _ => tracing::warn!("the wall clock was set back by {seconds} s"),
+            _ => tracing::warn!("the system clock jumped back by {seconds} s"),
         }
     }
 }
 
-/// Looks for as long as the node takes part.
+/// Reads the clocks periodically until the node leaves the cluster.
 pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
     let mut before = Reading::now();
     while !group.has_ended() {
@@ -114,7 +113,7 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
             group.inner.stalls.all_us.fetch_add(still_us, Ordering::Relaxed);
             *group.inner.stalls.last.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), still));
         }
-        // The clocks may have come apart, or were not compared yet.
+        // Compare clocks with the other members if they might have diverged or have not been compared yet.
         let is_news = seen != Interval::default() || !group.inner.clocks.is_known();
         if is_news && group.peer_address().is_some() {
             let group = group.clone();
@@ -127,7 +126,7 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
 mod tests {
     use super::*;
 
-    /// What is seen when the clocks of timers, boot and wall went on by so many seconds.
+    /// Returns what is detected when the timer, boot and wall clocks advance by the given extra seconds.
     fn seen(timers: u64, boot: u64, wall: i64) -> (u64, u64, i64) {
         let start = Reading { timers: Instant::now(), boot_us: 7, wall_us: 1 << 50 };
         let now = Reading {
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_process_a_machine_that_slept_and_a_clock_that_was_set_are_told_apart() {
+    fn process_stalls_suspends_and_clock_jumps_are_distinguished() {
         assert_eq!(seen(0, 0, 0), (0, 0, 0));
         assert_eq!(seen(1, 1, 1), (0, 0, 0), "a busy machine is no news");
         assert_eq!(seen(30, 30, 30), (30, 0, 0));

@@ -1,4 +1,5 @@
-//! Starting a node's part in its group: lock, store, identity, snapshots, consensus; and what can be wrong with each.
+//! Starts a cluster member: locks the data directory, opens the store, identity and snapshots, and starts Raft. Also
+//! defines the errors of each step.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -20,54 +21,54 @@ use crate::store::flusher::FsyncStats;
 use crate::store::{OpenError, Store};
 use crate::types::{Node, NodeId, TypeConfig};
 
-/// Why a node could not take part; one sentence each, for the operator.
+/// The reason why a cluster member could not start. The messages are written for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A setting does not make sense.
-    #[error("the group's settings are wrong: {0}")]
+    /// A setting is invalid.
+    #[error("invalid cluster configuration: {0}")]
     Config(String),
-    /// Somebody else works on the same data.
+    /// Another process is using the data directory.
     #[error("the data directory {} is in use by another process{holder}", path.display())]
     AlreadyRunning {
         /// The data directory.
         path: PathBuf,
-        /// Names the process, where that is known.
+        /// A message suffix with the ID of the other process, or an empty string if the ID is unknown.
         holder: String,
     },
-    /// The data cannot be written.
-    #[error("{} cannot be written: {source}", path.display())]
+    /// A path is not writable.
+    #[error("failed to write {}: {source}", path.display())]
     ReadOnly {
-        /// What cannot be written.
+        /// The path that could not be written.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// The disk has no room.
-    #[error("the disk that holds {} is full", path.display())]
+    /// The disk is full.
+    #[error("the disk that contains {} is full", path.display())]
     DiskFull {
-        /// What could not grow.
+        /// The path that could not be written.
         path: PathBuf,
     },
-    /// Another error of the file system.
-    #[error("{} cannot be used: {source}", path.display())]
+    /// Another file system error occurred.
+    #[error("failed to access {}: {source}", path.display())]
     Io {
-        /// What cannot be used.
+        /// The path that could not be accessed.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// What stands on disk is not what this build wrote.
-    #[error("the data in {} is damaged: {reason}", path.display())]
+    /// The data on disk is corrupt or was not written in a format that this build supports.
+    #[error("the data in {} is corrupt: {reason}", path.display())]
     Damaged {
-        /// Where.
+        /// The path of the corrupt data.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the corruption.
         reason: String,
     },
-    /// The identity says that there was a log here, and there is none.
-    #[error("node {node} lost its data: remove it, add a new id")]
+    /// The identity file exists, but the log that belongs to it is missing.
+    #[error("node {node} lost its data; remove it from the cluster and add it again with a new ID")]
     LostData {
-        /// Who it was.
+        /// The node ID in the identity file.
         node: NodeId,
     },
     /// The data belongs to another node.
@@ -75,48 +76,48 @@ pub enum StartError {
     OtherNode {
         /// The data directory.
         path: PathBuf,
-        /// Who it belongs to.
+        /// The ID of the node that owns the data.
         found: NodeId,
-        /// Who was to be started.
+        /// The ID of the node that was being started.
         expected: NodeId,
     },
-    /// The data is a copy of what another process works on.
+    /// The data directory is a copy of the data of a node that is running in another process.
     #[error(
-        "node {node} runs already, at {address}: {} is a copy of its data, and two would count every limit twice. For a node of its own empty the \
-         directory, and take it in with an id that was never used (`gateway init --join`). If this one is to take the place of the other, stop \
-         that first",
+        "node {node} is already running at {address}, and {} is a copy of its data. Running both would enforce limits \
+         incorrectly. To add a separate node, empty the directory and join with an unused ID (`gateway init --join`). \
+         To replace the running node, stop it first",
         path.display()
     )]
     RunsElsewhere {
-        /// Who.
+        /// The node's ID.
         node: NodeId,
-        /// Where the group knows it.
+        /// The node's registered peer address.
         address: String,
-        /// The copy.
+        /// The copied data directory.
         path: PathBuf,
     },
-    /// There is nothing to work on.
-    #[error("no node has its data in {}", path.display())]
+    /// The data directory contains no node data.
+    #[error("no node data was found in {}", path.display())]
     NoData {
         /// The data directory.
         path: PathBuf,
     },
-    /// Data would be overwritten.
-    #[error("the directory {} holds the data of a node, or of a restore that was broken off: name an empty one", path.display())]
+    /// The data directory contains data that would be overwritten.
+    #[error("the directory {} contains data from a node or an interrupted restore; use an empty directory", path.display())]
     NotEmpty {
         /// The data directory.
         path: PathBuf,
     },
-    /// Consensus ended before it began.
-    #[error("consensus could not start: {0}")]
+    /// Raft failed during startup.
+    #[error("failed to start Raft: {0}")]
     Consensus(String),
-    /// No leader was found in time.
-    #[error("the group had no leader within {0} ms")]
+    /// No leader was elected before the timeout.
+    #[error("the cluster did not elect a leader within {0} ms")]
     NoLeader(u64),
 }
 
 impl StartError {
-    /// Sorts an error of the file system by what the operator does next.
+    /// Classifies a file system error by the action that the operator needs to take.
     pub(crate) fn io(path: &Path, source: io::Error) -> Self {
         let path = path.to_owned();
         match source.kind() {
@@ -136,7 +137,7 @@ impl From<OpenError> for StartError {
     }
 }
 
-/// Everything on disk, opened and found to belong together.
+/// The opened contents of a data directory, which have been verified to belong together.
 pub(crate) struct DiskState {
     pub(crate) lock: File,
     pub(crate) store: Store,
@@ -144,7 +145,8 @@ pub(crate) struct DiskState {
     pub(crate) identity: Identity,
 }
 
-/// Binds the listener for peers, where there is to be one; a taken port is found before anything starts.
+/// Loads the certificates and binds the peer listener, if one is configured. Binding early detects a port conflict
+/// before anything else starts.
 pub(crate) async fn peer(
     settings: &Settings,
 ) -> Result<(Option<network::Tls>, Option<network::PeerListener>), StartError> {
@@ -153,16 +155,18 @@ pub(crate) async fn peer(
     let tls = tls.map_err(|problem| StartError::Config(problem.to_string()))?;
     let listening = network::listen(peer.listen, tls.clone()).await.map_err(|error| match error.kind() {
         io::ErrorKind::AddrInUse => {
-            StartError::Config(format!("peer.listen: {} is taken by another process", peer.listen))
+            StartError::Config(format!("peer.listen: {} is already in use by another process", peer.listen))
         }
-        _ => StartError::Config(format!("peer.listen: cannot listen on {}: {error}", peer.listen)),
+        _ => StartError::Config(format!("peer.listen: failed to listen on {}: {error}", peer.listen)),
     })?;
     Ok((tls, Some(listening)))
 }
 
-/// Opens a data directory, or makes it.
+/// Opens the data directory, and creates it if necessary.
 pub(crate) async fn open(settings: &Settings, fault: &Fault, stats: &Arc<FsyncStats>) -> Result<DiskState, StartError> {
-    let (dir, fault, stats) = (settings.data_dir.clone(), fault.clone(), stats.clone());
+    let dir = settings.data_dir.clone();
+    let fault = fault.clone();
+    let stats = stats.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let at = |error| StartError::io(&dir, error);
         fs::create_dir_all(&dir).map_err(at)?;
@@ -182,7 +186,8 @@ pub(crate) async fn open(settings: &Settings, fault: &Fault, stats: &Arc<FsyncSt
     Ok(DiskState { lock, store, snapshots, identity })
 }
 
-/// Takes the data directory for this process; the system lets go of it when the process ends, however it ends.
+/// Locks the data directory for this process. The operating system releases the lock when the process exits for any
+/// reason.
 pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
     let path = dir.join("lock");
     let at = |error| StartError::io(&path, error);
@@ -202,7 +207,7 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
     Ok(file)
 }
 
-/// Finds out who this node is, and that its store is the one it had.
+/// Loads or creates this node's identity, and verifies that the store belongs to it.
 async fn identify(settings: &Settings, store: &Store) -> Result<Identity, StartError> {
     let path = settings.data_dir.join(identity::FILE);
     let known = Identity::read(&path).map_err(|reason| StartError::Damaged { path: path.clone(), reason })?;
@@ -210,7 +215,8 @@ async fn identify(settings: &Settings, store: &Store) -> Result<Identity, StartE
     let uuid = store.uuid().map_err(at)?;
     match (known, uuid) {
         (Some(known), Some(uuid)) if known.store_uuid == uuid => {
-            let (found, expected) = (known.node_id, settings.node_id);
+            let found = known.node_id;
+            let expected = settings.node_id;
             if found != expected {
                 return Err(StartError::OtherNode { path: settings.data_dir.clone(), found, expected });
             }
@@ -218,13 +224,14 @@ async fn identify(settings: &Settings, store: &Store) -> Result<Identity, StartE
         }
         (Some(known), None) => Err(StartError::LostData { node: known.node_id }),
         (Some(_), Some(_)) => {
-            let reason = "it belongs to another store than the one beside it".to_owned();
+            let reason = "the identity file does not match the Raft log in the same directory".to_owned();
             Err(StartError::Damaged { path, reason })
         }
         (None, uuid) => {
-            // Written last at the first start, so a log without it is not a start that was cut off.
+            // The first start writes the identity file last, but before any log entry. A non-empty log without this
+            // file therefore cannot be the result of an interrupted first start.
             if !store.is_blank().map_err(at)? {
-                let reason = "it is missing beside a log that is in use".to_owned();
+                let reason = "the identity file is missing, but the directory contains a Raft log".to_owned();
                 return Err(StartError::Damaged { path, reason });
             }
             let store_uuid = match uuid {
@@ -235,7 +242,7 @@ async fn identify(settings: &Settings, store: &Store) -> Result<Identity, StartE
                     uuid
                 }
             };
-            // Only who makes a new group draws its id; the others take it up from there.
+            // Only the node that bootstraps a cluster generates the cluster ID. The other nodes receive the ID from it.
             let cluster_id = if settings.founds() { random()? } else { NO_CLUSTER };
             let identity = Identity { cluster_id, node_id: settings.node_id, store_uuid };
             identity.write(&path).map_err(|error| StartError::io(&path, error))?;
@@ -250,8 +257,10 @@ pub(crate) fn random() -> Result<[u8; 16], StartError> {
     Ok(bytes)
 }
 
-/// Starts consensus, and a group of one where there was none; gives where this node stands. Elections by timeout stay
-/// off until [`settle`], so that none crosses the one asked for here.
+/// Starts Raft, initializes a new single-node cluster if necessary, and returns the node's start state.
+///
+/// Election timeouts stay disabled until [`settle`] runs, so that they cannot interfere with the election that this
+/// function triggers.
 pub(crate) async fn consensus(
     settings: &Settings,
     identity: &Identity,
@@ -264,12 +273,12 @@ pub(crate) async fn consensus(
     let network = Network::new(dial.clone());
     let raft = Raft::new(settings.node_id, openraft, network, store, applier).await.map_err(|error| fatal(&error))?;
     let standing = if raft.is_initialized().await.map_err(|error| fatal(&error))? {
-        // Asked of consensus itself, since its metrics lag behind at this point.
+        // Query the Raft state directly, because the metrics are not up to date at this point.
         let me = settings.node_id;
         let voters = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([me])).await;
         let alone = voters.map_err(|error| fatal(&error))?;
         if alone {
-            // Nobody else could be the leader, so there is no election timeout to sit out.
+            // No other node can be the leader, so there is no need to wait for an election timeout.
             raft.trigger().elect(false).await.map_err(|error| fatal(&error))?;
         }
         if alone { StartState::Alone } else { StartState::Member }
@@ -285,8 +294,11 @@ pub(crate) async fn consensus(
     Ok((raft, standing))
 }
 
-/// Waits until a group of one leads itself and has applied what it had before. A larger group is not waited for: its
-/// other members may still be down, and this node serves as soon as there is a leader.
+/// Enables elections. In a single-node cluster, also waits until this node is the leader and has applied its existing
+/// log.
+///
+/// A larger cluster is not waited for, because its other members might still be down. The node starts serving as soon
+/// as there is a leader.
 pub(crate) async fn settle(
     settings: &Settings,
     raft: &Raft<TypeConfig, Applier>,
@@ -309,21 +321,21 @@ pub(crate) async fn settle(
     recovered.map(|_| ()).map_err(|error| stopped(error.to_string()))
 }
 
-/// Where a node stands when consensus has started.
+/// A node's position in the cluster right after Raft has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartState {
-    /// It is the only voter.
+    /// The node is the only voter.
     Alone,
-    /// It is, or will be, one of several.
+    /// The node is, or will become, a member of a multi-node cluster.
     Member,
-    /// It is to make a group of several that does not exist yet.
+    /// The node must bootstrap a multi-node cluster that does not exist yet.
     Founder,
 }
 
-/// The pause before missing first members are retried. It starts after the failure, so distance cannot affect it.
+/// The pause before unreachable initial members are retried. It starts after the failure, so distance cannot affect it.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Makes a group of the first members, once every one of them is there and has taken up the cluster's id.
+/// Bootstraps a cluster once all initial members are reachable and have adopted the cluster ID.
 pub(crate) async fn found(
     raft: Raft<TypeConfig, Applier>,
     dial: Dial,
@@ -339,7 +351,7 @@ pub(crate) async fn found(
             Ok(nodes) => {
                 dial.pass.set_founds(false);
                 if let Err(error) = raft.initialize(nodes).await {
-                    tracing::error!(%error, "the group could not be made");
+                    tracing::error!(%error, "failed to initialize the cluster");
                 }
                 return;
             }
@@ -350,7 +362,7 @@ pub(crate) async fn found(
                 if logged != status.message() {
                     tracing::info!(
                         reason = status.message(),
-                        "the group begins when all first members are there; one is not yet"
+                        "waiting for all initial members to start before forming the cluster"
                     );
                     status.message().clone_into(&mut logged);
                 }

@@ -1,4 +1,4 @@
-//! Follows consensus: publishes who leads, and turns its end into this node's end.
+//! Watches Raft, publishes the current leader, and records a fault on this node if Raft stops.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,18 +12,18 @@ use crate::apply::Applier;
 use crate::fault::Fault;
 use crate::types::{NodeId, TypeConfig};
 
-/// Who leads the group, as far as this node knows.
+/// This node's view of the cluster's leadership.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// The newest term this node knows.
+    /// The latest term that this node has seen.
     pub term: u64,
     /// The leader of that term, if there is one.
     pub leader: Option<NodeId>,
-    /// Whether that is this node.
+    /// Whether this node is the leader.
     pub is_leader: bool,
 }
 
-/// Starts to follow; ends with consensus.
+/// Starts the watcher task, which runs until Raft stops, and returns a receiver for leadership changes.
 pub(super) fn start(
     jobs: &jobs::Jobs,
     raft: Raft<TypeConfig, Applier>,
@@ -45,25 +45,27 @@ async fn follow(
     closing: Arc<AtomicBool>,
     sender: watch::Sender<Leadership>,
 ) {
-    // These change with votes and leaders; `metrics()` changes several times with every entry.
-    let (mut server, mut faults) = (raft.server_metrics(), fault.watch());
+    // The server metrics change with votes and leaders, whereas `metrics()` changes several times per entry.
+    let mut server = raft.server_metrics();
+    let mut faults = fault.watch();
     let mut broke_off = false;
     loop {
         let leadership = {
             let now = server.borrow_watched();
-            // The vote is the last one on disk. Until that is the leader's, its term is not published either.
+            // This is the last vote that was saved to disk. A leader and its term are published only once the saved
+            // vote is for that leader.
             let voted = &now.vote.leader_id;
             let leader = now.current_leader.filter(|leader| leader == voted.node_id());
             Leadership { term: voted.term, leader, is_leader: now.state == ServerState::Leader && leader == Some(node) }
         };
         let running = raft.metrics().borrow_watched().running_state.clone();
         let ended = running.err().map(|error| error.to_string()).or_else(|| fault.reason());
-        // It may end without a word: it panicked. A node must not live on without it.
-        if let Some(reason) = ended.or_else(|| broke_off.then(|| "consensus broke off".to_owned())) {
+        // If Raft panics, it stops without reporting an error. The node must not keep running without Raft.
+        if let Some(reason) = ended.or_else(|| broke_off.then(|| "Raft stopped unexpectedly".to_owned())) {
             sender.send_replace(Leadership { term: leadership.term, ..Leadership::default() });
             if !closing.load(Ordering::Acquire) {
                 fault.end(reason);
-                // A fault found outside of consensus, such as a failed deletion, must end its leadership, too.
+                // A fault outside of Raft, such as a failed deletion, must also end this node's leadership.
                 let _ = raft.shutdown().await;
             }
             return;

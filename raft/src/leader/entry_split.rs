@@ -1,4 +1,4 @@
-//! What is too long for one entry of the log, cut into several by its bytes.
+//! Splits operations that are too large for one log entry into several entries.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -7,22 +7,24 @@ use ledger::model::PoolId;
 
 use crate::store::MAX_PAYLOAD_BYTES;
 
-/// What an entry has beside its operations: the envelope's head, term and stamp.
+/// The maximum size of an entry's other fields, apart from its operations: the envelope header, term and timestamp.
 const ENTRY_HEAD_MAX: usize = 32;
 
-/// Most bytes of operations in one entry.
+/// The maximum total size of the operations in one entry, in bytes.
 pub(crate) const OPS_BYTES_MAX: usize = MAX_PAYLOAD_BYTES - ENTRY_HEAD_MAX;
 
-/// Operations that fit one entry.
+/// A sequence of operations that fits in one entry.
 #[derive(Debug, Default)]
 pub(crate) struct Part {
     pub(crate) ops: Vec<Op>,
-    /// For each, which of all the operations it is, or is a part of.
+    /// For each operation, the index of the original operation that it equals or was split from.
     of: Vec<usize>,
 }
 
-/// Operations in their order, in parts of at most so many bytes. Only a node's report can be longer by itself: it is sent in
-/// several, of which the last one has its outcome.
+/// Splits operations into parts of at most `bytes_max` bytes, preserving their order.
+///
+/// A node's report is the only operation that can exceed the limit on its own. Such a report is split into several
+/// operations, and the last of them provides its outcome.
 pub(crate) fn cut(ops: Vec<Op>, bytes_max: usize) -> Vec<Part> {
     let mut rest: VecDeque<(usize, Op)> = ops.into_iter().enumerate().collect();
     let mut parts: Vec<Part> = Vec::new();
@@ -61,23 +63,26 @@ impl Part {
     }
 }
 
-/// The outcomes of one plan whose operations stand in several entries.
+/// The combined outcomes of a plan whose operations span several entries.
 #[derive(Debug)]
 pub(crate) struct PartOutcomes {
     outcomes: Vec<Outcome>,
-    /// Once a pool was short, nothing behind in its queue may pass, as within one entry.
+    /// The pools that have run out of capacity. Later requests in their queues must not be admitted, just as within a
+    /// single entry.
     short: BTreeSet<PoolId>,
 }
 
 impl PartOutcomes {
-    /// For so many operations, none of which has done anything yet.
+    /// Creates outcomes for `count` operations, all initialized to `Outcome::Nothing`.
     pub(crate) fn new(count: usize) -> Self {
         Self { outcomes: vec![Outcome::Nothing; count], short: BTreeSet::new() }
     }
 
-    /// The next entry, without requests that may not pass any more.
+    /// Builds the next entry, omitting requests for pools that have run out of capacity. Also returns the original
+    /// index of each operation.
     pub(crate) fn next(&mut self, part: Part, like: &Entry) -> (Entry, Vec<usize>) {
-        let (mut ops, mut of) = (Vec::with_capacity(part.ops.len()), Vec::with_capacity(part.ops.len()));
+        let mut ops = Vec::with_capacity(part.ops.len());
+        let mut of = Vec::with_capacity(part.ops.len());
         for (which, op) in part.of.into_iter().zip(part.ops) {
             if matches!(&op, Op::Reserve { pool, .. } | Op::Place { pool, .. } if self.short.contains(pool)) {
                 self.outcomes[which] = Outcome::Short;
@@ -89,7 +94,7 @@ impl PartOutcomes {
         (Entry { proposer_term: like.proposer_term, stamp: like.stamp, ops }, of)
     }
 
-    /// Takes note of what an entry gave.
+    /// Records the outcomes of an applied entry.
     pub(crate) fn note(&mut self, entry: &Entry, of: &[usize], applied: Applied) {
         for ((op, &which), outcome) in entry.ops.iter().zip(of).zip(applied.outcomes) {
             if let (Op::Reserve { pool, .. } | Op::Place { pool, .. }, Outcome::Short) = (op, &outcome) {
@@ -116,18 +121,20 @@ mod tests {
     }
 
     fn reserve(seq: u64, pool: u32) -> Op {
-        let (who, spend) = (LeaseId::default(), Spend::tokens(1));
+        let who = LeaseId::default();
+        let spend = Spend::tokens(1);
         Op::Reserve { who, seq, pool: PoolId(pool), spend, tenants: Default::default() }
     }
 
     #[test]
-    fn every_entry_fits_and_nothing_is_lost_or_moved() {
+    fn every_entry_fits_and_no_operation_is_lost_or_reordered() {
         let ends = (0..20_000).map(|seq| End { seq, used: Some(Spend::tokens(seq)), requests: 0 }).collect::<Vec<_>>();
         let report = Report { ends: ends.clone(), low: 20_000, ..Report::default() };
         let mut ops: Vec<Op> = (0..2_000).map(|number| set(format!("{number}-{}", "n".repeat(90)))).collect();
         ops.insert(700, Op::Contact { who: LeaseId::default(), report });
         let parts = cut(ops.clone(), OPS_BYTES_MAX);
-        let (mut told, mut others) = (Vec::new(), Vec::new());
+        let mut told = Vec::new();
+        let mut others = Vec::new();
         for part in &parts {
             let entry = Entry { proposer_term: u64::MAX, stamp: Stamp(u64::MAX), ops: part.ops.clone() };
             let bytes = proto::encode(&entry).len();
@@ -149,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_a_request_that_was_short_none_of_its_pool_passes_in_a_later_entry() {
+    fn a_request_short_of_capacity_is_not_overtaken_in_its_pool_by_later_entries() {
         let ops = vec![reserve(1, 7), reserve(2, 7), reserve(3, 8)];
         let like = Entry { proposer_term: 1, stamp: Stamp(5), ops: Vec::new() };
         let mut gathered = PartOutcomes::new(ops.len());

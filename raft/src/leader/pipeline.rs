@@ -1,9 +1,12 @@
 //! Keeps several log entries in flight when a commit takes a long round trip.
 //!
-//! The policy plans each entry on the ledger after the previous entry. To avoid waiting for that entry's commit, the leader applies its
-//! entries to a private copy of the ledger as it proposes them, and holds the replies back. A reply is released only when its entry and
-//! all earlier entries were committed at exactly the predicted log positions. The same log gives the same ledger (L9), so the reply then
-//! describes committed state. Otherwise the replies are dropped, which nodes handle like any lost message (decision 0006).
+//! The policy plans each entry against the ledger state after the previous entry. To avoid waiting for that entry's
+//! commit, the leader applies its entries to a private copy of the ledger as it proposes them, and holds the replies
+//! back.
+//!
+//! A reply is released only when its entry and all earlier entries were committed at exactly the predicted log
+//! positions. The same log produces the same ledger (L9), so the reply then describes committed state. Otherwise, the
+//! replies are dropped, which nodes handle like any lost message (decision 0006).
 
 use std::time::Duration;
 
@@ -18,13 +21,14 @@ use super::PendingOps;
 use crate::group::{Group, ProposeError};
 use crate::replica::Replica;
 
-/// Entries per round trip. A message waits at most this fraction of a round trip for the next entry.
+/// The number of entries per round trip. A message waits at most this fraction of a round trip for the next entry.
 const ENTRIES_PER_ROUND_TRIP: u32 = 8;
 
 /// The limit on entries in flight. Messages are batched while it is reached, e.g. when a disk stalls.
 const IN_FLIGHT_MAX: usize = 2 * ENTRIES_PER_ROUND_TRIP as usize;
 
-/// The copy tracks changed rows for its digest until it is settled, which it is at this interval of log entries.
+/// The number of log entries between calls to `settle` on the copy. The copy tracks changed rows for its digest until
+/// it is settled.
 const SETTLE_EVERY: u64 = 64;
 
 /// An entry whose proposal has completed.
@@ -63,7 +67,8 @@ impl Pipeline {
     /// Copies this node's ledger unless the pipeline is already in use.
     pub(super) fn start(&mut self, group: &Group<Replica>) {
         if self.ahead.is_none() && self.in_flight.is_empty() {
-            // The index is read first: if an entry is applied in between, the first prediction fails instead of being wrong unnoticed.
+            // Read the index first. If an entry is applied in between, the first prediction then fails instead of being
+            // silently wrong.
             let last_index = group.applied_index();
             self.ahead = Some(Ahead { state: group.with_machine(|replica| replica.state().clone()), last_index });
         }

@@ -1,7 +1,7 @@
-//! The connections of other nodes: accepted, shown a certificate where that is asked for, and served.
+//! Accepts and serves connections from other nodes, with a TLS handshake if TLS is enabled.
 //!
-//! Whoever is no node learns nothing here and changes nothing. Each reason is logged once for each address (`pass`), so that
-//! noise at the port neither goes unseen nor fills the log.
+//! A client that is not a node cannot read or change anything. Each rejection reason is logged once per address
+//! (`pass`), so that unwanted traffic is visible but does not flood the log.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -24,23 +24,26 @@ use tower::Service;
 use super::PeerCredentials;
 use super::tls::{self, Tls};
 
-/// The interval and the timeout of PINGs on an idle connection. A PING takes one round trip, a fraction of this at any supported distance.
+/// The interval and the timeout of PINGs on an idle connection. A PING takes one round trip, which is a fraction of
+/// this value at any supported distance.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
-/// How long a caller may take to its first call.
+/// The maximum time that a client can take to send its first request.
 const FIRST_CALL_WITHIN: Duration = Duration::from_secs(5);
 
 /// The listener's pause after a local error, such as too many open files. No network is involved.
 const AGAIN: Duration = Duration::from_millis(20);
 
-/// What tonic says of a call without its message: its caller did not wait any longer, as nodes on busy machines do.
+/// The error message from tonic for a request without a body. It means that the client stopped waiting, which happens
+/// on busy machines.
 const BROKEN_OFF: &str = "Missing request message.";
 
-/// The certificates that a caller showed, its own first; none in plain text.
+/// The certificate chain that a client presented, starting with its own certificate. It is `None` for plaintext
+/// connections.
 #[derive(Clone, Debug)]
 pub(super) struct CallerCertificates(pub(super) Option<Arc<[CertificateDer<'static>]>>);
 
-/// Accepts and serves for ever; the connections end with this future.
+/// Accepts and serves connections indefinitely. Dropping the future closes the connections.
 pub(super) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Routes, pass: PeerCredentials) {
     let mut connections = JoinSet::new();
     loop {
@@ -51,7 +54,7 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Route
                     connections.spawn(caller.connected(stream, tls.clone()));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection of a peer");
+                    tracing::warn!(%error, "failed to accept a peer connection");
                     tokio::time::sleep(AGAIN).await;
                 }
             },
@@ -60,7 +63,7 @@ pub(super) async fn serve(listener: TcpListener, tls: Option<Tls>, routes: Route
     }
 }
 
-/// Who is at the other end of a connection, as far as that is known.
+/// The client of an accepted connection, with the state that is needed to serve it.
 #[derive(Clone)]
 struct Caller {
     from: IpAddr,
@@ -71,7 +74,7 @@ struct Caller {
 impl Caller {
     async fn connected(self, stream: TcpStream, tls: Option<Tls>) {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "no TCP_NODELAY");
+            tracing::debug!(%error, "failed to set TCP_NODELAY");
         }
         let Some(tls) = tls else { return self.speak(stream, CallerCertificates(None)).await };
         match tokio::time::timeout(FIRST_CALL_WITHIN, tls.acceptor().accept(stream)).await {
@@ -80,19 +83,20 @@ impl Caller {
                 self.speak(stream, CallerCertificates(shown)).await;
             }
             Ok(Err(error)) => {
-                // Without one it went away, as those that only try whether the port is open do.
+                // If there is no TLS rejection reason, the client simply disconnected, as port checks do.
                 if let Some(why) = tls::refusal(&error) {
                     self.refuse(&why);
                 }
             }
-            Err(_) => self.refuse(&"it shows no certificate"),
+            Err(_) => self.refuse(&"the peer did not present a certificate"),
         }
     }
 
-    /// Serves calls until the caller leaves. What it says must be HTTP/2, and must come to a call.
+    /// Serves requests until the client disconnects. The client must use HTTP/2 and send its first request in time.
     async fn speak(&self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, shown: CallerCertificates) {
         let has_called = Arc::new(AtomicBool::new(false));
-        let (caller, called) = (self.clone(), has_called.clone());
+        let caller = self.clone();
+        let called = has_called.clone();
         let service = service_fn(move |request| {
             called.store(true, Ordering::Relaxed);
             caller.clone().call(request, shown.clone())
@@ -105,7 +109,7 @@ impl Caller {
             ended = &mut serving => ended,
             () = tokio::time::sleep(FIRST_CALL_WITHIN) => {
                 if !has_called.load(Ordering::Relaxed) {
-                    return self.refuse(&"it says nothing that a node says");
+                    return self.refuse(&"the client is not using the peer protocol");
                 }
                 serving.await
             }
@@ -117,7 +121,7 @@ impl Caller {
         }
     }
 
-    /// Hands one call on. What cannot be read is refused before it reaches a handler, and is logged here.
+    /// Routes one request. Malformed requests are rejected before they reach a handler, and are logged here.
     async fn call(
         self,
         mut request: http::Request<Incoming>,
@@ -139,18 +143,18 @@ impl Caller {
     }
 }
 
-/// Whether a call was refused because of what it is, and not of when it comes or who makes it.
+/// Returns whether a status code means that the request itself was invalid, regardless of its timing or sender.
 pub(super) fn is_unreadable(code: Code) -> bool {
     matches!(code, Code::OutOfRange | Code::InvalidArgument | Code::Internal | Code::Unimplemented)
 }
 
-/// Whether a connection ended because of what came over it; otherwise it broke, as when a node ends.
+/// Returns whether a connection ended because of invalid data, as opposed to a disconnect such as a node shutdown.
 fn is_nonsense(error: &hyper::Error) -> bool {
     let broke = |cause: &Cause| cause.is::<std::io::Error>();
     !error.is_timeout() && !error.is_canceled() && !error.is_closed() && !causes(error).any(broke)
 }
 
-/// The innermost cause, which is what people can act on.
+/// Returns the message of an error's root cause, which is the part that an operator can act on.
 pub(super) fn root(error: &Cause) -> String {
     causes(error).last().map_or_else(String::new, ToString::to_string)
 }

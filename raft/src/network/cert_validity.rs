@@ -1,6 +1,6 @@
-//! From when to when a certificate is valid: the one field that rustls does not give, read out of its DER.
+//! Reads a certificate's validity period from its DER encoding. This is the only field that rustls does not expose.
 //!
-//! Source: RFC 5280, section 4.1; X.690 for lengths and tags.
+//! See RFC 5280, section 4.1, for the structure, and X.690 for lengths and tags.
 
 use time::{Date, Month, OffsetDateTime, Time};
 
@@ -9,16 +9,14 @@ const VERSION: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// When a certificate ends; none where it cannot be read.
-///
-/// Units: seconds since 1970.
+/// Returns a certificate's expiration time in seconds since the Unix epoch, or `None` if it cannot be parsed.
 pub(super) fn end(certificate: &[u8]) -> Option<u64> {
     let mut certificate = Der(Der(certificate).within(SEQUENCE)?);
     let mut body = Der(certificate.within(SEQUENCE)?);
     if body.0.first() == Some(&VERSION) {
         body.next()?;
     }
-    // Serial number, signature and issuer.
+    // Skip the serial number, signature algorithm and issuer.
     for _ in 0..3 {
         body.next()?;
     }
@@ -27,16 +25,17 @@ pub(super) fn end(certificate: &[u8]) -> Option<u64> {
     moment(validity.next()?)
 }
 
-/// A moment as people read it, to the minute.
+/// Formats a Unix timestamp as a human-readable UTC date and time, to the minute.
 pub(crate) fn day(seconds: u64) -> String {
     let at = i64::try_from(seconds).ok().and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
     at.map_or_else(
-        || "a day without end".to_owned(),
+        || "a date in the far future".to_owned(),
         |at| format!("{} at {:02}:{:02} UTC", at.date(), at.hour(), at.minute()),
     )
 }
 
-/// `YYMMDDHHMMSSZ`, or the same with four digits of the year. Before 1970 is 1970.
+/// Parses `YYMMDDHHMMSSZ`, or the variant with a four-digit year, into a Unix timestamp. Times before 1970 are clamped
+/// to zero.
 fn moment((tag, text): (u8, &[u8])) -> Option<u64> {
     let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
     let (year, rest) = match tag {
@@ -60,7 +59,7 @@ fn moment((tag, text): (u8, &[u8])) -> Option<u64> {
     Some(u64::try_from(date.with_time(time).assume_utc().unix_timestamp()).unwrap_or(0))
 }
 
-/// Values one after another, each with its tag and its length.
+/// A reader for a sequence of DER values, each with a tag and a length.
 struct Der<'a>(&'a [u8]);
 
 impl<'a> Der<'a> {
@@ -69,7 +68,7 @@ impl<'a> Der<'a> {
         let mut length = usize::from(first);
         if first >= 0x80 {
             let (digits, after) = rest.split_at_checked(usize::from(first & 0x7f))?;
-            // Longer than any file is.
+            // A length of more than four bytes would exceed the size of any certificate file.
             if digits.is_empty() || digits.len() > 4 {
                 return None;
             }
@@ -102,15 +101,15 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_read_on_both_sides_of_2050() {
-        // The first is written with two digits of the year, the others with four.
+    fn the_expiry_is_parsed_before_and_after_2050() {
+        // The first time is encoded with a two-digit year, and the others with a four-digit year.
         for ends in [1_766_233_445, 2_524_608_000, 7_258_118_400] {
             assert_eq!(end(&made_by_rcgen(ends)), Some(ends.unsigned_abs()));
         }
     }
 
     #[test]
-    fn the_end_is_read_as_openssl_says_it() {
+    fn the_parsed_expiry_matches_openssl() {
         let dir = tempfile::tempdir().unwrap();
         let openssl = |args: &str| {
             let ran = Command::new("openssl").args(args.split(' ')).current_dir(dir.path()).output().unwrap();
@@ -122,14 +121,15 @@ mod tests {
             let said = openssl("x509 -in cert -noout -enddate -dateopt iso_8601");
             let certificate = CertificateDer::from_pem_file(dir.path().join("cert")).unwrap();
             let ends = OffsetDateTime::from_unix_timestamp(end(&certificate).unwrap().try_into().unwrap()).unwrap();
-            let (date, time) = (ends.date(), ends.time());
+            let date = ends.date();
+            let time = ends.time();
             let (hour, minute, second) = time.as_hms();
             assert_eq!(said.trim(), format!("notAfter={date} {hour:02}:{minute:02}:{second:02}Z"));
         }
     }
 
     #[test]
-    fn what_is_cut_short_has_no_end() {
+    fn a_truncated_certificate_has_no_expiry() {
         let whole = made_by_rcgen(1_766_233_445);
         for length in 0..whole.len() {
             assert_eq!(end(&whole[..length]), None, "{length}");
@@ -142,8 +142,8 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_told_to_the_minute() {
+    fn a_timestamp_is_formatted_to_the_minute() {
         assert_eq!(day(1_766_233_445), "2025-12-20 at 12:24 UTC");
-        assert_eq!(day(u64::MAX), "a day without end");
+        assert_eq!(day(u64::MAX), "a date in the far future");
     }
 }

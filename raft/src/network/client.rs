@@ -1,4 +1,4 @@
-//! The clients that openraft drives, one for each member and purpose.
+//! The RPC clients that openraft uses. There is one client per member and purpose.
 
 use std::future::Future;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use proto::peer::raft_client::RaftClient;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use super::dial::{Dial, Lane};
-use super::notice::coalesce_commit_updates;
+use super::commit_updates::coalesce_commit_updates;
+use super::dialer::{Dial, Lane};
 use super::{CHUNK_BYTES, MESSAGE_BYTES_MAX, wire};
 use crate::types::{Node, NodeId, Snapshot, TypeConfig, Vote};
 
@@ -27,13 +27,13 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// The minimum time for a member to process a request. The measured network time is added to it.
 const CALL_WITHIN: Duration = Duration::from_millis(300);
 
-/// How long a snapshot may take.
+/// The timeout for a snapshot transfer.
 const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60);
 
 type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 type BoxStream<'a, T> = std::pin::Pin<Box<dyn Stream<Item = T> + Send + 'a>>;
 
-/// Makes clients to members.
+/// The factory that creates RPC clients for members.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
     dial: Dial,
@@ -99,7 +99,7 @@ impl Client {
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Status> {
         let answer = tokio::time::timeout(within, call).await;
-        let answer = answer.map_err(|_| Status::deadline_exceeded(format!("node {} is silent", self.target)))?;
+        let answer = answer.map_err(|_| Status::deadline_exceeded(format!("node {} did not respond", self.target)))?;
         answer.map(tonic::Response::into_inner).inspect_err(|refusal| self.dial.pass.heed(refusal))
     }
 
@@ -150,7 +150,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
             match self.stream(input, &option).await {
                 Ok(answers) => Ok(answers as BoxStream<'s, _>),
                 Err(status) => {
-                    // openraft itself waits only where it is asked for entries, which a member that is gone never does.
+                    // openraft backs off only in response to a request for entries, which an unreachable member never
+                    // makes. Pause here instead.
                     tokio::time::sleep(AGAIN).await;
                     Err(unreachable(status))
                 }

@@ -1,6 +1,8 @@
-//! A message without entries, by which a member learns that what it has is committed now. The next entries would say it as well: so
-//! it waits a little for them, which saves half the messages of a busy group. It does not wait after large entries: members
-//! apply those while the leader plans the next.
+//! Coalesces commit updates, which are append requests without entries that only notify a member of a new commit index.
+//!
+//! The next entries carry the commit index too, so a commit update waits briefly for them. This halves the number of
+//! messages in a busy cluster. An update that follows large entries is not delayed, so that members can apply those
+//! entries while the leader plans the next ones.
 
 use std::time::Duration;
 
@@ -11,13 +13,14 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::types::{Entry, TypeConfig};
 
-/// The maximum time that a commit update waits for the next entries. A local batching delay: a member's ledger lags by this much more at any distance.
+/// The maximum time that a commit update waits for the next entries. This is a local batching delay, which adds the
+/// same lag to a member's ledger at any distance.
 const WITHIN: Duration = Duration::from_millis(20);
 
-/// Entries of so many bytes take longer to apply than the word of their commit takes to arrive.
+/// The size from which entries take longer to apply than their commit update takes to arrive.
 const LARGE_BYTES: usize = 16 * 1024;
 
-/// The same messages, but for those without entries that are overtaken in time.
+/// Forwards append requests, dropping each commit update that a later request supersedes in time.
 pub(super) fn coalesce_commit_updates(
     messages: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static {
@@ -51,7 +54,7 @@ mod tests {
         LogId::new(CommittedLeaderId::new(1), index)
     }
 
-    /// Entries up to `last` behind `before`, where `commit` is committed.
+    /// Builds a request with the entries after `before`, up to and including `last`, and the commit index `commit`.
     fn message(before: u64, last: u64, commit: u64) -> AppendEntriesRequest<TypeConfig> {
         AppendEntriesRequest {
             vote: Vote::new_committed(1, 1),
@@ -62,7 +65,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_commit_is_told_with_the_next_entries_or_soon() {
+    async fn a_commit_is_sent_with_the_next_entries_or_after_a_short_delay() {
         let (sender, messages) = tokio::sync::mpsc::unbounded_channel();
         let mut told =
             Box::pin(coalesce_commit_updates(tokio_stream::wrappers::UnboundedReceiverStream::new(messages)));
@@ -81,7 +84,7 @@ mod tests {
         assert_eq!(next().await, None);
     }
     #[tokio::test]
-    async fn the_commit_of_a_large_entry_is_told_at_once() {
+    async fn the_commit_of_a_large_entry_is_sent_immediately() {
         let mut large = message(0, 1, 0);
         large.entries[0].payload = EntryPayload::Normal(Payload(vec![0; LARGE_BYTES]));
         let messages = stream::iter([large, message(1, 1, 1)]).chain(stream::pending());

@@ -16,7 +16,8 @@ use super::round_trips::RoundTrips;
 use super::tls::{self, Tls};
 use crate::types::NodeId;
 
-/// The connect timeout is this, plus four measured round trips. It is short so that a node reconnects soon after a partition ends.
+/// The base connect timeout, to which four measured round trips are added. It is short so that a node reconnects soon
+/// after a partition ends.
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
 
 /// The round-trip time that is assumed for a member without a current measurement, which needs a connection first.
@@ -31,12 +32,12 @@ type Connection = TokioIo<Box<dyn Transport>>;
 type ConnectError = Box<dyn Error + Send + Sync>;
 type Connecting = BoxFuture<'static, Result<Connection, ConnectError>>;
 
-/// Opens connections. Clones share their state.
+/// The factory for connections to members. Clones share their state.
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
     pub(super) tls: Option<Tls>,
     pub(super) round_trips: RoundTrips,
-    /// The reason why a member or its certificate currently rejects this node.
+    /// The current reason, for each member, why the member rejects this node or certificate verification fails.
     refusals: Arc<Mutex<BTreeMap<NodeId, String>>>,
 }
 
@@ -45,8 +46,10 @@ impl Connector {
         Self { tls, round_trips: RoundTrips::default(), refusals: Arc::default() }
     }
 
-    /// Returns the connector of a channel. Each attempt runs in a separate task: a channel stops polling when the request that
-    /// started the attempt times out, and the next request needs the connection.
+    /// Returns the connector service for a channel.
+    ///
+    /// Each attempt runs in a separate task, because a channel stops polling when the request that started the attempt
+    /// times out, and the next request needs the connection.
     pub(super) fn service(
         &self,
         to: NodeId,
@@ -65,7 +68,8 @@ impl Connector {
         Ok(TokioIo::new(transport?))
     }
 
-    /// Uses the certificates that are in effect now, so that a long-lived channel picks up renewed certificates.
+    /// Connects and performs the TLS handshake with the current certificates, so that a long-lived channel picks up
+    /// renewed certificates.
     async fn handshake(&self, to: NodeId, uri: Uri, timeout: Duration) -> Result<Box<dyn Transport>, ConnectError> {
         let mut http = HttpConnector::new();
         http.set_nodelay(true);
@@ -89,7 +93,7 @@ impl Connector {
         }
     }
 
-    /// Returns why a member or its certificate rejects this node.
+    /// Returns the reason why a member rejects this node or certificate verification fails.
     pub(super) fn refusal(&self, node: NodeId) -> Option<String> {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
     }
@@ -102,7 +106,7 @@ impl Connector {
             None => refusals.remove(&node),
         };
         if let Some(why) = why.filter(|why| before.as_deref() != Some(why)) {
-            tracing::warn!("node {node} cannot be called: {why}");
+            tracing::warn!("failed to connect to node {node}: {why}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Channels to members: persistent channels for everything that is time-critical, and new connections for rare or large requests.
+//! Provides channels to members: persistent channels for all time-critical requests, and new connections for rare or
+//! large requests.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -15,11 +16,14 @@ use super::round_trips::RoundTrips;
 use super::tls::Tls;
 use crate::types::NodeId;
 
-/// An idle connection sends a PING this often, and is closed when the PING is not acknowledged in the same time. That takes one round
-/// trip, and `cluster.election_ms_max` already limits round trips to less than this.
+/// The PING interval on an idle connection, which is also the timeout after which an unacknowledged PING closes the
+/// connection.
+///
+/// A PING takes one round trip, and `cluster.election_ms_max` already limits round trips to less than this value.
 const KEEPALIVE: Duration = Duration::from_millis(700);
 
-/// The purpose of a persistent connection. Each has its own connection, so that small messages never wait behind large ones.
+/// The purpose of a persistent connection. Each purpose has its own connection, so that small messages never wait
+/// behind large messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// Heartbeats, votes and leadership transfers.
@@ -39,14 +43,14 @@ impl Lane {
 /// Persistent channels by member, address and purpose.
 type Channels = BTreeMap<(NodeId, String, Lane), Channel>;
 
-/// Provides channels to members. Clones share their state.
+/// The provider of channels to members. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Dial {
     pub(crate) pass: PeerCredentials,
     pub(super) pre_votes: PreVotes,
     connector: Connector,
     detours: Arc<BTreeMap<NodeId, String>>,
-    /// The latest address of each member: consensus keeps its clients while a member moves.
+    /// The latest address of each member. openraft keeps using its existing clients when a member's address changes.
     addresses: Arc<Mutex<BTreeMap<NodeId, String>>>,
     channels: Arc<Mutex<Channels>>,
 }
@@ -63,18 +67,19 @@ impl Dial {
         }
     }
 
-    /// Notes where a member is.
+    /// Records a member's current address.
     pub(crate) fn note_address(&self, node: NodeId, addr: &str) {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner).insert(node, addr.to_owned());
     }
 
-    /// Where a member is, if that is another place than `addr`.
+    /// Returns a member's current address if it differs from `addr`.
     pub(crate) fn moved(&self, node: NodeId, addr: &str) -> Option<String> {
         let addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
         addresses.get(&node).filter(|now| *now != addr).cloned()
     }
 
-    /// Returns the persistent channel to a member. It reconnects when its connection breaks; `group::distance` keeps it connected.
+    /// Returns the persistent channel to a member. The channel reconnects when its connection breaks, and
+    /// `group::distance` keeps it connected.
     pub(crate) fn persistent(&self, to: NodeId, addr: &str, lane: Lane) -> Result<Channel, Status> {
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (to, addr.to_owned(), lane);
@@ -86,7 +91,7 @@ impl Dial {
         Ok(channel)
     }
 
-    /// Drops the persistent channels to all addresses but those that `keep` accepts.
+    /// Drops all persistent channels except those for which `keep` returns `true`.
     pub(crate) fn retain_channels(&self, keep: impl Fn(NodeId, &str) -> bool) {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner).retain(|(node, addr, _), _| keep(*node, addr));
     }
@@ -102,29 +107,30 @@ impl Dial {
         connected.map_err(|error| Status::unavailable(super::accept::root(&error)))
     }
 
-    /// The measured round-trip times to members.
+    /// Returns the measured round-trip times to members.
     pub(crate) fn round_trips(&self) -> &RoundTrips {
         &self.connector.round_trips
     }
 
-    /// This node's certificates, if it has any.
+    /// Returns this node's certificates, if TLS is enabled.
     pub(crate) fn tls(&self) -> Option<&Tls> {
         self.connector.tls.as_ref()
     }
 
-    /// When this node's certificate or its authority's ends, whichever is first.
-    ///
-    /// Units: seconds since 1970.
+    /// Returns the earlier of the expiration times of this node's certificate and its CA certificate, in seconds since
+    /// the Unix epoch.
     pub(crate) fn certificate_ends(&self) -> Option<u64> {
         self.tls()?.endings().iter().map(|ending| ending.ends).min()
     }
 
-    /// Why a member does not talk with this node, if it or its certificates say so.
+    /// Returns the reason why a member cannot communicate with this node, if the member reported one or there is a
+    /// certificate error.
     pub(crate) fn refusal(&self, node: NodeId) -> Option<String> {
         self.connector.refusal(node)
     }
 
-    /// Remembers a member that refuses this node, as one of another version does.
+    /// Returns a member's successful response, if any. Records a rejection, e.g. for a different protocol version, and
+    /// clears it after a success.
     pub(crate) fn heed_answer<T>(&self, node: NodeId, answer: Result<T, Status>) -> Option<T> {
         match answer {
             Ok(answer) => {
@@ -142,8 +148,8 @@ impl Dial {
 
     fn endpoint(&self, to: NodeId, addr: &str) -> Result<Endpoint, Status> {
         let addr = self.detours.get(&to).map_or(addr, String::as_str);
-        let bad = |error: tonic::transport::Error| Status::unavailable(format!("{addr} cannot be called: {error}"));
-        // The connector handles TLS: a channel would keep the certificates that it started with.
+        let bad = |error: tonic::transport::Error| Status::unavailable(format!("failed to connect to {addr}: {error}"));
+        // The connector handles TLS, because a channel would keep using its initial certificates.
         let endpoint = Endpoint::from_shared(format!("http://{addr}")).map_err(bad)?;
         Ok(endpoint.http2_keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE).keep_alive_while_idle(true))
     }

@@ -1,5 +1,7 @@
-//! A node's connection to the leader, and the leader's connections to the nodes. Messages may be lost: what they carry is sent
-//! again until it is acknowledged (decision 0006), so that nothing here waits, retries or keeps order over connections.
+//! The streams between each node and the leader.
+//!
+//! Messages can be lost, and their contents are resent until they are acknowledged (decision 0006). This module
+//! therefore does not wait for delivery, retry messages, or preserve their order across connections.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,13 +18,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::MESSAGE_BYTES_MAX;
-use super::dial::{Dial, Lane, was_not_sent};
+use super::dialer::{Dial, Lane, was_not_sent};
 use super::server::PeerService;
 use crate::group::Leadership;
 use crate::leader::{OnReply, Unproposed};
 use crate::types::NodeId;
 
-/// Messages that wait for a slow connection before new ones are dropped.
+/// The maximum number of messages queued for a slow connection. Further messages are dropped.
 const WAITING_MAX: usize = 256;
 
 /// The pause before a broken stream is reopened. It starts after the failure, so distance cannot affect it.
@@ -31,10 +33,10 @@ const AGAIN: Duration = Duration::from_millis(50);
 /// The maximum time that the leader may take to accept the stream. The measured network time is added to it.
 const OPEN_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long operations may take at the leader.
+/// The timeout for a proposal that is forwarded to the leader.
 const PROPOSE_WITHIN: Duration = Duration::from_secs(10);
 
-/// The leader's way to each node.
+/// The leader's reply channel to each node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Routes(Arc<Mutex<BTreeMap<NodeId, mpsc::Sender<peer::Reply>>>>);
 
@@ -45,7 +47,7 @@ impl Routes {
         receiver
     }
 
-    /// Sends a reply on its way, if there is one.
+    /// Sends a reply to its node. The reply is dropped if the node is not connected or its queue is full.
     pub(crate) fn send(&self, reply: &Reply) {
         let routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(route) = routes.get(&reply.who.node.0) {
@@ -54,20 +56,20 @@ impl Routes {
     }
 }
 
-/// Where a member is reached.
+/// A function that returns a member's peer address.
 pub(crate) type FindMember = Arc<dyn Fn(NodeId) -> Option<String> + Send + Sync>;
 
-/// This node's connection to whoever leads.
+/// This node's connection to the current leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderConnection {
-    /// Present while a connection stands or is being opened.
+    /// The sender for outgoing contacts. It is set while a connection is open or being opened.
     outgoing: Arc<Mutex<Option<mpsc::Sender<peer::Contact>>>>,
-    /// Told of each new connection, and when this node itself begins to lead.
+    /// A channel that is notified of each new connection, and when this node becomes the leader.
     renewed: watch::Sender<()>,
 }
 
 impl LeaderConnection {
-    /// Keeps a connection to the leader as long as another node leads.
+    /// Starts a task that maintains a connection to the leader whenever another node is the leader.
     pub(crate) fn start(
         jobs: &jobs::Jobs,
         dial: Dial,
@@ -80,12 +82,13 @@ impl LeaderConnection {
         connection
     }
 
-    /// Changes whenever messages begin to take another way: what was sent before may be lost.
+    /// Returns a receiver that is notified whenever the route to the leader changes. Earlier messages might have been
+    /// lost.
     pub(crate) fn renewed(&self) -> watch::Receiver<()> {
         self.renewed.subscribe()
     }
 
-    /// Sends a message on its way; without a connection it is lost.
+    /// Sends a contact to the leader. The contact is dropped if there is no connection.
     pub(crate) fn send(&self, contact: &Contact) {
         if let Some(outgoing) = &*self.outgoing() {
             let _ = outgoing.try_send(contact.into());
@@ -121,13 +124,13 @@ impl LeaderConnection {
             };
             *self.outgoing() = None;
             if let Some(status) = broke {
-                tracing::debug!(%status, leader, "the connection to the leader broke");
+                tracing::debug!(%status, leader, "lost the connection to the leader");
                 tokio::time::sleep(AGAIN).await;
             }
         }
     }
 
-    /// Carries messages until the connection breaks.
+    /// Streams contacts to the leader and receives its replies until the connection breaks.
     async fn talk(
         &self,
         dial: &Dial,
@@ -142,7 +145,7 @@ impl LeaderConnection {
         let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
         let request = dial.pass.sign(Request::new(ReceiverStream::new(outgoing)), leader, None);
         let opened = tokio::time::timeout(dial.round_trips().timeout(leader, OPEN_WITHIN), client.talk(request)).await;
-        let mut replies = opened.map_err(|_| Status::deadline_exceeded("the leader is silent"))??.into_inner();
+        let mut replies = opened.map_err(|_| Status::deadline_exceeded("the leader did not respond"))??.into_inner();
         self.renewed.send_replace(());
         while let Some(reply) = replies.message().await? {
             on_reply(Reply::try_from(reply).map_err(|error| Status::invalid_argument(error.to_string()))?);
@@ -151,7 +154,7 @@ impl LeaderConnection {
     }
 }
 
-/// Has the leader propose operations; gives their place in the log and their outcomes.
+/// Forwards operations to the leader to be proposed, and returns their log index and outcomes.
 pub(crate) async fn propose(
     dial: &Dial,
     leader: NodeId,
@@ -175,7 +178,7 @@ pub(crate) async fn propose(
     Ok((answer.index, outcomes.map_err(|_| Unproposed::Indeterminate)?))
 }
 
-/// Asks the leader how far a copy of the ledger must be to be read as of now.
+/// Requests the read index from the leader. A ledger copy must have applied this index to serve a linearizable read.
 pub(crate) async fn read_index(dial: &Dial, leader: NodeId, address: &str) -> Result<u64, Status> {
     let mut client = LedgerClient::new(dial.persistent(leader, address, Lane::Ledger)?);
     let request = dial.pass.sign(Request::new(peer::ReadIndexRequest {}), leader, None);
@@ -191,10 +194,10 @@ impl peer::ledger_server::Ledger for PeerService {
     async fn talk(&self, request: Request<Streaming<peer::Contact>>) -> Result<Response<Replies>, Status> {
         let from = self.pass.check(&request)?;
         let leader_inbox = self.leader_inbox.get().filter(|leader_inbox| leader_inbox.leads());
-        let leader_inbox =
-            leader_inbox.ok_or_else(|| Status::unavailable("this node does not lead the group"))?.clone();
+        let leader_inbox = leader_inbox.ok_or_else(|| Status::unavailable("this node is not the leader"))?.clone();
         let replies = leader_inbox.routes().open(from);
-        let (mut contacts, pass) = (request.into_inner(), self.pass.clone());
+        let mut contacts = request.into_inner();
+        let pass = self.pass.clone();
         tokio::spawn(async move {
             while let Ok(Some(contact)) = contacts.message().await {
                 let why = match Contact::try_from(contact) {
@@ -202,7 +205,7 @@ impl peer::ledger_server::Ledger for PeerService {
                         leader_inbox.contact(contact);
                         continue;
                     }
-                    Ok(contact) => format!("node {from} speaks for node {}", contact.who.node.0),
+                    Ok(contact) => format!("node {from} sent a message on behalf of node {}", contact.who.node.0),
                     Err(error) => format!("node {from}: {error}"),
                 };
                 return pass.note(&why);
@@ -214,7 +217,7 @@ impl peer::ledger_server::Ledger for PeerService {
     async fn propose(&self, request: Request<peer::Proposal>) -> Result<Response<peer::Outcomes>, Status> {
         self.pass.check(&request)?;
         let leader_inbox =
-            self.leader_inbox.get().ok_or_else(|| Status::failed_precondition("this node does not lead the group"))?;
+            self.leader_inbox.get().ok_or_else(|| Status::failed_precondition("this node is not the leader"))?;
         let entry = proto::decode(&request.into_inner().entry);
         let entry = entry.map_err(|error| Status::invalid_argument(error.to_string()))?;
         match leader_inbox.propose(entry.ops).await {
@@ -233,9 +236,9 @@ impl peer::ledger_server::Ledger for PeerService {
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         let from = self.pass.check(&request)?;
         let index = PeerService::read_index(self).await;
-        let index = index.ok_or_else(|| Status::failed_precondition("this node does not lead the group"))?;
+        let index = index.ok_or_else(|| Status::failed_precondition("this node is not the leader"))?;
         if !self.is_member(from) {
-            return Err(Status::not_found(format!("node {from} is no member")));
+            return Err(Status::not_found(format!("node {from} is not a cluster member")));
         }
         Ok(Response::new(peer::ReadIndexResponse { index }))
     }
@@ -244,7 +247,7 @@ impl peer::ledger_server::Ledger for PeerService {
         self.pass.check(&request)?;
         let shelf = self.shelf.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
         let name = request.into_inner().name.try_into();
-        let name = name.map_err(|_| Status::invalid_argument("a name does not have 16 bytes"))?;
+        let name = name.map_err(|_| Status::invalid_argument("the name must be 16 bytes long"))?;
         Ok(Response::new(peer::FetchResponse { kept: shelf.fetch(name).await }))
     }
 }

@@ -1,4 +1,4 @@
-//! Who is in the group: taking up the cluster's id, changes of membership, and where a node stands.
+//! The membership RPCs: adopting the cluster ID, changing the membership, and reporting a node's status.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,24 +11,25 @@ use proto::peer::change_request::Change;
 use proto::peer::members_client::MembersClient;
 use tonic::{Request, Response, Status};
 
-use super::dial::{Dial, Lane};
-use super::majority::Voters;
+use super::dialer::{Dial, Lane};
 use super::peer_credentials::PeerCredentials;
+use super::quorum_check::Voters;
 use super::server::PeerService;
 use crate::identity;
-use crate::machine::Machine;
+use crate::state_machine::Machine;
 use crate::types::{Node, NodeId, TypeConfig};
 
-/// How long one step of a change may take.
+/// The timeout for one step of a membership change.
 const CHANGE_WITHIN: Duration = Duration::from_secs(20);
 
-/// Asks a node to take up the cluster's id; gives the name of its disk, and the level of its build.
+/// Requests that a node adopt the cluster ID. Returns the node's store UUID and the feature level of its build.
 pub(crate) async fn adopt(dial: &Dial, node: NodeId, addr: &str, cluster: [u8; 16]) -> Result<([u8; 16], u32), Status> {
     let mut client = MembersClient::new(dial.now(node, addr).await?);
     let request = peer::AdoptRequest { cluster_id: cluster.to_vec(), node_id: node };
     let request = dial.pass.with_replaced(dial.pass.sign(Request::new(request), node, None));
     let answer = client.adopt(request).await?.into_inner();
-    let store_uuid = answer.store_uuid.try_into().map_err(|_| Status::internal("a store uuid has 16 bytes"))?;
+    let store_uuid =
+        answer.store_uuid.try_into().map_err(|_| Status::internal("the store UUID must be 16 bytes long"))?;
     Ok((store_uuid, answer.level.max(1)))
 }
 
@@ -52,7 +53,7 @@ pub(crate) async fn status(
 }
 
 impl PeerService {
-    /// Where this node stands; after a thorough look at all of its state, if asked for.
+    /// Returns this node's status. If `thorough` is true, the entire state is verified first.
     pub(crate) fn status_here(&self, thorough: bool) -> peer::StatusResponse {
         let ((digest_at, digest), marks, form, damaged) = self.applier.with_machine(|machine| {
             (machine.digest(), machine.marks(), machine.form(), thorough && !machine.is_intact())
@@ -79,20 +80,20 @@ impl PeerService {
     }
 }
 
-/// What became of a change of membership.
+/// The result of a membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ChangeResult {
-    /// It is in force, from this entry of the log on.
+    /// The change is in effect from the given log index.
     Done(u64),
-    /// Another node leads.
+    /// The request did not reach the leader. The value is the current leader, if known.
     NotLeader(Option<NodeId>),
-    /// It cannot be done.
+    /// The change was rejected.
     Refused(String),
-    /// It may or may not come into force.
+    /// The change might or might not take effect.
     Unknown(String),
 }
 
-/// Asks the leader for a change of membership.
+/// Sends a membership change request to the leader.
 pub(crate) async fn change(dial: &Dial, leader: NodeId, addr: &str, change: Change) -> ChangeResult {
     let channel = match dial.now(leader, addr).await {
         Ok(channel) => channel,
@@ -107,24 +108,24 @@ pub(crate) async fn change(dial: &Dial, leader: NodeId, addr: &str, change: Chan
             ChangeResult::Refused(status.message().to_owned())
         }
         Ok(Err(status)) => ChangeResult::Unknown(status.message().to_owned()),
-        Err(_) => ChangeResult::Unknown("the leader did not answer in time".to_owned()),
+        Err(_) => ChangeResult::Unknown("the request to the leader timed out".to_owned()),
     }
 }
 
 impl PeerService {
-    /// Changes the membership, as the leader.
+    /// Performs a membership change on this node, which must be the leader.
     pub(crate) async fn change_here(&self, change: Change) -> ChangeResult {
         match tokio::time::timeout(CHANGE_WITHIN, self.try_change(change)).await {
             Ok(changed) => changed,
-            Err(_) => ChangeResult::Unknown("the change did not come into force in time".to_owned()),
+            Err(_) => ChangeResult::Unknown("timed out waiting for the change to take effect".to_owned()),
         }
     }
 
     async fn try_change(&self, change: Change) -> ChangeResult {
-        // A leader that was just elected may not know yet that the change before this one is in force. If that takes long, the
-        // attempt says so.
+        // A newly elected leader might not know yet that the previous change is in effect. If this wait times out, the
+        // attempt below reports the error.
         let is_settled = |now: &openraft::RaftMetrics<TypeConfig>| now.last_applied >= *now.membership_config.log_id();
-        let _ = self.raft.wait(Some(CHANGE_WITHIN / 4)).metrics(is_settled, "the last change is in force").await;
+        let _ = self.raft.wait(Some(CHANGE_WITHIN / 4)).metrics(is_settled, "the last change is in effect").await;
         let voters = match change {
             Change::Promote(node) => Some(Voters::More(node)),
             Change::Demote(node) | Change::Remove(node) if self.has_vote(node) => Some(Voters::Less(node)),
@@ -149,7 +150,7 @@ impl PeerService {
         changed(written)
     }
 
-    /// Whether a node is in the group, as this one knows.
+    /// Returns whether a node is a member, according to this node's view of the membership.
     pub(super) fn is_member(&self, node: NodeId) -> bool {
         self.raft.metrics().borrow_watched().membership_config.membership().get_node(&node).is_some()
     }
@@ -160,7 +161,9 @@ impl PeerService {
 
     async fn learn(&self, member: peer::Member) -> ChangeResult {
         let Some(cluster) = self.pass.cluster().get() else {
-            return ChangeResult::Refused("no cluster yet".to_owned());
+            return ChangeResult::Refused(
+                "The cluster has not been formed yet. Start all initial members and try again.".to_owned(),
+            );
         };
         let metrics = self.raft.metrics().borrow_watched().clone();
         if metrics.current_leader != Some(self.pass.node()) {
@@ -168,19 +171,26 @@ impl PeerService {
         }
         let known = metrics.membership_config.membership().get_node(&member.id).cloned();
         if known.is_none() && self.applier.with_machine(|machine| machine.knows(member.id)) {
-            return ChangeResult::Refused(format!("id {} was used before: give the node a new one", member.id));
+            return ChangeResult::Refused(format!(
+                "Node ID {} has been used before and cannot be reused. Give the node a new ID.",
+                member.id
+            ));
         }
         let (store_uuid, level) = match adopt(&self.dial, member.id, &member.addr, cluster).await {
             Ok(adopted) => adopted,
             Err(status) => return ChangeResult::Refused(format!("{}: {}", member.addr, status.message())),
         };
         if known.as_ref().is_some_and(|known| known.store_uuid != store_uuid) {
-            return ChangeResult::Refused(format!("node {} is a member with another disk: add a new id", member.id));
+            return ChangeResult::Refused(format!(
+                "Node {} is already a member, but with a different data directory. Add this node with a new ID.",
+                member.id
+            ));
         }
         let (_, group) = self.applier.with_machine(Machine::levels);
         if level < group {
             return ChangeResult::Refused(format!(
-                "node {} has a build of level {level}, the group is at level {group}: start a newer build there",
+                "Node {} runs a release that supports feature level {level}, but the cluster is at level {group}. \
+                 Upgrade the node first.",
                 member.id
             ));
         }
@@ -188,7 +198,7 @@ impl PeerService {
         if known.is_none_or(|known| known.addr == node.addr) {
             return changed(self.raft.add_learner(member.id, node, false).await);
         }
-        // The disk says that it is the same node: it has moved.
+        // The store UUID matches, so this is the same node at a new address.
         let addr = node.addr.clone();
         let moved = ChangeMembers::SetNodes(BTreeMap::from([(member.id, node)]));
         let moved = changed(self.raft.change_membership(moved, true).await);
@@ -201,11 +211,13 @@ impl PeerService {
     async fn remove(&self, node: NodeId) -> ChangeResult {
         let membership = self.raft.metrics().borrow_watched().membership_config.membership().clone();
         if membership.get_node(&node).is_none() {
-            return ChangeResult::Refused(format!("node {node} is not a member"));
+            return ChangeResult::Refused(format!(
+                "Node {node} is not a member of the cluster. Run `gateway cluster status` to list the members."
+            ));
         }
         if self.has_vote(node) {
             let voters = ChangeMembers::RemoveVoters(BTreeSet::from([node]));
-            // What has no vote and is not kept is no member any more.
+            // A voter that is removed without being retained as a learner is no longer a member.
             return changed(self.raft.change_membership(voters, false).await);
         }
         changed(self.raft.change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([node])), false).await)
@@ -217,7 +229,7 @@ impl PeerService {
             return ChangeResult::NotLeader(metrics.current_leader);
         }
         if !self.has_vote(node) {
-            return ChangeResult::Refused(format!("node {node} is not a voter"));
+            return ChangeResult::Refused(format!("Node {node} is not a voter, so it cannot become the leader."));
         }
         if let Err(error) = self.raft.trigger().transfer_leader(node).await {
             return ChangeResult::Unknown(error.to_string());
@@ -243,7 +255,9 @@ fn changed(
         }
         Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)))) => {
             ChangeResult::Refused(
-                "an earlier change has not ended: `gateway cluster status` says which node it waits for".into(),
+                "Another membership change is still in progress. Run `gateway cluster status` to see which node it is \
+                 waiting for."
+                    .into(),
             )
         }
         Err(RaftError::APIError(error)) => ChangeResult::Refused(error.to_string()),
@@ -257,14 +271,17 @@ impl peer::members_server::Members for PeerService {
         let from = self.pass.check_stranger(&request)?;
         let replaced = PeerCredentials::replaced_of(&request);
         let request = request.into_inner();
-        let cluster: [u8; 16] =
-            request.cluster_id.try_into().map_err(|_| Status::invalid_argument("a cluster id has 16 bytes"))?;
+        let cluster: [u8; 16] = request
+            .cluster_id
+            .try_into()
+            .map_err(|_| Status::invalid_argument("the cluster ID must be 16 bytes long"))?;
         match self.pass.cluster().get() {
             Some(ours) if ours != cluster => {
                 let ours = hex::encode(ours);
                 let here = self.pass.node();
                 let why = format!(
-                    "node {here} belongs to cluster {ours} already; node {from} lost its data: remove it, add a new id"
+                    "node {here} already belongs to cluster {ours}; node {from} lost its data, so remove it and add \
+                     it again with a new ID"
                 );
                 return Err(self.pass.refuse(&why));
             }
@@ -288,10 +305,13 @@ impl peer::members_server::Members for PeerService {
 
     async fn change(&self, request: Request<peer::ChangeRequest>) -> Result<Response<peer::ChangeResponse>, Status> {
         self.pass.check(&request)?;
-        let change = request.into_inner().change.ok_or_else(|| Status::invalid_argument("no change"))?;
+        let change = request
+            .into_inner()
+            .change
+            .ok_or_else(|| Status::invalid_argument("the request contains no membership change"))?;
         match self.change_here(change).await {
             ChangeResult::Done(index) => Ok(Response::new(peer::ChangeResponse { index })),
-            ChangeResult::NotLeader(_) => Err(Status::failed_precondition("this node does not lead the group")),
+            ChangeResult::NotLeader(_) => Err(Status::failed_precondition("this node is not the leader")),
             ChangeResult::Refused(why) => Err(Status::invalid_argument(why)),
             ChangeResult::Unknown(why) => Err(Status::unknown(why)),
         }
@@ -307,14 +327,18 @@ impl peer::members_server::Members for PeerService {
     }
 }
 
-/// The first members, with the names of their disks, once every one of them has taken up the cluster's id. All are asked, also
-/// when one is not there: another may know of a cluster that this node belonged to.
+/// Requests that all initial members adopt the cluster ID, and returns their addresses and store UUIDs if all of them
+/// did.
+///
+/// An unreachable member does not stop the remaining requests, because another member might know of a cluster that this
+/// node used to belong to.
 pub(crate) async fn gather(
     dial: &Dial,
     members: &[(NodeId, String)],
     cluster: [u8; 16],
 ) -> Result<BTreeMap<NodeId, Node>, Status> {
-    let (mut nodes, mut absent) = (BTreeMap::new(), None);
+    let mut nodes = BTreeMap::new();
+    let mut absent = None;
     for (id, addr) in members {
         let adopted = match *id == dial.pass.node() {
             true => Ok(dial.pass.store()),

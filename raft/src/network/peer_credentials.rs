@@ -1,4 +1,5 @@
-//! Who calls, for which cluster, from which disk, and to whom: shown with every call, checked before anything else.
+//! The metadata that identifies a peer request's sender, cluster, store and recipient. It is sent with every request
+//! and checked before the request is handled.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +12,7 @@ use super::accept::CallerCertificates;
 use super::tls;
 use crate::fault::Fault;
 use crate::identity::ClusterId;
-use crate::replaced::ReplacedClusters;
+use crate::replaced_clusters::ReplacedClusters;
 use crate::types::NodeId;
 
 const CLUSTER: &str = "tokligence-cluster";
@@ -20,52 +21,57 @@ const FROM_STORE: &str = "tokligence-from-store";
 const TO: &str = "tokligence-to";
 const TO_STORE: &str = "tokligence-to-store";
 const VERSION: &str = "tokligence-version";
-/// Clusters that the caller's took the place of.
+/// The header that lists the clusters that the sender's cluster has replaced.
 const REPLACED: &str = "tokligence-replaced";
-/// Stands with a refusal: the caller's cluster is over.
+/// The header on a rejection that indicates that the sender's cluster has been replaced.
 const IS_OVER: &str = "tokligence-is-over";
 
-/// The version of what peers say to each other.
+/// The version of the peer protocol.
 const WIRE_VERSION: &str = "1";
 
-/// Refusals that were logged and are remembered, so that each is logged once.
+/// The maximum number of rejection reasons that are logged. Logged reasons are remembered, so that each is logged only
+/// once.
 const LOGGED_MAX: usize = 64;
 
-/// What this node shows, and what it asks others to show.
+/// The identity that this node presents to peers, and against which it checks their requests.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerCredentials {
     node: NodeId,
     store: [u8; 16],
-    /// This process, and no other that has the same data.
+    /// A random ID that distinguishes this process from other processes with the same data.
     process: [u8; 16],
     cluster: ClusterId,
     fault: Fault,
     tls: bool,
     logged: Arc<Mutex<BTreeSet<String>>>,
-    /// Whether this node is about to make a group: it has named the cluster then, and belongs to none yet.
+    /// Whether this node is bootstrapping a cluster. In that state, it has generated a cluster ID but is not yet a
+    /// member of any cluster.
     founds: Arc<AtomicBool>,
     replaced: ReplacedClusters,
 }
 
 impl PeerCredentials {
     pub(crate) fn new(node: NodeId, store: [u8; 16], cluster: ClusterId, fault: Fault, tls: bool) -> Self {
-        let (logged, founds, replaced) = (Arc::default(), Arc::default(), ReplacedClusters::default());
-        // Without randomness no process can be told from a copy of it, which is only less safe.
+        let logged = Arc::default();
+        let founds = Arc::default();
+        let replaced = ReplacedClusters::default();
+        // Without a random ID, a process that runs on a copy of the data cannot be detected. That only weakens a safety
+        // check, so the error is ignored.
         let process = crate::group::start::random().unwrap_or_default();
         Self { node, store, process, cluster, fault, tls, logged, founds, replaced }
     }
 
-    /// Knows of clusters that are over.
+    /// Sets the list of clusters that this node's cluster has replaced.
     pub(crate) fn with(self, replaced: ReplacedClusters) -> Self {
         Self { replaced, ..self }
     }
 
-    /// The clusters that this node's took the place of.
+    /// Returns the clusters that this node's cluster has replaced.
     pub(crate) fn replaced(&self) -> &ReplacedClusters {
         &self.replaced
     }
 
-    /// Tells a node that is taken in which clusters are over.
+    /// Adds the list of replaced clusters to a request for a joining node.
     pub(crate) fn with_replaced<T>(&self, mut request: Request<T>) -> Request<T> {
         if let Ok(text) = self.replaced.text().parse() {
             request.metadata_mut().insert(REPLACED, text);
@@ -73,12 +79,12 @@ impl PeerCredentials {
         request
     }
 
-    /// What a caller that takes this node in says of that.
+    /// Returns the list of replaced clusters from a request that adds this node to a cluster.
     pub(crate) fn replaced_of<T>(request: &Request<T>) -> ReplacedClusters {
         field(request.metadata(), REPLACED).map_or_else(|_| ReplacedClusters::default(), ReplacedClusters::parse)
     }
 
-    /// Ends this node's part when a refusal says that its cluster is over.
+    /// Makes this node leave the cluster if a rejection indicates that its cluster has been replaced.
     pub(crate) fn heed(&self, refusal: &Status) {
         if refusal.metadata().contains_key(IS_OVER) {
             self.fault.end(refusal.message());
@@ -89,7 +95,7 @@ impl PeerCredentials {
         &self.cluster
     }
 
-    /// Notes whether this node is about to make a group.
+    /// Records whether this node is bootstrapping a cluster.
     pub(crate) fn set_founds(&self, founds: bool) {
         self.founds.store(founds, Ordering::Release);
     }
@@ -106,7 +112,8 @@ impl PeerCredentials {
         self.store
     }
 
-    /// Puts this node's name on a call to a member; its disk is named when it is known.
+    /// Adds this node's identity and the recipient's ID to a request. The recipient's store UUID is included if it is
+    /// known.
     pub(crate) fn sign<T>(&self, mut request: Request<T>, to: NodeId, store: Option<[u8; 16]>) -> Request<T> {
         let cluster = self.cluster.get().map(hex::encode).unwrap_or_default();
         let fields = [
@@ -125,9 +132,10 @@ impl PeerCredentials {
         request
     }
 
-    /// Checks a call of a member, and says who calls.
+    /// Validates a request from a member, and returns the sender's node ID.
     pub(crate) fn check<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
-        let (fields, extensions) = (request.metadata(), request.extensions());
+        let fields = request.metadata();
+        let extensions = request.extensions();
         if let Some(why) = self.is_over(fields) {
             let mut refusal = self.refuse(&why);
             refusal.metadata_mut().insert(IS_OVER, MetadataValue::from_static("1"));
@@ -137,53 +145,53 @@ impl PeerCredentials {
         checked.map_err(|why| self.refuse(&why))
     }
 
-    /// Checks a call that may come before this node has a cluster.
+    /// Validates a request that is allowed before this node has joined a cluster, and returns the sender's node ID.
     pub(crate) fn check_stranger<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         self.check_caller(request.metadata(), request.extensions()).map_err(|why| self.refuse(&why))
     }
 
-    /// Says no; each reason is logged once.
+    /// Returns a rejection status, and logs the reason unless it has already been logged.
     pub(crate) fn refuse(&self, why: &str) -> Status {
         self.note(why);
         Status::failed_precondition(why)
     }
 
-    /// Logs why a caller was refused, once for each reason.
+    /// Logs the reason for rejecting a request. Each reason is logged only once.
     pub(crate) fn note(&self, why: &str) {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.len() < LOGGED_MAX && logged.insert(why.to_owned()) {
-            tracing::warn!(reason = %why, "a call of a peer was refused");
+            tracing::warn!(reason = %why, "rejected a request from a peer");
             if logged.len() == LOGGED_MAX {
-                tracing::warn!("calls of peers are refused for so many reasons that further ones are not logged");
+                tracing::warn!("too many different peer errors; further rejected peer requests will not be logged");
             }
         }
     }
 
-    /// The reasons that were logged.
+    /// Returns the rejection reasons that have been logged.
     #[cfg(test)]
     pub(crate) fn noted(&self) -> Vec<String> {
         self.logged.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
-    /// Says so where the caller's cluster is over.
+    /// Returns a rejection message if the sender's cluster has been replaced.
     fn is_over(&self, fields: &MetadataMap) -> Option<String> {
         let theirs = field(fields, CLUSTER).ok()?;
         let cluster = hex::decode(theirs).ok()?.try_into().ok()?;
         let ours = hex::encode(self.cluster.get().filter(|_| self.replaced.contains(&cluster))?);
         Some(format!(
-            "cluster {theirs} is over: it went on as cluster {ours}. To bring this node back, clear its data directory and take it in \
-             with a new id"
+            "cluster {theirs} was replaced by cluster {ours}. To bring this node back, clear its data directory and \
+             add it with a new ID"
         ))
     }
 
     fn check_caller(&self, fields: &MetadataMap, extensions: &Extensions) -> Result<NodeId, String> {
         let version = field(fields, VERSION)?;
         if version != WIRE_VERSION {
-            return Err(format!("the peer speaks version {version}, this node speaks version {WIRE_VERSION}"));
+            return Err(format!("the peer uses protocol version {version}, but this node uses version {WIRE_VERSION}"));
         }
-        let from: NodeId = field(fields, FROM)?.parse().map_err(|_| "the caller's id is not a number".to_owned())?;
+        let from: NodeId = field(fields, FROM)?.parse().map_err(|_| "the peer's node ID is not a number".to_owned())?;
         if self.tls && !shows_certificate_of(extensions, from) {
-            return Err(format!("the certificate is not that of {}", tls::name(from)));
+            return Err(format!("the certificate was not issued for {}", tls::name(from)));
         }
         let to = field(fields, TO)?;
         if to != self.node.to_string() {
@@ -195,8 +203,9 @@ impl PeerCredentials {
     fn check_cluster(&self, fields: &MetadataMap) -> Result<(), String> {
         let meant = field(fields, TO_STORE)?;
         if !meant.is_empty() && meant != hex::encode(self.store) {
-            let why = format!("node {} lost its data: remove it, add a new id", self.node);
-            // Who belongs to no group has no reason to be known by another disk, but this one.
+            let why =
+                format!("node {} lost its data; remove it from the cluster and add it again with a new ID", self.node);
+            // If this node is not in a cluster yet, a peer can know it by another store only because it lost its data.
             if self.cluster.get().is_none() || self.founds.load(Ordering::Acquire) {
                 self.fault.end(why.clone());
             }
@@ -205,15 +214,15 @@ impl PeerCredentials {
         let theirs = field(fields, CLUSTER)?;
         match self.cluster.get().map(hex::encode) {
             Some(ours) if ours == theirs => Ok(()),
-            Some(ours) => Err(format!("this node belongs to cluster {ours}, the caller to cluster {theirs}")),
-            None => Err("this node belongs to no cluster yet".to_owned()),
+            Some(ours) => Err(format!("this node belongs to cluster {ours}, but the peer belongs to cluster {theirs}")),
+            None => Err("this node has not joined a cluster yet".to_owned()),
         }
     }
 }
 
 fn field<'a>(fields: &'a MetadataMap, name: &str) -> Result<&'a str, String> {
     let value = fields.get(name).and_then(|value| value.to_str().ok());
-    value.ok_or_else(|| format!("the call does not show {name}"))
+    value.ok_or_else(|| format!("the request is missing the {name} header"))
 }
 
 fn shows_certificate_of(extensions: &Extensions, node: NodeId) -> bool {
@@ -226,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_of_a_cluster_that_is_over_is_told_and_ends() {
+    fn a_node_of_a_replaced_cluster_is_notified_and_stops() {
         let known = |id: u8| {
             let cluster = ClusterId::default();
             cluster.set([id; 16]);
@@ -238,17 +247,17 @@ mod tests {
         let other = PeerCredentials::new(3, [3; 16], known(1), fault.clone(), false);
         let refused = here.check(&other.sign(Request::new(()), 1, Some([9; 16]))).unwrap_err();
         other.heed(&refused);
-        assert!(fault.reason().is_some_and(|why| why.contains("is over: it went on as cluster 0202")), "{refused}");
+        assert!(fault.reason().is_some_and(|why| why.contains("was replaced by cluster 0202")), "{refused}");
         let stranger = PeerCredentials::new(3, [3; 16], known(5), Fault::new(), false);
         let refused = here.check(&stranger.sign(Request::new(()), 1, None)).unwrap_err();
         stranger.heed(&refused);
         assert_eq!(stranger.fault.reason(), None, "{refused}");
     }
 
-    /// The leader of the group that a founder had belonged to is the only one who can tell it, once all other first members were
-    /// replaced.
+    /// After all other initial members have been replaced, only the leader of a bootstrapping node's former cluster can
+    /// notify the node that it lost its data.
     #[test]
-    fn a_founder_that_is_known_by_another_disk_has_lost_its_data() {
+    fn a_bootstrap_node_known_with_another_store_has_lost_its_data() {
         for founds in [false, true] {
             let fault = Fault::new();
             let known = || {

@@ -1,8 +1,9 @@
 //! Breaks the tie when the pre-vote requests of two members cross on the network.
 //!
-//! Randomized election timeouts prevent split votes only while their range is much larger than a round trip. At 150 ms, two members would
-//! grant each other's pre-vote in most elections, both become candidates, and need another round. So the member with the lower ID denies
-//! a pre-vote that crossed its own. Denying a pre-vote is always safe, and the window is too short to block an election.
+//! Randomized election timeouts prevent split votes only while their range is much larger than a round trip. With a 150
+//! ms round trip, two members would grant each other's pre-vote in most elections. Both would become candidates, and
+//! the election would need another round. The member with the lower ID therefore denies a pre-vote that crossed its
+//! own. Denying a pre-vote is always safe, and the window is too short to block an election.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -1,5 +1,7 @@
-//! Before voters change: whether those that would remain are there. A change that has begun and finds no majority ends only when a node
-//! comes back, and until then nobody leads.
+//! Checks that the remaining voters are reachable before the set of voters changes.
+//!
+//! If a change starts and then has no majority, it cannot complete until a node comes back. The cluster has no leader
+//! in the meantime.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,20 +12,21 @@ use super::members;
 use super::server::PeerService;
 use crate::types::NodeId;
 
-/// The maximum time that a voter may take to accept a new connection and respond, even when it is busy. The measured network time is added to it.
+/// The maximum time that a voter may take to accept a new connection and respond, even when it is busy. The measured
+/// network time is added to it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
-/// How voters are to change.
+/// A change to the set of voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Voters {
-    /// This node gets a vote.
+    /// The given node becomes a voter.
     More(NodeId),
-    /// This node has none any more.
+    /// The given node stops being a voter.
     Less(NodeId),
 }
 
 impl PeerService {
-    /// Says what speaks against a change of voters; nothing when it may begin.
+    /// Returns the reason to reject a change of voters, or `None` if the change can start.
     pub(super) async fn objection(&self, change: Voters) -> Option<String> {
         let membership = self.raft.metrics().borrow_watched().membership_config.membership().clone();
         let changed = match change {
@@ -44,7 +47,7 @@ impl PeerService {
     }
 }
 
-/// The same, by who answers of the voters and the node in question.
+/// Returns the reason to reject a change, given whether each voter and the affected node responded.
 fn object(change: Voters, answers: &[(NodeId, bool)]) -> Option<String> {
     let remain = answers.iter().filter(|(id, _)| change != Voters::Less(*id));
     let silent: Vec<String> = remain.clone().filter(|(_, is_there)| !is_there).map(|(id, _)| id.to_string()).collect();
@@ -54,18 +57,23 @@ fn object(change: Voters, answers: &[(NodeId, bool)]) -> Option<String> {
     let nodes = format!("node {}", silent.join(", node "));
     let has_majority = 2 * (remain.clone().count() - silent.len()) > remain.count();
     match change {
-        // A dead node less is a gain, as long as the others can decide.
+        // Removing a dead node is an improvement, as long as the remaining voters have a responsive majority.
         Voters::Less(gone) if has_majority && answers.contains(&(gone, false)) => None,
-        Voters::Less(gone) if has_majority => {
-            Some(format!("{nodes} does not answer: start it, or remove it, before node {gone}, which does"))
+        Voters::Less(gone) if has_majority => Some(format!(
+            "Node {gone} is healthy and cannot be removed while another voter is unresponsive ({nodes}). Start or \
+                 remove the unresponsive node first."
+        )),
+        Voters::Less(gone) => Some(format!(
+            "Removing node {gone} would leave the cluster without a majority, because other voters are \
+                 unresponsive ({nodes}). Start them first."
+        )),
+        Voters::More(new) if silent == [new.to_string()] => {
+            Some(format!("The new voter ({nodes}) is not responding. Start it and try again."))
         }
-        Voters::Less(gone) => {
-            Some(format!("{nodes} does not answer, and without node {gone} the group would have no majority"))
-        }
-        Voters::More(new) if silent == [new.to_string()] => Some(format!("{nodes} does not answer: start it first")),
-        Voters::More(new) => {
-            Some(format!("{nodes} does not answer: start it, or remove it, before node {new} gets a vote"))
-        }
+        Voters::More(new) => Some(format!(
+            "Node {new} cannot become a voter while another voter is unresponsive ({nodes}). Start or remove the \
+                 unresponsive node first."
+        )),
     }
 }
 
@@ -74,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_change_only_where_those_that_remain_can_decide() {
+    fn voters_change_only_if_the_remaining_voters_have_a_quorum() {
         let there = |silent: &[NodeId], of: NodeId| -> Vec<(NodeId, bool)> {
             (1..=of).map(|id| (id, !silent.contains(&id))).collect()
         };

@@ -8,10 +8,11 @@ use tokio::time::Instant;
 
 use crate::types::NodeId;
 
-/// The estimate is the minimum of this many samples, because load on either machine only ever adds time.
+/// The number of samples per member. The estimate is their minimum, because load on either machine can only add time.
 const SAMPLES: usize = 4;
 
-/// A member that has not responded to a probe for this long has no current measurement. Probes are sent twice per second.
+/// The time after a member's last response to a probe for which its measurement stays current. Probes are sent twice
+/// per second.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
 
 /// A request on a new connection takes three round trips: TCP, TLS and the request. The fourth is a margin for jitter.
@@ -46,7 +47,8 @@ impl RoundTrips {
         self.latest(node).filter(|_| measured_at.elapsed() < CURRENT_FOR)
     }
 
-    /// Returns the timeout of a request to a member: `processing`, plus the time on the network including a new connection.
+    /// Returns the timeout for a request to a member: `processing` plus the network time, including the time to open a
+    /// new connection.
     pub(crate) fn timeout(&self, node: NodeId, processing: Duration) -> Duration {
         processing + self.latest(node).unwrap_or_default() * ROUND_TRIPS_PER_REQUEST
     }

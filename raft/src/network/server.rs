@@ -1,4 +1,4 @@
-//! The listener for the other nodes: hands what they say to consensus and to the leader's desk.
+//! The peer server, which passes requests from other nodes to Raft and to the leader's inbox.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -22,41 +22,41 @@ use crate::leader::LeaderInbox;
 use crate::network::{AnswerSource, PeerCredentials, Settings};
 use crate::types::{Snapshot, TypeConfig};
 
-/// The largest snapshot that is taken in.
+/// The maximum size of a snapshot that this node accepts.
 const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 
-/// A bound listener.
+/// A bound peer listener and its TLS configuration.
 pub(crate) struct PeerListener {
     listener: TcpListener,
     tls: Option<super::Tls>,
 }
 
-/// What the calls of peers are handed to.
+/// The handler for requests from peers.
 #[derive(Debug)]
 pub(crate) struct PeerService {
     pub(crate) pass: PeerCredentials,
     pub(crate) raft: Raft<TypeConfig, Applier>,
     pub(crate) applier: Applier,
-    /// Present once the node's loop runs.
+    /// The leader loop's inbox, which is set once the loop is running.
     pub(crate) leader_inbox: OnceLock<LeaderInbox>,
-    /// What this node keeps for others.
+    /// The source of the stored responses that peers can fetch.
     pub(crate) shelf: OnceLock<Arc<dyn AnswerSource>>,
-    /// What it holds in common with them.
+    /// The settings that this node shares with its peers.
     pub(crate) settings: OnceLock<Arc<dyn Settings>>,
     pub(crate) data_dir: std::path::PathBuf,
     pub(crate) dial: super::Dial,
 }
 
 impl PeerService {
-    /// The last entry that a copy of the state must hold to be read as of now; none when this node does not lead, or no
-    /// majority confirms it.
+    /// Returns the index that a state machine must have applied to serve a linearizable read. Returns `None` if this
+    /// node is not the leader or no majority confirms its leadership.
     pub(crate) async fn read_index(&self) -> Option<u64> {
         let confirmed = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
         confirmed.ok().map(|linearizer| linearizer.read_log_id().index())
     }
 }
 
-/// Binds the listener, so that a taken port is found before anything starts.
+/// Binds the peer listener. Binding early detects a port conflict before anything else starts.
 pub(crate) async fn listen(address: SocketAddr, tls: Option<super::Tls>) -> std::io::Result<PeerListener> {
     Ok(PeerListener { listener: TcpListener::bind(address).await?, tls })
 }
@@ -67,7 +67,8 @@ impl PeerListener {
     }
 }
 
-/// Serves peers until it is stopped. Connections that stand end with it: they would outlive the listener.
+/// Serves peers until `stop` is set. Open connections are closed too, because they would otherwise outlive the
+/// listener.
 pub(crate) async fn serve(
     listening: PeerListener,
     service: std::sync::Arc<PeerService>,
@@ -98,7 +99,7 @@ impl peer::raft_server::Raft for PeerService {
 
     async fn append(&self, request: Request<Streaming<peer::AppendRequest>>) -> Result<Response<Appended>, Status> {
         let from = self.pass.check(&request)?;
-        // What cannot be read ends the stream; the leader begins another one.
+        // An invalid message ends the stream. The leader then opens a new stream.
         let pass = self.pass.clone();
         let readable = move |message: Result<peer::AppendRequest, Status>| {
             let read = message.and_then(wire::append_from);
@@ -123,16 +124,17 @@ impl peer::raft_server::Raft for PeerService {
     async fn heartbeat(&self, request: Request<peer::AppendRequest>) -> Result<Response<peer::AppendResponse>, Status> {
         let from = self.pass.check(&request)?;
         let request = wire::append_from(request.into_inner())?;
-        let (prev, term) = (request.prev_log_id, request.vote.leader_id.term);
+        let prev = request.prev_log_id;
+        let term = request.vote.leader_id.term;
         let result = match self.raft.append_entries(request).await.map_err(stopped)? {
             AppendEntriesResponse::Success => Ok(prev),
             AppendEntriesResponse::PartialSuccess(last) => Ok(last),
             AppendEntriesResponse::Conflict => {
-                let prev = prev.ok_or_else(|| Status::internal("a conflict with the beginning of the log"))?;
+                let prev = prev.ok_or_else(|| Status::internal("the entries conflict with the start of the log"))?;
                 Err(openraft::raft::StreamAppendError::Conflict(prev))
             }
             AppendEntriesResponse::HigherVote(vote) => {
-                self.pass.note(&format!("node {from} leads in term {term}, which is over"));
+                self.pass.note(&format!("node {from} claims to be the leader for the outdated term {term}"));
                 Err(openraft::raft::StreamAppendError::HigherVote(vote))
             }
         };
@@ -164,7 +166,7 @@ impl peer::raft_server::Raft for PeerService {
         let mut chunks = request.into_inner();
         let head = chunks.message().await?.and_then(|chunk| chunk.part);
         let Some(Part::Head(head)) = head else {
-            return Err(Status::invalid_argument("a snapshot begins with its head"));
+            return Err(Status::invalid_argument("the snapshot does not start with a header"));
         };
         let bytes = head.bytes;
         if bytes > SNAPSHOT_BYTES_MAX {
@@ -173,14 +175,16 @@ impl peer::raft_server::Raft for PeerService {
         let (vote, meta) = wire::head_from(head)?;
         let mut body = Vec::new();
         while let Some(chunk) = chunks.message().await? {
-            let Some(Part::Body(part)) = chunk.part else { return Err(Status::invalid_argument("two heads")) };
+            let Some(Part::Body(part)) = chunk.part else {
+                return Err(Status::invalid_argument("the snapshot has more than one header"));
+            };
             body.extend_from_slice(&part);
             if body.len() as u64 > bytes {
-                return Err(Status::invalid_argument("a snapshot is longer than its head says"));
+                return Err(Status::invalid_argument("the snapshot is longer than its header specifies"));
             }
         }
         if body.len() as u64 != bytes {
-            return Err(Status::invalid_argument("a snapshot was cut short"));
+            return Err(Status::invalid_argument("the snapshot is truncated"));
         }
         let installed = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: body }).await;
         let response = installed.map_err(stopped)?;

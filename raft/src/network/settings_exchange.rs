@@ -1,5 +1,6 @@
-//! Settings that nodes hold in common beside the log, which must not have them: secrets, above all. Each has a name and a version, and the
-//! highest version counts everywhere. What is in them is the gateway's business.
+//! Exchanges shared settings that must not be stored in the Raft log, primarily secrets.
+//!
+//! Each setting has a name and a version, and the highest version wins on all nodes. The gateway defines the contents.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,28 +12,28 @@ use proto::peer::members_client::MembersClient;
 use tonic::{Code, Request, Response, Status};
 
 use super::MESSAGE_BYTES_MAX;
-use super::dial::Lane;
+use super::dialer::Lane;
 use super::server::PeerService;
 use crate::group::Participant;
 use crate::types::NodeId;
 
-/// Which of two settings of one name counts: the one with the higher number, then the one of the higher node.
+/// The version of a setting. Versions are ordered by number, and ties are won by the higher node ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    /// Grows with each change.
+    /// A counter that increases with each change.
     pub number: u64,
     /// The node that made the change.
     pub node: NodeId,
 }
 
-/// A setting. `Debug` does not show its body.
+/// A named, versioned setting. The `Debug` output omits the body.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Setting {
-    /// What it sets.
+    /// The setting's name.
     pub name: String,
-    /// Which change of it this is.
+    /// The setting's version.
     pub version: Version,
-    /// What it is set to.
+    /// The setting's value.
     pub body: Vec<u8>,
 }
 
@@ -42,40 +43,44 @@ impl fmt::Debug for Setting {
     }
 }
 
-/// A setting that a node has.
+/// The name and version of a setting that a node has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownSetting {
-    /// What it sets.
+    /// The setting's name.
     pub name: String,
-    /// The change that the node has.
+    /// The version that the node has.
     pub version: Version,
-    /// The node's own configuration counts instead.
+    /// Whether the node's own configuration overrides this setting.
     pub is_overruled: bool,
 }
 
-/// What one node says to another.
+/// A message that two nodes exchange to synchronize their settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettingsMessage {
-    /// Settings that the other one lacks.
+    /// The settings that the recipient lacks.
     pub given: Vec<Setting>,
-    /// All that the node has.
+    /// The names and versions of all settings that the sender has.
     pub known: Vec<KnownSetting>,
 }
 
-/// The settings of a node.
+/// A node's store of shared settings.
 pub trait Settings: Send + Sync + fmt::Debug {
-    /// Takes up what is newer than what is there, and says what is there then, with all that is newer than what the other one knows.
+    /// Stores the settings in `message` that are newer than the local ones.
+    ///
+    /// Returns the resulting local versions, together with all settings that are newer than the sender's.
     ///
     /// # Errors
-    /// Says why nothing was taken up.
+    /// Returns an error if the settings were not stored.
     fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>>;
 }
 
 impl Participant {
-    /// Sends a member what this node has, and returns what the member has. The timeout is `within` plus the measured network time.
+    /// Sends this node's settings to a member, and returns the member's settings. The timeout is `within` plus the
+    /// measured network time.
     ///
     /// # Errors
-    /// Says why the member did not answer; whether it has taken up what it was given is unknown then.
+    /// Returns an error if the request fails or times out. In that case, it is unknown whether the member stored the
+    /// settings.
     pub fn exchange(
         &self,
         node: NodeId,
@@ -83,7 +88,7 @@ impl Participant {
         within: Duration,
     ) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
-            let address = self.address_of(node).ok_or("it is no member")?;
+            let address = self.address_of(node).ok_or("the node is not a cluster member")?;
             let call = async {
                 let client = MembersClient::new(self.dial().persistent(node, &address, Lane::Exchange)?);
                 let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
@@ -93,7 +98,7 @@ impl Participant {
             match tokio::time::timeout(self.dial().round_trips().timeout(node, within), call).await {
                 Ok(Ok(answer)) => Ok(answer.into()),
                 Ok(Err(status)) => Err(why(&status)),
-                Err(_) => Err("it does not answer in time".to_owned()),
+                Err(_) => Err("the request to the node timed out".to_owned()),
             }
         })
     }
@@ -101,17 +106,18 @@ impl Participant {
 
 fn why(status: &Status) -> String {
     match status.code() {
-        Code::Unimplemented => "its build is older, and knows nothing of this".to_owned(),
+        Code::Unimplemented => "the node runs an older release that does not support this request".to_owned(),
         _ => status.message().to_owned(),
     }
 }
 
 impl PeerService {
-    /// Answers a member. A node that was taken out of the group gets nothing: it may still have its certificate.
+    /// Handles a settings exchange. Non-members are rejected, because a removed node might still have a valid
+    /// certificate.
     pub(super) async fn exchanged(&self, request: Request<peer::Settings>) -> Result<Response<peer::Settings>, Status> {
         let from = self.pass.check(&request)?;
         if !self.is_member(from) {
-            return Err(self.pass.refuse(&format!("node {from} is no member")));
+            return Err(self.pass.refuse(&format!("node {from} is not a cluster member")));
         }
         let settings: &Arc<dyn Settings> =
             self.settings.get().ok_or_else(|| Status::unavailable("this node is starting"))?;
@@ -169,20 +175,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_higher_number_counts_and_of_equal_ones_the_higher_node() {
+    fn the_higher_version_wins_and_the_higher_node_breaks_ties() {
         let version = |number, node| Version { number, node };
         assert!(version(2, 1) > version(1, 3));
         assert!(version(2, 3) > version(2, 1));
     }
 
     #[test]
-    fn a_member_of_an_older_build_is_told_apart() {
-        assert_eq!(why(&Status::unimplemented("")), "its build is older, and knows nothing of this");
+    fn a_member_with_an_older_build_is_recognized() {
+        assert_eq!(
+            why(&Status::unimplemented("")),
+            "the node runs an older release that does not support this request"
+        );
         assert_eq!(why(&Status::unavailable("this node is starting")), "this node is starting");
     }
 
     #[test]
-    fn what_is_told_arrives_and_no_body_is_shown() {
+    fn a_sent_setting_arrives_and_its_body_is_never_shown() {
         let version = Version { number: 7, node: 2 };
         let message = SettingsMessage {
             given: vec![Setting { name: "m".into(), version, body: b"hunter2".to_vec() }],

@@ -1,5 +1,5 @@
-//! What nodes keep for each other: one asks for it by name, and gets it as soon as it is there. What is in it is the
-//! gateway's business.
+//! Lets a node fetch a stored response from another node by name, as soon as the response is available. The gateway
+//! defines the contents.
 
 use std::fmt;
 use std::future::Future;
@@ -10,16 +10,17 @@ use proto::peer::ledger_client::LedgerClient;
 use tonic::{Request, Status};
 
 use super::MESSAGE_BYTES_MAX;
-use super::dial::Dial;
+use super::dialer::Dial;
 use crate::types::NodeId;
 
-/// What a node keeps.
+/// A source of stored responses that other nodes can fetch.
 pub trait AnswerSource: Send + Sync + fmt::Debug {
-    /// Gives what has this name, once it is whole; nothing where there is none and will be none.
+    /// Returns the response with this name once it is complete. Returns `None` if the response does not exist and never
+    /// will.
     fn fetch(&self, name: [u8; 16]) -> Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send + '_>>;
 }
 
-/// Asks a member, for as long as it takes.
+/// Fetches a stored response from a member, without a timeout.
 pub(crate) async fn fetch(dial: &Dial, node: NodeId, address: &str, name: [u8; 16]) -> Result<Option<Vec<u8>>, Status> {
     let client = LedgerClient::new(dial.now(node, address).await?);
     let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);

@@ -1,7 +1,8 @@
-//! Mutual TLS between nodes: which files, what they hold, and that a certificate names the node that shows it.
+//! Mutual TLS between nodes: loads the certificate files, and verifies that a certificate was issued for the node that
+//! presents it.
 //!
-//! What the files hold may change while the node runs (`group/certificates.rs`): each connection is opened and accepted with
-//! what is in force then.
+//! The files can change while the node is running (`group/certificates.rs`). Each connection uses the certificates that
+//! are in effect when it is opened or accepted.
 
 use std::fs;
 use std::io;
@@ -19,42 +20,43 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::validity::{self, day};
+use super::cert_validity::{self, day};
 use crate::types::NodeId;
 use base::Problem;
 use base::clock;
 
-/// The keys of the configuration that name the files.
+/// The configuration key for the certificate file. `KEY` and `CA` are the keys for the other two files.
 const CERT: &str = "peer.cert";
 const KEY: &str = "peer.key";
 const CA: &str = "peer.ca";
 
-/// What to do about a certificate that ends.
-pub(crate) const RENEW: &str = "renew it, as `certificates.sh renew` does";
+/// The advice in messages about an expiring or expired certificate.
+pub(crate) const RENEW: &str = "renew it, e.g. with `certificates.sh renew`";
 
-/// PEM files of a node: its certificate, whose name is `node-ID`, its key, and the group's authority.
+/// A node's PEM files: its certificate, which is issued for `node-ID`, its private key, and the cluster's CA
+/// certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The node's certificate.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The node's private key.
     pub key: PathBuf,
-    /// The authority that signed the certificates of all nodes.
+    /// The certificate of the CA that signed the certificates of all nodes.
     pub ca: PathBuf,
 }
 
-/// One file, and when what it holds ends.
+/// A certificate file and its expiration time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
-    /// The key of the configuration that names it.
+    /// The configuration key that specifies the file.
     pub key: &'static str,
-    /// The file.
+    /// The path of the file.
     pub file: PathBuf,
-    /// Units: seconds since 1970.
+    /// The expiration time, in seconds since the Unix epoch.
     pub ends: u64,
 }
 
-/// What the files hold, as bytes.
+/// The raw contents of a node's PEM files.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Pem {
     cert: Vec<u8>,
@@ -69,14 +71,14 @@ impl std::fmt::Debug for Pem {
 }
 
 impl Pem {
-    /// Reads the files.
+    /// Reads the certificate, key and CA files.
     pub(crate) fn read(files: &TlsFiles) -> Result<Self, Problem> {
         let read = |key, path: &PathBuf| fs::read(path).map_err(|error| problem(key, path, error));
         Ok(Self { cert: read(CERT, &files.cert)?, key: read(KEY, &files.key)?, ca: read(CA, &files.ca)? })
     }
 }
 
-/// The certificates of a node that are in force; clones share them.
+/// The certificates that a node currently uses. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Tls {
     files: Arc<TlsFiles>,
@@ -90,7 +92,7 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files.
+    /// Reads the PEM files and builds the TLS configuration.
     pub(crate) fn read(files: &TlsFiles) -> Result<Self, Problem> {
         let held = MatchingFiles::of(files, Pem::read(files)?)?;
         Ok(Self { files: Arc::new(files.clone()), held: Arc::new(RwLock::new(Arc::new(held))) })
@@ -100,12 +102,12 @@ impl Tls {
         &self.files
     }
 
-    /// Whether this is in force.
+    /// Returns whether the given file contents are the ones in use.
     pub(crate) fn has(&self, pem: &Pem) -> bool {
         self.held().pem == *pem
     }
 
-    /// Puts these in force, for connections to come, if other nodes would take them.
+    /// Switches to the given certificates for new connections, provided that other nodes would accept them.
     pub(crate) fn take_up(&self, node: NodeId, pem: Pem) -> Result<(), Problem> {
         let held = MatchingFiles::of(&self.files, pem)?;
         held.check(&self.files, node)?;
@@ -113,17 +115,17 @@ impl Tls {
         Ok(())
     }
 
-    /// When the certificate and its authority end.
+    /// Returns the expiration times of the node's certificate and the CA certificate.
     pub(crate) fn endings(&self) -> Vec<Ending> {
         self.held().endings(&self.files)
     }
 
-    /// Takes connections of those who show a certificate of the authority.
+    /// Returns an acceptor that requires a client certificate signed by the cluster's CA.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         self.held().acceptor.clone()
     }
 
-    /// Shows this node's certificate to another one, which must show its own.
+    /// Performs a mutual TLS handshake with node `to`, which must present a certificate issued for that node.
     pub(super) async fn connect(&self, to: NodeId, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         let name = ServerName::try_from(name(to)).map_err(io::Error::other)?;
         let connector = self.held().connector.clone();
@@ -135,17 +137,17 @@ impl Tls {
     }
 }
 
-/// What is wrong with the certificate files of a node: what keeps it from starting, and what other nodes would refuse.
+/// Validates a node's certificate files, and returns their expiration times.
 ///
 /// # Errors
-/// The first problem that is found.
+/// Returns an error for the first problem that would prevent the node from starting or make other nodes reject it.
 pub fn check_files(files: &TlsFiles, node: NodeId) -> Result<Vec<Ending>, Problem> {
     let held = MatchingFiles::of(files, Pem::read(files)?)?;
     held.check(files, node)?;
     Ok(held.endings(files))
 }
 
-/// Files that fit each other, ready for use.
+/// Parsed certificate files that match each other, and the TLS configuration built from them.
 struct MatchingFiles {
     pem: Pem,
     chain: Vec<CertificateDer<'static>>,
@@ -168,22 +170,30 @@ impl MatchingFiles {
         let roots = Arc::new(roots);
         let asks = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
         let asks = asks.map_err(|error| problem(CA, &files.ca, error))?;
-        let unfit = |error| problem(CERT, &files.cert, format!("does not go with {}: {error}", files.key.display()));
+        let unfit = |error| {
+            problem(
+                CERT,
+                &files.cert,
+                format!("the certificate does not match the key in {}: {error}", files.key.display()),
+            )
+        };
         let server = ServerConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
         let server = server.map_err(|error| problem(CERT, &files.cert, error))?.with_client_cert_verifier(asks);
         let mut server = server.with_single_cert(chain.clone(), key.clone_key()).map_err(unfit)?;
         let client = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let client = client.map_err(|error| problem(CERT, &files.cert, error))?.with_root_certificates(roots.clone());
         let mut client = client.with_client_auth_cert(chain.clone(), key).map_err(unfit)?;
-        // Who goes on with an earlier session is not asked for a certificate again.
+        // Disable session resumption, because a resumed session skips certificate verification.
         client.resumption = Resumption::disabled();
         server.alpn_protocols.push(b"h2".to_vec());
         client.alpn_protocols.push(b"h2".to_vec());
-        let (acceptor, connector) = (TlsAcceptor::from(Arc::new(server)), TlsConnector::from(Arc::new(client)));
+        let acceptor = TlsAcceptor::from(Arc::new(server));
+        let connector = TlsConnector::from(Arc::new(client));
         Ok(Self { pem, chain, authorities, roots, acceptor, connector })
     }
 
-    /// Whether other nodes take the certificate now: signed by the authority, of this node, and in its time.
+    /// Checks that other nodes would accept the certificate now. It must be signed by the CA, issued for this node, and
+    /// within its validity period.
     fn check(&self, files: &TlsFiles, node: NodeId) -> Result<(), Problem> {
         let unfit = |why: &dyn std::fmt::Display| problem(CERT, &files.cert, why);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -191,22 +201,26 @@ impl MatchingFiles {
         let verifier = verifier.map_err(|error| unfit(&error))?;
         let expected = ServerName::try_from(name(node)).map_err(|error| unfit(&error))?;
         let now = UnixTime::since_unix_epoch(Duration::from_micros(clock::agreed_us()));
-        let (own, others) = self.chain.split_first().ok_or_else(|| unfit(&"holds no certificate"))?;
+        let (own, others) = self.chain.split_first().ok_or_else(|| unfit(&"the file contains no certificate"))?;
         match verifier.verify_server_cert(own, others, &expected, &[], now) {
             Ok(_) => Ok(()),
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Err(unfit(&format!("does not name {}", name(node)))),
+            )) => Err(unfit(&format!("the certificate was not issued for {}", name(node)))),
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            )) => Err(unfit(&format!("is not signed by the authority in {}", files.ca.display()))),
+            )) => Err(unfit(&format!("the certificate is not signed by the CA in {}", files.ca.display()))),
             Err(error) => Err(unfit(&in_words("the certificate", &error))),
         }
     }
 
-    /// A certificate ends with the first of its chain; of several authorities the last one counts, which replaces the others.
+    /// Returns the expiration times of the certificate and the CA.
+    ///
+    /// The certificate expires when the first certificate in its chain does. If there are several CAs, the one that
+    /// expires last counts, because it replaces the others.
     fn endings(&self, files: &TlsFiles) -> Vec<Ending> {
-        let ends = |all: &[CertificateDer<'_>]| all.iter().filter_map(|one| validity::end(one)).collect::<Vec<_>>();
+        let ends =
+            |all: &[CertificateDer<'_>]| all.iter().filter_map(|one| cert_validity::end(one)).collect::<Vec<_>>();
         let cert = ends(&self.chain).into_iter().min().map(|ends| (CERT, &files.cert, ends));
         let ca = ends(&self.authorities).into_iter().max().map(|ends| (CA, &files.ca, ends));
         let all = [cert, ca].into_iter().flatten();
@@ -221,26 +235,27 @@ fn problem(key: &str, path: &Path, why: impl std::fmt::Display) -> Problem {
 fn certificates(key: &str, path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Problem> {
     let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
     let all = all.map_err(|error| problem(key, path, error))?;
-    if all.is_empty() { Err(problem(key, path, "holds no certificate")) } else { Ok(all) }
+    if all.is_empty() { Err(problem(key, path, "the file contains no certificate")) } else { Ok(all) }
 }
 
-/// The name that a node's certificate carries.
+/// Returns the name that a node's certificate must be issued for.
 pub(super) fn name(node: NodeId) -> String {
     format!("node-{node}")
 }
 
-/// Whether a certificate carries a node's name.
+/// Returns whether a certificate was issued for the given node.
 pub(super) fn names(certificate: &CertificateDer<'_>, node: NodeId) -> bool {
     let Ok(parsed) = rustls::server::ParsedCertificate::try_from(certificate) else { return false };
     let Ok(server_name) = ServerName::try_from(name(node)) else { return false };
     rustls::client::verify_server_name(&parsed, &server_name).is_ok()
 }
 
-/// The node that a certificate names, if it does and can be read.
+/// Returns the ID of the node that a certificate file was issued for, or `None` if the file is unreadable or has no
+/// node name.
 pub fn node_named_in(cert: &Path) -> Option<NodeId> {
     let certificates = certificates(CERT, cert, &fs::read(cert).ok()?).ok()?;
     let parsed = rustls::server::ParsedCertificate::try_from(certificates.first()?).ok()?;
-    // No node has this id, so that the refusal tells which names there are.
+    // No node has ID 0, so verification fails with an error that lists the names in the certificate.
     let nobody = ServerName::try_from(name(0)).ok()?;
     let refusal = rustls::client::verify_server_name(&parsed, &nobody).err()?;
     let rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }) = refusal else {
@@ -250,24 +265,25 @@ pub fn node_named_in(cert: &Path) -> Option<NodeId> {
     presented.iter().filter_map(digits).find_map(|digits: String| digits.parse().ok())
 }
 
-/// What rustls has against a certificate, or against the one who shows it. The same cause has the same words at any time.
+/// Describes a rustls error about a certificate or a peer. The same cause always produces the same message, regardless
+/// of the current time.
 fn in_words(certificate: &str, error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
-            format!("{certificate} ended on {}: {RENEW}", day(not_after.as_secs()))
+            format!("{certificate} expired on {}; {RENEW}", day(not_after.as_secs()))
         }
         rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. }) => {
-            format!("{certificate} is valid from {} on, and not yet", day(not_before.as_secs()))
+            format!("{certificate} is not valid until {}", day(not_before.as_secs()))
         }
         rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            format!("it refuses this node's certificate, which has ended: {RENEW}")
+            format!("the peer rejected this node's certificate because it has expired; {RENEW}")
         }
         other => other.to_string(),
     }
 }
 
-/// Why another node was refused, or refuses this one; none when the connection broke.
+/// Returns the reason why either side rejected the TLS handshake, or `None` if the connection simply broke.
 pub(super) fn refusal(error: &io::Error) -> Option<String> {
     let cause = error.get_ref()?.downcast_ref()?;
-    Some(in_words("the certificate in its `peer.cert`", cause))
+    Some(in_words("the certificate in the peer's `peer.cert`", cause))
 }

@@ -1,4 +1,4 @@
-//! Consensus' messages, to protobuf and back.
+//! Converts Raft messages to and from protobuf.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ fn membership_to(members: &Membership) -> peer::Membership {
 }
 
 pub(super) fn member_from(member: peer::Member) -> Result<(u64, Node), Status> {
-    let store_uuid = member.store_uuid.try_into().map_err(|_| missing("a member's store uuid"))?;
+    let store_uuid = member.store_uuid.try_into().map_err(|_| missing("a member's store UUID"))?;
     Ok((member.id, Node { addr: member.addr, store_uuid }))
 }
 
@@ -75,7 +75,7 @@ fn entry_from(entry: peer::RaftEntry) -> Result<Entry, Status> {
         Some(peer::raft_entry::Payload::Normal(bytes)) => EntryPayload::Normal(Payload(bytes)),
         Some(peer::raft_entry::Payload::Membership(members)) => EntryPayload::Membership(membership_from(members)?),
     };
-    Ok(Entry { log_id: id_from(entry.id.ok_or_else(|| missing("an entry's id"))?), payload })
+    Ok(Entry { log_id: id_from(entry.id.ok_or_else(|| missing("the ID of an entry"))?), payload })
 }
 
 pub(super) fn append_to(request: &AppendEntriesRequest<TypeConfig>) -> peer::AppendRequest {
@@ -108,14 +108,14 @@ pub(super) fn appended_to(result: &StreamAppendResult<TypeConfig>) -> peer::Appe
 
 pub(super) fn appended_from(response: peer::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, Status> {
     use peer::append_response::Result as Wire;
-    Ok(match response.result.ok_or_else(|| missing("what became of the entries"))? {
+    Ok(match response.result.ok_or_else(|| missing("the result of the append request"))? {
         Wire::Stored(stored) => Ok(stored.last.map(id_from)),
         Wire::Conflict(id) => Err(StreamAppendError::Conflict(id_from(id))),
         Wire::Higher(vote) => Err(StreamAppendError::HigherVote(vote_from(Some(vote))?)),
     })
 }
 
-/// A heartbeat's answer: it carries no entries, so "stored" is all that can go well.
+/// Decodes the response to a heartbeat. A heartbeat has no entries, so `Stored` always means complete success.
 pub(super) fn beaten_from(response: peer::AppendResponse) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
     Ok(match appended_from(response)? {
         Ok(_) => AppendEntriesResponse::Success,
@@ -190,7 +190,8 @@ pub(super) fn transferred_to(response: &TransferLeaderResponse<TypeConfig>) -> p
             log: None,
         },
         Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
-            let (expected, actual) = (expected.as_ref().map(id_to), actual.as_ref().map(id_to));
+            let expected = expected.as_ref().map(id_to);
+            let actual = actual.as_ref().map(id_to);
             peer::TransferResponse { log: Some(peer::LogPosition { expected, actual }), ..Default::default() }
         }
     }
@@ -198,12 +199,14 @@ pub(super) fn transferred_to(response: &TransferLeaderResponse<TypeConfig>) -> p
 
 pub(super) fn transferred_from(response: peer::TransferResponse) -> Result<TransferLeaderResponse<TypeConfig>, Status> {
     if let Some(log) = response.log {
-        let (expected, actual) = (log.expected.map(id_from), log.actual.map(id_from));
+        let expected = log.expected.map(id_from);
+        let actual = log.actual.map(id_from);
         return Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual }));
     }
     if response.vote_expected.is_none() {
         return Ok(Ok(()));
     }
-    let (expected, actual) = (vote_from(response.vote_expected)?, vote_from(response.vote_actual)?);
+    let expected = vote_from(response.vote_expected)?;
+    let actual = vote_from(response.vote_actual)?;
     Ok(Err(TransferLeaderError::VoteChanged { expected, actual }))
 }

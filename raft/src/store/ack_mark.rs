@@ -1,12 +1,14 @@
-//! What was acknowledged, written a second time: the last entry and the term of the vote, in a small file beside sled's.
+//! The mark: a second record of the last acknowledged entry and vote term, in a small file next to sled's files.
 //!
-//! sled takes a log whose end does not add up for one that a crash has torn, and goes on without that end. After a crash
-//! this is right, since nothing of it was acknowledged. After a flipped bit it forgets promises, and the group would
-//! break: its leader counts on what this node has confirmed. So the mark is written after each sync. It is not synced
-//! itself, but for the one case in which the log gets shorter on purpose: it may be behind the log, never ahead of it.
-//! A log that ends before its mark is damaged.
+//! If the end of sled's log is inconsistent, sled assumes a torn write and discards that part. This is correct after a
+//! crash, because the discarded writes were never acknowledged. After a bit flip, however, sled would discard
+//! acknowledged writes. That would break the cluster, because the leader relies on this node's acknowledgments.
 //!
-//! How far the log goes now, durable or not, is kept here as well, so that no sync has to look for it in sled.
+//! The mark is therefore written after each sync, and a log that ends before its mark is corrupt. The mark can lag
+//! behind the log, but must never be ahead of it. It is therefore synced only when the log is deliberately truncated.
+//!
+//! This module also tracks the current end of the log, whether durable or not, so that a sync does not have to look it
+//! up in sled.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -15,17 +17,17 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const NAME: &str = "acknowledged";
-/// The number of entries up to the last, the term, and the CRC-32 of both.
+/// The size of the mark file, which contains the entry count, the term, and the CRC-32 of both.
 const BYTES: usize = 20;
 
-/// How far something goes: one more than the index of the last entry, and the term of the vote.
+/// The progress of a log: the index of the last entry plus one, and the term of the vote.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) entries: u64,
     pub(super) term: u64,
 }
 
-/// The mark of one store.
+/// The record of what a store has acknowledged.
 #[derive(Debug)]
 pub(crate) struct Mark {
     file: File,
@@ -34,15 +36,16 @@ pub(crate) struct Mark {
 
 #[derive(Debug)]
 struct State {
-    /// How far the log goes.
+    /// The current progress of the log, whether durable or not.
     log: Progress,
     written: Progress,
-    /// While the log is cut, no sync of what was there before may raise the mark again.
+    /// The upper limit for the mark during a truncation. It prevents a sync of the old entries from raising the mark
+    /// again.
     entries_max: u64,
 }
 
 impl Mark {
-    /// Opens or makes the mark in the directory of a log that goes so far. One that cannot be read says nothing.
+    /// Opens or creates the mark for a log with the given progress. An unreadable mark is treated as empty.
     pub(super) fn open(dir: &Path, log: Progress) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(dir.join(NAME))?;
         let mut bytes = [0; BYTES];
@@ -50,39 +53,41 @@ impl Mark {
         Ok(Self { file, state: Mutex::new(State { log, written, entries_max: u64::MAX }) })
     }
 
-    /// What the log lacks of what was acknowledged.
+    /// Returns a description of the acknowledged entries or vote that are missing from the log, if any.
     pub(super) fn missing(&self) -> Option<String> {
         let State { log, written, .. } = *self.state();
         if log.entries < written.entries {
-            let (last, marked) = (log.entries, written.entries);
-            return Some(format!("it has entries up to {last}, and up to {marked} were acknowledged"));
+            let last = log.entries;
+            let marked = written.entries;
+            return Some(format!("it ends at entry {last}, but entries up to {marked} were acknowledged"));
         }
-        (log.term < written.term)
-            .then(|| format!("its vote is of term {}, and one of term {} was acknowledged", log.term, written.term))
+        (log.term < written.term).then(|| {
+            format!("its vote is for term {}, but a vote for term {} was acknowledged", log.term, written.term)
+        })
     }
 
-    /// How far the log goes.
+    /// Returns the current progress of the log.
     pub(super) fn log(&self) -> Progress {
         self.state().log
     }
 
-    /// The log goes further, or its vote is a newer one; for who has just written that.
+    /// Records that the log has grown or has a newer vote. The writer calls this right after the write.
     pub(super) fn grown(&self, log: Progress) {
         let mut state = self.state();
         state.log = Progress { entries: state.log.entries.max(log.entries), term: state.log.term.max(log.term) };
     }
 
-    /// So much is durable.
+    /// Raises the mark to the progress that is now durable.
     pub(super) fn raise(&self, durable: Progress) {
         let mut state = self.state();
         let reached = Progress { entries: durable.entries.min(state.entries_max), ..durable };
-        // A mark that stays behind costs nothing but its use.
+        // A write error is ignored, because a lagging mark only detects less corruption.
         if reached != state.written && self.file.write_all_at(&encode(reached), 0).is_ok() {
             state.written = reached;
         }
     }
 
-    /// The log is about to be cut to so many entries; durable when this returns.
+    /// Durably lowers the mark before the log is truncated to `entries` entries.
     pub(super) fn lower(&self, entries: u64) -> io::Result<()> {
         let mut state = self.state();
         state.entries_max = entries;
@@ -93,13 +98,13 @@ impl Mark {
         self.file.sync_data()
     }
 
-    /// The log was cut, durably.
+    /// Allows the mark to rise again once the truncation is durable.
     pub(super) fn lowered(&self) {
         self.state().entries_max = u64::MAX;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Numbers stay right when a thread panics beside them.
+        // The counters stay consistent even if a thread panics while holding the lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -115,7 +120,8 @@ fn encode(Progress { entries, term }: Progress) -> [u8; BYTES] {
 
 fn decode(bytes: &[u8; BYTES]) -> Option<Progress> {
     let (body, crc) = bytes.split_last_chunk::<4>()?;
-    let (entries, term) = (body.first_chunk::<8>()?, body.last_chunk::<8>()?);
+    let entries = body.first_chunk::<8>()?;
+    let term = body.last_chunk::<8>()?;
     let reached = Progress { entries: u64::from_le_bytes(*entries), term: u64::from_le_bytes(*term) };
     (crc32fast::hash(body) == u32::from_le_bytes(*crc)).then_some(reached)
 }

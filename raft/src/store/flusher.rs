@@ -1,8 +1,8 @@
-//! Rule R5: one thread that makes writes durable and says so, in the order in which they were made.
+//! Implements rule R5: a single thread that makes writes durable and acknowledges them in order.
 //!
-//! Writes are applied to sled by whoever makes them; here they wait for one `flush` and one `sync_data` that serve all
-//! that queued up meanwhile. The same thread deletes purged entries in small batches, so that no deletion ever races
-//! another or holds up an append for long.
+//! Callers apply their writes to sled themselves. They then wait for one `flush` and one `sync_data`, which cover all
+//! queued writes. The same thread deletes purged entries in small batches, so that deletions never race with each other
+//! or delay an append for long.
 
 use std::fs::File;
 use std::io;
@@ -14,35 +14,35 @@ use std::thread::JoinHandle;
 
 use openraft::storage::IOFlushed;
 
-use super::mark::{Mark, Progress};
+use super::ack_mark::{Mark, Progress};
 use super::{open, record};
 use crate::fault::Fault;
 use crate::group::LatencyHook;
 use crate::types::TypeConfig;
 use base::clock;
 
-/// Deleted at a time when nobody waits, and when somebody does.
+/// The number of entries deleted per batch while no write is waiting. `DELETE_BUSY` applies otherwise.
 const DELETE_IDLE: usize = 256;
 const DELETE_BUSY: usize = 32;
-/// How many syncs pass between two looks at `blobs/`.
+/// The number of syncs between two checks of `blobs/`.
 const BLOB_CHECK: u64 = 4096;
 
-/// Who learns that a write is durable.
+/// The recipient of the notification that a write is durable.
 pub(crate) enum Done {
-    /// openraft, about an append.
+    /// The openraft callback for an append.
     Openraft(IOFlushed<TypeConfig>),
-    /// A caller that waits.
+    /// A caller that awaits the result.
     Waiter(tokio::sync::oneshot::Sender<io::Result<()>>),
 }
 
-/// Counts syncs and how long they took.
+/// The number and duration of syncs.
 #[derive(Default)]
 pub(crate) struct FsyncStats {
     pub(crate) count: AtomicU64,
     pub(crate) sum_us: AtomicU64,
-    /// Hears how long each write waited until it was on disk.
+    /// A hook that receives the time that each write waited until it was durable.
     pub(crate) on_append: Option<LatencyHook>,
-    /// Hears how long each sync took.
+    /// A hook that receives the duration of each sync.
     pub(crate) on_fsync: Option<LatencyHook>,
 }
 
@@ -52,7 +52,7 @@ impl std::fmt::Debug for FsyncStats {
     }
 }
 
-/// The way to the thread; dropping it waits until the thread has done all that was asked.
+/// A handle to the sync thread. Dropping the handle blocks until the thread has completed all requested syncs.
 #[derive(Debug)]
 pub(crate) struct Flusher {
     jobs: Option<Sender<Job>>,
@@ -85,12 +85,12 @@ impl Flusher {
         Ok(Self { jobs: Some(sender), thread: Some(thread) })
     }
 
-    /// Asks for everything applied so far to be made durable.
+    /// Requests that all writes applied so far be made durable.
     pub(crate) fn sync(&self, done: Done) {
         self.send(Job::Sync(PendingWrite { done, since_us: clock::boot_us() }));
     }
 
-    /// Asks for the entries below an index to be deleted, some time.
+    /// Schedules the deletion of all entries below the given index.
     pub(crate) fn purge(&self, below: u64) {
         self.send(Job::Purge { below });
     }
@@ -101,7 +101,7 @@ impl Flusher {
             None => Err(job),
         };
         if let Err(Job::Sync(waiting)) = sent {
-            waiting.done.complete(Err("the store was closed".to_owned()));
+            waiting.done.complete(Err("the Raft log store was closed".to_owned()));
         }
     }
 }
@@ -120,7 +120,7 @@ impl Done {
         let result = result.map_err(io::Error::other);
         match self {
             Self::Openraft(flushed) => flushed.io_completed(result),
-            // Whoever stopped waiting does not need to know.
+            // A caller that has stopped waiting does not need the result.
             Self::Waiter(sender) => drop(sender.send(result)),
         }
     }
@@ -152,7 +152,7 @@ impl Worker {
                     }
                     done.complete(result.clone());
                 }
-                // Last, since somebody waited for the rest and nobody waits for this.
+                // Update the mark last, because callers wait for the steps above but not for this one.
                 if let Ok(log) = durable {
                     self.mark.raise(log);
                 }
@@ -161,7 +161,8 @@ impl Worker {
         }
     }
 
-    /// Takes every job that is there; blocks for one only if there is nothing to delete either. False at the end.
+    /// Collects all pending jobs, and returns `false` when the thread should exit. Blocks for a job only if there are
+    /// no entries to delete.
     fn collect(&mut self) -> bool {
         let mut next = if self.purge_below > 0 {
             self.jobs.try_recv()
@@ -179,13 +180,13 @@ impl Worker {
         }
     }
 
-    /// Syncs, and says how far the log goes on disk then.
+    /// Syncs the store, and returns the log progress that is now durable.
     fn make_durable(&self) -> Result<Progress, String> {
         if let Some(reason) = self.fault.reason() {
             return Err(reason);
         }
         let from = clock::boot_us();
-        // What is there now, the flush covers; what comes meanwhile it may not.
+        // Read the progress before the flush, because the flush might not cover writes that arrive while it runs.
         let log = self.mark.log();
         let flushed = self.db.flush().map_err(io::Error::from).and_then(|_| self.sync_data());
         let took_us = clock::boot_us().saturating_sub(from);
@@ -199,10 +200,10 @@ impl Worker {
         flushed.map(|()| log).map_err(|error| self.fault.end(format!("syncing {} failed: {error}", self.dir.display())))
     }
 
-    /// The step that rule R3 adds to sled.
+    /// Calls `sync_data` on sled's data file, which is the step that rule R3 adds.
     fn sync_data(&self) -> io::Result<()> {
         #[cfg(any(test, feature = "sabotage"))]
-        if crate::faults::is_sync_skipped() {
+        if crate::injected_bugs::is_sync_skipped() {
             return Ok(());
         }
         #[cfg(test)]
@@ -210,7 +211,8 @@ impl Worker {
         self.file.sync_data()
     }
 
-    /// Deletes some of the entries below the watermark. The watermark was made durable first, so nobody misses them.
+    /// Deletes a batch of entries below the purge watermark. The watermark is already durable, so the entries are no
+    /// longer needed.
     fn delete_purged(&mut self, at_most: usize) {
         if self.purge_below == 0 || self.fault.reason().is_some() {
             self.purge_below = 0;
@@ -226,7 +228,8 @@ impl Worker {
         });
         match deleted {
             Ok(count) if count == at_most => {}
-            // All gone: sync once, so that sled reuses no segment on the strength of something only it calls stable.
+            // All entries are deleted. Sync once, so that sled does not reuse a segment based on writes that it
+            // considers stable but that are not durable.
             Ok(_) => {
                 self.purge_below = 0;
                 let _ = self.make_durable();

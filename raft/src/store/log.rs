@@ -1,4 +1,4 @@
-//! Lends the store to openraft: its two log traits, and nothing else.
+//! Implements openraft's two log storage traits for the store.
 
 use std::fmt::Debug;
 use std::io;
@@ -10,7 +10,7 @@ use super::Store;
 use super::flusher::Done;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// What one read for replication may bring at most, so that it fits a message.
+/// The maximum number of bytes in one read for replication, so that the entries fit in one message.
 const READ_BYTES: usize = 1 << 20;
 
 impl RaftLogReader<TypeConfig> for Store {
@@ -63,7 +63,8 @@ impl RaftLogStorage<TypeConfig> for Store {
     }
 }
 
-/// The same range with both ends named. No entry has the highest index there is, so nothing is left out.
+/// Converts any range bounds into a half-open range. No entry has the index `u64::MAX`, so the conversion excludes
+/// nothing.
 fn named(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,

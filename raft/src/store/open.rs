@@ -1,4 +1,4 @@
-//! Opening the store: what rules R1 and R2 ask for before and around sled's own open.
+//! Opens the store, with the steps that rules R1 and R2 require before and after opening sled.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -10,29 +10,33 @@ use super::record::CorruptRecord;
 use crate::disk;
 use base::clock;
 
-/// Fixed for the store's life: sled refuses to open with another one.
+/// The segment size, which is fixed for the lifetime of the store. sled fails to open a store with a different size.
 const SEGMENT_BYTES: usize = 8 << 20;
-const CACHE_BYTES: u64 = 64 << 20;
+/// The size of sled's cache.
+///
+/// Only the end of the log is read often, and older entries come from the operating system's page cache. sled measures
+/// its cache by size on disk, and uses several times as much memory.
+const CACHE_BYTES: u64 = 1 << 20;
 /// The time for which a store that this process has just closed may still hold its lock. Local; no network is involved.
 const CLOSING: Duration = Duration::from_secs(2);
 
-/// Why a store could not be opened.
+/// The reason why a store could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
-    /// The file system said no.
+    /// A file system operation failed.
     #[error("{}: {source}", path.display())]
     Io {
-        /// Where.
+        /// The path that could not be accessed.
         path: PathBuf,
-        /// What it said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// What stands there is not what this build wrote.
-    #[error("the store in {} is damaged: {reason}", path.display())]
+    /// The store is corrupt or was not written in a format that this build supports.
+    #[error("the Raft log store in {} is corrupt: {reason}", path.display())]
     Damaged {
-        /// Where.
+        /// The store's directory.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the corruption.
         reason: String,
     },
 }
@@ -50,7 +54,7 @@ impl OpenError {
     }
 }
 
-/// Opens sled, and a handle of our own on its data file.
+/// Opens sled, and a separate handle to its data file.
 pub(super) fn open(dir: &Path) -> Result<(sled::Db, File), OpenError> {
     let at = |path: &Path| {
         let path = path.to_owned();
@@ -63,7 +67,7 @@ pub(super) fn open(dir: &Path) -> Result<(sled::Db, File), OpenError> {
     Ok((db, file))
 }
 
-/// Clears what a crash during an earlier open left behind, and makes what a killed process wrote durable.
+/// Removes files left by a crash during an earlier open, and syncs any data that a killed process wrote.
 fn prepare(dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     disk::sync_dir(disk::parent(dir))?;
@@ -77,19 +81,19 @@ fn prepare(dir: &Path) -> io::Result<()> {
     }
     let conf = dir.join("conf");
     if conf.exists() && !is_whole(&fs::read(&conf)?) {
-        // A power loss during the very first open; sled writes the same content again.
+        // Power was lost during the very first open. sled will write the same content again.
         fs::remove_file(&conf)?;
     }
     let data = dir.join("db");
     if data.exists() {
-        // sled syncs a summary of this file during open. Were the file itself only in the page cache, as a killed
-        // process leaves it, then a power loss could keep the summary and lose what it summarizes.
+        // sled syncs a summary of this file when it opens. After a process is killed, the file's data might be only in
+        // the page cache. A power loss could then preserve the summary but lose the data.
         OpenOptions::new().read(true).write(true).open(data)?.sync_all()?;
     }
     disk::sync_dir(dir)
 }
 
-/// Whether sled's settings file ends in the CRC-32 of what stands before it.
+/// Returns whether sled's configuration file ends with a valid CRC-32 of the preceding bytes.
 fn is_whole(conf: &[u8]) -> bool {
     conf.split_last_chunk::<4>().is_some_and(|(body, crc)| crc32fast::hash(body) == u32::from_le_bytes(*crc))
 }
@@ -103,13 +107,15 @@ fn open_sled(dir: &Path) -> Result<sled::Db, OpenError> {
         .cache_capacity(CACHE_BYTES);
     let deadline = clock::boot() + CLOSING;
     loop {
-        // sled answers some kinds of damage with a panic; one sentence serves the operator better.
-        let opened = catch_unwind(AssertUnwindSafe(|| config.open()))
-            .map_err(|_| OpenError::Damaged { path: dir.to_owned(), reason: "sled panicked over it".to_owned() })?;
+        // sled panics on some types of corruption. An error message is more useful to the operator.
+        let opened = catch_unwind(AssertUnwindSafe(|| config.open())).map_err(|_| OpenError::Damaged {
+            path: dir.to_owned(),
+            reason: "the storage engine (sled) panicked while opening it".to_owned(),
+        })?;
         match opened {
             Ok(db) => return Ok(db),
-            // The data directory's own lock is ours, so whoever holds sled's is a thread of this process that is
-            // about to let it go.
+            // This process holds the data directory's lock, so sled's lock must be held by one of its own threads,
+            // which is about to release it.
             Err(error) if error.to_string().contains("could not acquire lock") && clock::boot() < deadline => {
                 std::thread::sleep(Duration::from_millis(10));
             }
@@ -118,7 +124,7 @@ fn open_sled(dir: &Path) -> Result<sled::Db, OpenError> {
     }
 }
 
-/// Makes the names and settings that open wrote durable.
+/// Syncs the files and directory entries that sled wrote while opening, and returns a handle to the data file.
 fn seal(dir: &Path) -> io::Result<File> {
     File::open(dir.join("conf"))?.sync_all()?;
     let file = OpenOptions::new().read(true).write(true).open(dir.join("db"))?;
@@ -128,9 +134,9 @@ fn seal(dir: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Rule R4: what stands in `blobs/` is never synced, so nothing may ever stand there.
+/// Logs an error if `blobs/` is not empty. Files in that directory are never synced, so it must stay empty (rule R4).
 pub(super) fn alarm_on_blobs(dir: &Path) {
     if fs::read_dir(dir.join("blobs")).is_ok_and(|mut entries| entries.next().is_some()) {
-        tracing::error!(dir = %dir.display(), "the store holds blobs, which a power loss may take");
+        tracing::error!(dir = %dir.display(), "the Raft log store contains blob files, which could be lost in a power failure");
     }
 }

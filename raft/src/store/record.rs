@@ -1,8 +1,10 @@
-//! What stands in the store: keys, and records with a version, a kind and a checksum each.
+//! The store's key and record formats. Each record has a version, a kind and a checksum.
 //!
-//! Key layout, one sled tree: `U` store uuid, `V` vote, `P` purge watermark, `L` + index (big endian) log entry.
-//! Record: version (1 byte), kind (1 byte), CRC-32 of key, kind and body (4 bytes, little endian), body.
-//! An entry's body is its term (8 bytes, little endian) and the payload as it was proposed.
+//! All keys are in one sled tree: `U` for the store UUID, `V` for the vote, `P` for the purge watermark, and `L`
+//! followed by a big-endian index for a log entry.
+//!
+//! A record consists of the version (1 byte), the kind (1 byte), the CRC-32 of the key, kind and body (4 bytes,
+//! little-endian), and the body. An entry's body is its term (8 bytes, little-endian) followed by the proposed payload.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,17 +13,17 @@ use openraft::vote::RaftLeaderId;
 
 use crate::types::{Entry, LogId, Membership, Node, NodeId, Payload, StoredMembership, Vote, log_id};
 
-/// Where the store's own name stands.
+/// The key of the store's UUID.
 pub(crate) const UUID: &[u8] = b"U";
-/// Where the vote stands.
+/// The key of the vote.
 pub(crate) const VOTE: &[u8] = b"V";
-/// Where the id of the last purged entry stands.
+/// The key of the ID of the last purged entry.
 pub(crate) const PURGED: &[u8] = b"P";
 
 const ENTRY: u8 = b'L';
 const VERSION: u8 = 1;
 const HEADER: usize = 6;
-/// What a record adds to an entry's payload: header and term.
+/// The number of bytes that a record adds to an entry's payload, for the header and the term.
 pub(crate) const OVERHEAD: usize = HEADER + 8;
 
 const KIND_BLANK: u8 = 0;
@@ -29,7 +31,7 @@ const KIND_NORMAL: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 const KIND_META: u8 = 3;
 
-/// A record that cannot be what was written.
+/// An error for a record that is corrupt or cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the record {key} {reason}")]
 pub(crate) struct CorruptRecord {
@@ -37,7 +39,7 @@ pub(crate) struct CorruptRecord {
     reason: String,
 }
 
-/// The stored form of an entry's id.
+/// The stored form of an entry's ID.
 #[derive(bincode::Encode, bincode::Decode)]
 pub(crate) struct StoredId {
     term: u64,
@@ -66,14 +68,14 @@ pub(crate) struct StoredMembersAt {
     members: StoredMembers,
 }
 
-/// The key of the entry at an index.
+/// Returns the key of the entry at `index`.
 pub(crate) fn entry_key(index: u64) -> [u8; 9] {
     let mut key = [ENTRY; 9];
     key[1..].copy_from_slice(&index.to_be_bytes());
     key
 }
 
-/// The index an entry's key stands for.
+/// Returns the log index that is encoded in an entry's key.
 pub(crate) fn index_of(key: &[u8]) -> Option<u64> {
     let rest = key.strip_prefix(&[ENTRY])?;
     Some(u64::from_be_bytes(rest.try_into().ok()?))
@@ -91,17 +93,17 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     seal(&entry_key(entry.log_id.index), kind, &[&term_bytes(entry), &payload])
 }
 
-/// Decodes the entry that stands under a key.
+/// Decodes the entry that is stored under `key`.
 pub(crate) fn decode_entry(key: &[u8], record: &[u8]) -> Result<Entry, CorruptRecord> {
     let broken = |reason: &str| CorruptRecord::new(key, reason);
     let index = index_of(key).ok_or_else(|| broken("has no index in its key"))?;
     let (kind, body) = open(key, record)?;
-    let (term, payload) = body.split_first_chunk::<8>().ok_or_else(|| broken("is too short for a term"))?;
+    let (term, payload) = body.split_first_chunk::<8>().ok_or_else(|| broken("is too short to contain a term"))?;
     let payload = match kind {
         KIND_BLANK => EntryPayload::Blank,
         KIND_NORMAL => EntryPayload::Normal(Payload(payload.to_vec())),
         KIND_MEMBERSHIP => EntryPayload::Membership(decode_meta_body::<StoredMembers>(key, payload)?.try_into()?),
-        other => return Err(broken(&format!("has the unknown kind {other}"))),
+        other => return Err(broken(&format!("has the unknown type {other}"))),
     };
     Ok(Entry { log_id: log_id(u64::from_le_bytes(*term), index), payload })
 }
@@ -120,38 +122,38 @@ pub(crate) fn decode_vote(record: &[u8]) -> Result<Vote, CorruptRecord> {
     Ok(vote)
 }
 
-/// Encodes the id of the last purged entry.
+/// Encodes the ID of the last purged entry.
 pub(crate) fn encode_purged(id: &LogId) -> Vec<u8> {
     seal(PURGED, KIND_META, &[&encode_meta_body(&StoredId::from(id))])
 }
 
-/// Decodes the id of the last purged entry.
+/// Decodes the ID of the last purged entry.
 pub(crate) fn decode_purged(record: &[u8]) -> Result<LogId, CorruptRecord> {
     Ok(decode_meta::<StoredId>(PURGED, record)?.into())
 }
 
-/// Encodes the store's own name.
+/// Encodes the store's UUID.
 pub(crate) fn encode_uuid(uuid: [u8; 16]) -> Vec<u8> {
     seal(UUID, KIND_META, &[&uuid])
 }
 
-/// Decodes the store's own name.
+/// Decodes the store's UUID.
 pub(crate) fn decode_uuid(record: &[u8]) -> Result<[u8; 16], CorruptRecord> {
     let (_, body) = open(UUID, record)?;
     body.try_into().map_err(|_| CorruptRecord::new(UUID, "is not 16 bytes long"))
 }
 
-/// Encodes node-local metadata without a frame of its own.
+/// Encodes node-local metadata without a record header.
 pub(crate) fn encode_meta_body<T: bincode::Encode>(value: &T) -> Vec<u8> {
     bincode::encode_to_vec(value, bincode::config::standard()).expect("encoding into memory has nothing to fail on")
 }
 
-/// Decodes node-local metadata; every byte must be used.
+/// Decodes node-local metadata, and rejects trailing bytes.
 pub(crate) fn decode_meta_body<T: bincode::Decode<()>>(key: &[u8], body: &[u8]) -> Result<T, CorruptRecord> {
     let limits = bincode::config::standard().with_limit::<{ 1 << 20 }>();
     match bincode::decode_from_slice(body, limits) {
         Ok((value, used)) if used == body.len() => Ok(value),
-        Ok(_) => Err(CorruptRecord::new(key, "has bytes after its end")),
+        Ok(_) => Err(CorruptRecord::new(key, "has trailing bytes")),
         Err(error) => Err(CorruptRecord::new(key, &format!("cannot be decoded: {error}"))),
     }
 }
@@ -159,7 +161,7 @@ pub(crate) fn decode_meta_body<T: bincode::Decode<()>>(key: &[u8], body: &[u8]) 
 fn decode_meta<T: bincode::Decode<()>>(key: &[u8], record: &[u8]) -> Result<T, CorruptRecord> {
     match open(key, record)? {
         (KIND_META, body) => decode_meta_body(key, body),
-        (other, _) => Err(CorruptRecord::new(key, &format!("has the unknown kind {other}"))),
+        (other, _) => Err(CorruptRecord::new(key, &format!("has the unknown type {other}"))),
     }
 }
 
@@ -179,11 +181,15 @@ fn seal(key: &[u8], kind: u8, parts: &[&[u8]]) -> Vec<u8> {
 }
 
 fn open<'a>(key: &[u8], record: &'a [u8]) -> Result<(u8, &'a [u8]), CorruptRecord> {
-    let (header, body) =
-        record.split_first_chunk::<HEADER>().ok_or_else(|| CorruptRecord::new(key, "is too short for its header"))?;
+    let (header, body) = record
+        .split_first_chunk::<HEADER>()
+        .ok_or_else(|| CorruptRecord::new(key, "is too short to contain a header"))?;
     let [version, kind, crc @ ..] = *header;
     if version != VERSION {
-        return Err(CorruptRecord::new(key, &format!("has version {version}, this build reads {VERSION}")));
+        return Err(CorruptRecord::new(
+            key,
+            &format!("has format version {version}, but this release supports version {VERSION}"),
+        ));
     }
     if u32::from_le_bytes(crc) != checksum(key, kind, body) {
         return Err(CorruptRecord::new(key, "does not match its checksum"));
@@ -257,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_and_votes_read_back_as_they_were_written() {
+    fn entries_and_votes_round_trip() {
         let nodes = BTreeMap::from([(3, Node { addr: "a:1".into(), store_uuid: [7; 16] }), (4, Node::default())]);
         let members = Membership::new(vec![BTreeSet::from([3]), BTreeSet::from([3, 4])], nodes).unwrap();
         for payload in [

@@ -1,4 +1,4 @@
-//! Groups of several, over real sockets.
+//! Tests of multi-node clusters over real sockets.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -64,8 +64,9 @@ async fn same(groups: &[&Group<Tape>]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_agree_and_go_on_when_the_leader_ends() {
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<3>());
+async fn three_nodes_agree_and_continue_when_the_leader_stops() {
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = free_addresses::<3>();
     let mut groups = Vec::new();
     for id in [3, 2, 1] {
         groups.push(start(settings(dir.path(), id, &addresses, &[1, 2, 3])).await);
@@ -82,7 +83,7 @@ async fn three_nodes_agree_and_go_on_when_the_leader_ends() {
     for item in 0..100u8 {
         second.propose(vec![100, item]).await.unwrap();
     }
-    // Entries it lacks are purged by now, so it gets a snapshot.
+    // The entries that the node is missing have been purged by now, so it receives a snapshot.
     let back = start(settings(dir.path(), gone, &addresses, &[1, 2, 3])).await;
     same(&[&back, &groups[0], &groups[1]]).await;
     for group in groups.iter().chain([&back]) {
@@ -92,14 +93,15 @@ async fn three_nodes_agree_and_go_on_when_the_leader_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_joins_is_promoted_leads_and_leaves() {
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<2>());
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = free_addresses::<2>();
     let one = start(settings(dir.path(), 1, &addresses, &[1])).await;
     one.propose(b"before".to_vec()).await.unwrap();
     let two = start(settings(dir.path(), 2, &addresses, &[])).await;
     one.add(2, addresses[1].to_string()).await.unwrap();
     same(&[&one, &two]).await;
     one.promote(2).await.unwrap();
-    // A change is carried to whoever leads.
+    // A follower forwards the change to the leader.
     tokio::time::timeout(SOON, two.leadership().wait_for(|now| now.leader == Some(1))).await.unwrap().unwrap();
     two.transfer_leader(2).await.unwrap();
     let roles: Vec<_> = two.members().into_iter().map(|member| (member.id, member.role)).collect();
@@ -113,10 +115,12 @@ async fn a_member_joins_is_promoted_leads_and_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_disk_under_a_known_id_is_refused() {
-    // The first of the first members would make a new group; the others wait to be called.
+async fn an_empty_disk_under_a_known_id_is_rejected() {
+    // Cover both cases: the initial member with the lowest ID would bootstrap a new cluster, while the others wait to
+    // be contacted.
     for lost in [1, 2] {
-        let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<3>());
+        let dir = tempfile::tempdir().unwrap();
+        let addresses = free_addresses::<3>();
         let mut groups = Vec::new();
         for id in 1..=3 {
             groups.push(start(settings(dir.path(), id, &addresses, &[1, 2, 3])).await);
@@ -128,7 +132,7 @@ async fn an_empty_disk_under_a_known_id_is_refused() {
         let empty = start(settings(dir.path(), lost, &addresses, &[1, 2, 3])).await;
         let mut fatal = empty.fatal();
         let why = tokio::time::timeout(SOON, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
-        assert!(why.contains("lost its data: remove it, add a new id"), "{why}");
+        assert!(why.contains("lost its data") && why.contains("add it again with a new ID"), "{why}");
         leader(&groups).await;
         for group in groups.iter().chain([&empty]) {
             group.shutdown().await;

@@ -1,4 +1,4 @@
-//! What stands on disk: reopening, lost and mixed-up data, and disks that fail.
+//! Tests of the data on disk: reopening, lost or swapped data, and disk failures.
 
 use std::fs;
 use std::path::Path;
@@ -54,7 +54,7 @@ async fn reopening_keeps_entries_and_vote_and_purge_watermark() {
 }
 
 #[tokio::test]
-async fn an_emptied_log_goes_on_after_its_watermark() {
+async fn an_emptied_log_continues_after_its_watermark() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     append(&store, (0..10).map(|index| entry(1, index, vec![]))).await.unwrap();
@@ -66,7 +66,7 @@ async fn an_emptied_log_goes_on_after_its_watermark() {
 }
 
 #[tokio::test]
-async fn a_read_for_replication_keeps_to_its_budget_but_brings_one_entry_at_least() {
+async fn a_replication_read_respects_its_budget_but_returns_at_least_one_entry() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     append(&store, (1..=9).map(|index| entry(1, index, vec![0; 1000]))).await.unwrap();
@@ -76,17 +76,17 @@ async fn a_read_for_replication_keeps_to_its_budget_but_brings_one_entry_at_leas
 }
 
 #[tokio::test]
-async fn an_entry_that_is_too_long_ends_the_stores_life_with_a_clear_error() {
+async fn an_oversized_entry_stops_the_store_with_a_clear_error() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     append(&store, [entry(1, 1, vec![0; MAX_PAYLOAD_BYTES])]).await.unwrap();
     let error = append(&store, [entry(1, 2, vec![0; MAX_PAYLOAD_BYTES + 1])]).await.unwrap_err().to_string();
-    assert!(error.contains("entry 2 has") && error.contains("the limit is 65536"), "{error}");
+    assert!(error.contains("entry 2 is 65551 bytes") && error.contains("the limit of 65536"), "{error}");
     assert_eq!(append(&store, [entry(1, 3, vec![])]).await.unwrap_err().to_string(), error);
 }
 
 #[tokio::test]
-async fn what_a_crash_during_open_left_does_not_brick_the_store() {
+async fn leftovers_from_a_crash_during_open_do_not_brick_the_store() {
     let dir = tempfile::tempdir().unwrap();
     append(&open(dir.path()), [entry(1, 1, vec![5])]).await.unwrap();
     fs::write(dir.path().join("snap.00000000DEADBEEF.generating"), b"half a snapshot").unwrap();
@@ -96,16 +96,16 @@ async fn what_a_crash_during_open_left_does_not_brick_the_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failing_disk_ends_the_nodes_part_and_acknowledges_nothing() {
+async fn a_failing_disk_stops_the_node_and_acknowledges_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let group = super::start(quick(dir.path())).await.unwrap();
     group.propose(b"kept".to_vec()).await.unwrap();
     group.fault().syncs_fail.store(true, Ordering::Relaxed);
     assert_eq!(group.propose(b"lost".to_vec()).await, Err(ProposeError::Indeterminate));
     let message = group.fatal().wait_for(Option::is_some).await.unwrap().clone().unwrap();
-    assert!(message.contains("the disk is gone"), "{message}");
+    assert!(message.contains("simulated disk failure"), "{message}");
     group.leadership().wait_for(|now| !now.is_leader).await.unwrap();
-    // A disk that recovers does not help: what the failed sync dropped is not known.
+    // The node stays stopped even if the disk recovers, because it is unknown what the failed sync lost.
     group.fault().syncs_fail.store(false, Ordering::Relaxed);
     assert_eq!(group.propose(b"more".to_vec()).await, Err(ProposeError::Stopped(message)));
     group.shutdown().await;
@@ -118,8 +118,9 @@ async fn refusal(dir: &Path, node: u64) -> StartError {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_and_mixed_up_data_is_refused_with_one_sentence() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+async fn lost_or_swapped_data_is_rejected_with_one_message() {
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     for path in [dir.path(), other.path()] {
         let group = super::start(quick(path)).await.unwrap();
         group.propose(b"mine".to_vec()).await.unwrap();
@@ -130,35 +131,35 @@ async fn lost_and_mixed_up_data_is_refused_with_one_sentence() {
 
     fs::rename(dir.path().join("identity"), dir.path().join("aside")).unwrap();
     let nobody = refusal(dir.path(), 1).await.to_string();
-    assert!(nobody.contains("it is missing beside a log that is in use"), "{nobody}");
+    assert!(nobody.contains("the identity file is missing, but the directory contains a Raft log"), "{nobody}");
 
     fs::copy(other.path().join("identity"), dir.path().join("identity")).unwrap();
     let mixed = refusal(dir.path(), 1).await.to_string();
-    assert!(mixed.contains("another store than the one beside it"), "{mixed}");
+    assert!(mixed.contains("does not match the Raft log in the same directory"), "{mixed}");
 
     fs::rename(dir.path().join("aside"), dir.path().join("identity")).unwrap();
     fs::remove_dir_all(dir.path().join("raft")).unwrap();
     let lost = refusal(dir.path(), 1).await;
-    assert_eq!(lost.to_string(), "node 1 lost its data: remove it, add a new id");
+    assert_eq!(lost.to_string(), "node 1 lost its data; remove it from the cluster and add it again with a new ID");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_cannot_be_used_is_refused_with_one_sentence() {
+async fn an_unusable_directory_is_rejected_with_one_message() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("file"), b"").unwrap();
     let no_directory = refusal(&dir.path().join("file"), 1).await;
     assert!(matches!(no_directory, StartError::Io { .. }), "{no_directory}");
     for (kind, expected) in [
-        (std::io::ErrorKind::StorageFull, "the disk that holds /d is full"),
-        (std::io::ErrorKind::ReadOnlyFilesystem, "/d cannot be written: read-only filesystem or storage medium"),
-        (std::io::ErrorKind::PermissionDenied, "/d cannot be written: permission denied"),
+        (std::io::ErrorKind::StorageFull, "the disk that contains /d is full"),
+        (std::io::ErrorKind::ReadOnlyFilesystem, "failed to write /d: read-only filesystem or storage medium"),
+        (std::io::ErrorKind::PermissionDenied, "failed to write /d: permission denied"),
     ] {
         assert_eq!(StartError::io(Path::new("/d"), kind.into()).to_string(), expected);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_only_snapshot_is_refused_once_the_log_was_purged() {
+async fn a_damaged_only_snapshot_is_rejected_once_the_log_was_purged() {
     let dir = tempfile::tempdir().unwrap();
     let mut settings = quick(dir.path());
     (settings.snapshot_every, settings.keep_entries) = (1_000, 0);
@@ -175,14 +176,18 @@ async fn a_damaged_only_snapshot_is_refused_once_the_log_was_purged() {
     let length = fs::metadata(&snapshot).unwrap().len();
     fs::OpenOptions::new().write(true).open(&snapshot).unwrap().set_len(length - 1).unwrap();
     let error = refusal(dir.path(), 1).await.to_string();
-    assert!(error.contains("no snapshot up to there can be read") && error.contains(".snap has"), "{error}");
+    assert!(
+        error.contains("no readable snapshot covers the earlier entries") && error.contains(".snap has"),
+        "{error}"
+    );
 }
 
-/// sled takes a log with a flipped bit for a torn one and leaves its end out.
+/// sled treats a bit flip in its log as a torn write, and discards the end of the log.
 #[tokio::test]
-async fn a_log_without_what_was_acknowledged_is_damaged() {
+async fn a_log_missing_acknowledged_entries_is_corrupt() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, earlier) = (dir.path().join("store"), dir.path().join("earlier"));
+    let store = dir.path().join("store");
+    let earlier = dir.path().join("earlier");
     append(&open(&store), (0..10).map(|index| entry(1, index, vec![1]))).await.unwrap();
     copy(&store, &earlier);
     {
@@ -191,10 +196,10 @@ async fn a_log_without_what_was_acknowledged_is_damaged() {
         store.truncate_after(Some(14)).await.unwrap();
     }
     assert_eq!(open(&store).ends().unwrap().1, Some(log_id(1, 14)), "a log that was cut on purpose is whole");
-    // The same name, the same mark, and a log that ends earlier.
+    // Combine the current mark with an earlier, shorter copy of the same store.
     fs::copy(store.join("acknowledged"), earlier.join("acknowledged")).unwrap();
     let refused = Store::open(&earlier, Fault::new(), Arc::new(FsyncStats::default())).unwrap_err().to_string();
-    assert!(refused.contains("entries up to 10, and up to 15 were acknowledged"), "{refused}");
+    assert!(refused.contains("ends at entry 10, but entries up to 15 were acknowledged"), "{refused}");
 }
 
 fn copy(from: &Path, to: &Path) {

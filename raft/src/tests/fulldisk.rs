@@ -1,7 +1,8 @@
-//! A disk that runs full under a running group: the node's part ends with a message, and nothing acknowledged is lost.
+//! Tests that a node leaves the cluster with an error message when its disk fills up, and loses no acknowledged
+//! entries.
 //!
-//! The full disk is a limit on the size of files, set by the shell that starts the child. What the store sees is the
-//! same as on a full disk: a write that fails half way.
+//! The full disk is simulated with a file size limit, which is set by the shell that starts the child process. The
+//! store sees the same symptom as on a full disk: a write that fails partway.
 
 use std::env;
 use std::fs;
@@ -12,7 +13,8 @@ use super::quick;
 use crate::group::ProposeError;
 
 const CHILD_DIR: &str = "RAFT_FULL_DISK_DIR";
-/// Units: blocks of 512 or 1024 bytes, depending on the shell; sled's first segment of 8 MiB fits, not much more does.
+/// The file size limit, in blocks of 512 or 1024 bytes depending on the shell. It fits sled's first 8 MiB segment, but
+/// not much more.
 const LIMIT_BLOCKS: &str = "18000";
 
 #[tokio::main]
@@ -30,7 +32,7 @@ async fn fill(dir: &Path) {
     assert_eq!(error, ProposeError::Indeterminate);
     let message = group.fatal().wait_for(Option::is_some).await.unwrap().clone().unwrap();
     fs::write(dir.join("seen"), format!("{acknowledged} {message}")).unwrap();
-    // Without the tidy end that a shutdown would make: the disk is still full.
+    // Exit without a clean shutdown, because the disk is still full.
     std::process::exit(0);
 }
 

@@ -1,7 +1,12 @@
-//! Logs that groups once wrote, in `tests/golden`: what they make of a ledger must stay what it was.
+//! Replays the recorded cluster logs in `tests/golden`, which must always produce the same ledger.
 //!
-//! A line is `entry INDEX TERM HEX` as it stood in the log, `digest HEX` of the ledger after the lines before, or `holds ..`, what it
-//! held in words. `RECORD=DATA_DIR NAME=name` writes the log of a node that does not run as another file.
+//! Each line has one of these formats:
+//!
+//! - `entry INDEX TERM HEX`: an entry as it was stored in the log.
+//! - `digest HEX`: the digest of the ledger after the preceding lines.
+//! - `holds ..`: a readable summary of the ledger's contents.
+//!
+//! Set `RECORD=DATA_DIR NAME=name` to record the log of a stopped node as a new file.
 
 use std::fmt::Write;
 use std::fs;
@@ -10,22 +15,22 @@ use std::path::{Path, PathBuf};
 use openraft::EntryPayload;
 
 use crate::fault::Fault;
-use crate::machine::Machine;
 use crate::replica::Replica;
+use crate::state_machine::Machine;
 use crate::store::Store;
 
 const INSTRUCTION: &str = "
 This build makes another ledger of a log that was written before. Nodes of both builds in one group would take each other for damaged.
 - `holds` differs: `apply` decides otherwise than it did. An old entry must go on to mean what it meant: let the new way begin
   with a level that the operator finalizes (docs/decisions/0014).
-- only `digest` differs: rows have another form. Mark what is new in them as ledger/src/state/form.rs says.
+- only `digest` differs: rows have another form. Mark what is new in them as crates/core/ledger/src/state/form.rs says.
 Never edit an entry.";
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden")
 }
 
-/// Replays the entries of a file, and gives the file with the digests of this build.
+/// Replays the entries in a golden file, and returns the file's text with the digests and summaries from this build.
 fn replayed(text: &str) -> String {
     let mut ledger = Replica::new();
     let mut written = String::new();
@@ -45,7 +50,7 @@ fn replayed(text: &str) -> String {
     written
 }
 
-/// What is at hand, out and used, in numbers that have no form.
+/// Summarizes the available, outstanding and used capacity, in numbers that do not depend on the storage format.
 fn held(ledger: &Replica) -> String {
     let state = ledger.state();
     let mut held = String::new();
@@ -54,7 +59,8 @@ fn held(ledger: &Replica) -> String {
             bucket
                 .map_or("none".to_owned(), |bucket| format!("{}+{}-{}", bucket.level, bucket.outstanding, bucket.debt))
         };
-        let (tokens, requests) = (bucket(pool.tokens), bucket(pool.requests));
+        let tokens = bucket(pool.tokens);
+        let requests = bucket(pool.requests);
         write!(held, "{}: tokens {tokens} requests {requests} permits {}; ", pool.name, pool.permits_out).unwrap();
     }
     let quotas = state.quota_totals();
@@ -65,14 +71,15 @@ fn held(ledger: &Replica) -> String {
     held
 }
 
-/// Writes the log of a node's data directory: a digest every so many entries, and at its end.
+/// Converts the log in a node's data directory into a golden file, with a digest at regular intervals and at the end.
 fn record(data_dir: &Path) -> String {
     let store = Store::open(&data_dir.join("raft"), Fault::new(), Default::default()).unwrap();
     let mut text =
         "# Written once by a group of nodes. Entries are never edited; see raft/src/tests/golden.rs.\n".to_owned();
     for entry in store.entries(0..u64::MAX, usize::MAX).unwrap() {
         let EntryPayload::Normal(payload) = entry.payload else { continue };
-        let (index, term) = (entry.log_id.index, entry.log_id.leader_id.term);
+        let index = entry.log_id.index;
+        let term = entry.log_id.leader_id.term;
         writeln!(text, "entry {index} {term} {}", hex::encode(&payload.0)).unwrap();
         if index.is_multiple_of(50) {
             text.push_str("digest\n");
@@ -82,7 +89,7 @@ fn record(data_dir: &Path) -> String {
 }
 
 #[test]
-fn a_log_that_was_written_once_still_gives_its_digests() {
+fn a_recorded_log_still_produces_its_digests() {
     if let (Some(dir), Ok(name)) = (std::env::var_os("RECORD"), std::env::var("NAME")) {
         fs::write(folder().join(name).with_extension("txt"), record(Path::new(&dir))).unwrap();
     }

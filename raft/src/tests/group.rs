@@ -1,4 +1,4 @@
-//! A group of one, from its first start to its end.
+//! Tests of a single-node cluster, from its first start to its shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ fn payloads(group: &Group<Tape>) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proposal_comes_back_with_its_place_and_its_result() {
+async fn a_proposal_returns_its_log_position_and_result() {
     let dir = tempfile::tempdir().unwrap();
     let group = start(quick(dir.path())).await;
     let leadership = *group.leadership().borrow();
@@ -34,7 +34,7 @@ async fn a_proposal_comes_back_with_its_place_and_its_result() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_hook_hears_of_every_sync() {
+async fn the_hook_is_called_on_every_sync() {
     let dir = tempfile::tempdir().unwrap();
     let heard = Arc::new(AtomicU64::new(0));
     let ear = heard.clone();
@@ -49,9 +49,11 @@ async fn the_hook_hears_of_every_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_finds_what_was_acknowledged_and_who_it_was() {
+async fn a_restart_restores_acknowledged_entries_and_the_node_identity() {
     let dir = tempfile::tempdir().unwrap();
-    let (mut expected, mut identity, mut newest) = (Vec::new(), None, (0, 0));
+    let mut expected = Vec::new();
+    let mut identity = None;
+    let mut newest = (0, 0);
     for life in 0..3u8 {
         let group = start(quick(dir.path())).await;
         assert_eq!(payloads(&group), expected);
@@ -67,7 +69,7 @@ async fn a_restart_finds_what_was_acknowledged_and_who_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_and_purge_and_restart_give_the_machine_back() {
+async fn the_state_machine_survives_snapshot_purge_and_restart() {
     let dir = tempfile::tempdir().unwrap();
     let config = Settings { keep_entries: 5, snapshot_every: 50, ..quick(dir.path()) };
     let mut expected = Vec::new();
@@ -96,14 +98,15 @@ async fn snapshot_and_purge_and_restart_give_the_machine_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_of_64_kib_is_kept_and_a_longer_one_is_refused() {
+async fn an_entry_of_64_kib_is_kept_and_a_longer_one_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let group = start(quick(dir.path())).await;
     for item in 0..40u8 {
         group.propose(vec![item; MAX_PAYLOAD_BYTES]).await.unwrap();
     }
     let refused = group.propose(vec![0; MAX_PAYLOAD_BYTES + 1]).await;
-    let (bytes, limit) = (MAX_PAYLOAD_BYTES + 1, MAX_PAYLOAD_BYTES);
+    let bytes = MAX_PAYLOAD_BYTES + 1;
+    let limit = MAX_PAYLOAD_BYTES;
     assert_eq!(refused, Err(ProposeError::TooLarge { bytes, limit }));
     group.propose(b"goes on".to_vec()).await.unwrap();
     group.shutdown().await;
@@ -114,7 +117,7 @@ async fn an_entry_of_64_kib_is_kept_and_a_longer_one_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_that_stops_ends_the_nodes_part_and_says_why() {
+async fn a_halted_state_machine_stops_the_node_and_reports_why() {
     for (word, reason) in [("stop", "an unknown event"), ("panic", "a broken invariant")] {
         let dir = tempfile::tempdir().unwrap();
         let group = start(quick(dir.path())).await;
@@ -125,14 +128,14 @@ async fn a_machine_that_stops_ends_the_nodes_part_and_says_why() {
         assert_eq!(group.propose(b"more".to_vec()).await, Err(ProposeError::Stopped(message)));
         group.leadership().wait_for(|now| !now.is_leader).await.unwrap();
         group.shutdown().await;
-        // The entry is in the log for good, so another start ends at the same place.
+        // The entry is permanently in the log, so a restart fails at the same entry.
         let again = super::start(quick(dir.path())).await;
         assert!(matches!(&again, Err(StartError::Consensus(message)) if message.contains(reason)), "{again:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_proposals_at_once_share_their_syncs() {
+async fn concurrent_proposals_share_their_syncs() {
     let dir = tempfile::tempdir().unwrap();
     let group = start(quick(dir.path())).await;
     let before = group.metrics();
@@ -156,7 +159,7 @@ async fn many_proposals_at_once_share_their_syncs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shutdown_is_no_fault_and_frees_the_directory() {
+async fn a_shutdown_is_not_a_fault_and_releases_the_directory() {
     let dir = tempfile::tempdir().unwrap();
     let group = start(quick(dir.path())).await;
     let taken = Group::start(quick(dir.path()), Tape::default()).await;
@@ -165,17 +168,18 @@ async fn a_shutdown_is_no_fault_and_frees_the_directory() {
     let fatal = group.fatal();
     group.shutdown().await;
     assert_eq!(*fatal.borrow(), None);
-    assert_eq!(group.propose(vec![1]).await, Err(ProposeError::Stopped("it was shut down".to_owned())));
+    assert_eq!(group.propose(vec![1]).await, Err(ProposeError::Stopped("the node was shut down".to_owned())));
     start(quick(dir.path())).await.shutdown().await;
 }
 
-/// A leader whose follower had lost entries panicked, and its process lived on outside the Raft group.
+/// If Raft panics, e.g. on a leader whose follower has lost entries, the process must not keep running outside the
+/// cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_of_consensus_ends_the_node() {
+async fn a_consensus_panic_stops_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let group = start(quick(dir.path())).await;
     group.break_off().await;
     let mut fatal = group.fatal();
     let reason = tokio::time::timeout(Duration::from_secs(20), fatal.wait_for(Option::is_some)).await.unwrap().unwrap();
-    assert_eq!(reason.as_deref(), Some("consensus broke off"));
+    assert_eq!(reason.as_deref(), Some("Raft stopped unexpectedly"));
 }

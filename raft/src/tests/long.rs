@@ -1,4 +1,4 @@
-//! Plans that are longer than an entry of the log may be.
+//! Tests of plans that exceed the maximum size of a log entry.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::leader::Leader;
 
 const SOON: Duration = Duration::from_secs(20);
 
-/// Pools whose operations make up about a megabyte.
+/// Returns operations that create pools and total about one megabyte.
 fn pools(node: u64) -> Vec<Op> {
     let name = |number: usize| format!("{node}-{number}-{}", "n".repeat(200));
     let set = |number| Op::SetPool { name: name(number).into(), limits: PoolLimits::default(), request_us_max: 1 };
@@ -25,7 +25,7 @@ async fn propose(leader: &Leader, ops: Vec<Op>) -> Vec<Outcome> {
         loop {
             match leader.propose(ops.clone()).await {
                 Ok(outcomes) => return outcomes,
-                // Nobody leads yet.
+                // There is no leader yet.
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         }
@@ -33,10 +33,11 @@ async fn propose(leader: &Leader, ops: Vec<Op>) -> Vec<Outcome> {
     tokio::time::timeout(SOON, proposed).await.unwrap()
 }
 
-/// A node whose configuration had 680 models of long names did not start.
+/// A large configuration, such as 680 models with long names, must not prevent a node from starting.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_megabyte_of_operations_is_done_from_any_node() {
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<2>());
+async fn a_megabyte_of_operations_is_applied_from_any_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = free_addresses::<2>();
     let mut nodes = Vec::new();
     for id in [1, 2] {
         nodes.push(start_with(settings(dir.path(), id, &addresses, &[1, 2]), ledger::LEVEL, Box::new(|_| {})).await);
@@ -52,10 +53,11 @@ async fn a_megabyte_of_operations_is_done_from_any_node() {
     }
 }
 
-/// Of a message that makes several entries the node hears when all of it is done.
+/// If a contact spans several entries, the node receives the reply after all of them are applied.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_of_any_length_is_heard() {
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<1>());
+async fn a_report_of_any_length_is_applied() {
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = free_addresses::<1>();
     let heard: Arc<Mutex<Vec<Reply>>> = Arc::default();
     let ear = heard.clone();
     let on_reply = Box::new(move |reply| ear.lock().unwrap().push(reply));

@@ -1,5 +1,4 @@
-//! Callers at the listener for peers who are no members, or say what no member says: refused, logged once, and nothing is
-//! changed by them.
+//! Tests that the peer listener rejects non-members and invalid requests, logs each reason once, and changes no state.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use crate::group::Group;
 
 const SOON: Duration = Duration::from_secs(20);
 
-/// A group of one, with a listener, and a node of another cluster.
+/// A single-node cluster with a peer listener, and a node from another cluster.
 struct Scene {
     one: Group<Tape>,
     stranger: Group<Tape>,
@@ -28,12 +27,14 @@ struct Scene {
 
 impl Scene {
     async fn new() -> Self {
-        let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<2>());
+        let dir = tempfile::tempdir().unwrap();
+        let addresses = free_addresses::<2>();
         let one = start(settings(dir.path(), 1, &addresses, &[1])).await;
         let stranger = start(settings(dir.path(), 2, &addresses, &[2])).await;
         one.propose(b"before".to_vec()).await.unwrap();
         let metrics = one.metrics();
-        let (address, before) = (addresses[0].to_string(), (metrics.term, metrics.last_log));
+        let address = addresses[0].to_string();
+        let before = (metrics.term, metrics.last_log);
         Self { one, stranger, address, before, _dir: dir }
     }
 
@@ -41,7 +42,7 @@ impl Scene {
         self.stranger.dial().now(1, &self.address).await.unwrap()
     }
 
-    /// A call as the stranger signs it, with one field set to something else.
+    /// Builds a request with the stranger's credentials, with one metadata field overridden.
     fn signed<T>(&self, message: T, field: &'static str, value: &str) -> Request<T> {
         let mut request = self.stranger.dial().pass.sign(Request::new(message), 1, None);
         if !field.is_empty() {
@@ -50,7 +51,7 @@ impl Scene {
         request
     }
 
-    /// The stranger with the cluster's id, as a member has it.
+    /// Returns the first node's cluster ID in hexadecimal, which lets the stranger's requests pass as a member's.
     fn ours(&self) -> String {
         hex::encode(self.one.identity().cluster_id)
     }
@@ -60,7 +61,8 @@ impl Scene {
         members.status(self.signed(peer::StatusRequest::default(), field, value)).await.unwrap_err()
     }
 
-    /// Waits until a reason was noted, and says how often it is there: the log has a line for each.
+    /// Waits until a rejection reason that contains `part` is logged, and returns the number of matching reasons. Each
+    /// reason is one log line.
     async fn noted(&self, part: &str) -> usize {
         let of_it = || self.one.dial().pass.noted().iter().filter(|why| why.contains(part)).count();
         let there = async {
@@ -88,13 +90,13 @@ async fn noise_at_the_listener_is_logged_once_and_changes_nothing() {
     let scene = Scene::new().await;
     for _ in 0..3 {
         let mut huge = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00".to_vec();
-        // The head of a frame of 16 MiB: no node sends, or takes, frames above 16 KiB.
+        // This is the header of a 16 MiB frame. Nodes neither send nor accept frames larger than 16 KiB.
         huge.extend_from_slice(b"\xff\xff\xff\x00\x00\x00\x00\x00\x01");
         huge.extend_from_slice(&[0; 4096]);
         for noise in [&[0xff; 4096][..], b"GET / HTTP/1.1\r\nhost: node\r\nx: yyyyyyyyyyyyyyyy\r\n\r\n", &huge] {
             let mut socket = TcpStream::connect(&scene.address).await.unwrap();
             let _ = socket.write_all(noise).await;
-            // It is refused by closing the connection.
+            // The server rejects the client by closing the connection.
             let _ = tokio::io::AsyncReadExt::read_to_end(&mut socket, &mut Vec::new()).await;
         }
     }
@@ -105,15 +107,15 @@ async fn noise_at_the_listener_is_logged_once_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_shows_something_else_than_a_member_does_is_refused() {
+async fn a_request_without_a_members_credentials_is_rejected() {
     let scene = Scene::new().await;
     let ours = scene.ours();
     for _ in 0..3 {
         for (field, value, why) in [
-            ("", "", "the caller to cluster"),
-            ("tokligence-version", "2", "the peer speaks version 2, this node speaks version 1"),
+            ("", "", "the peer belongs to cluster"),
+            ("tokligence-version", "2", "the peer uses protocol version 2, but this node uses version 1"),
             ("tokligence-to", "7", "this is node 1, not node 7"),
-            ("tokligence-from", "x", "the caller's id is not a number"),
+            ("tokligence-from", "x", "the peer's node ID is not a number"),
             ("tokligence-to-store", "00", "node 1 lost its data"),
         ] {
             let refused = scene.ask(field, value).await;
@@ -122,16 +124,16 @@ async fn a_call_that_shows_something_else_than_a_member_does_is_refused() {
         }
         let unsigned =
             MembersClient::new(scene.channel().await).status(peer::StatusRequest::default()).await.unwrap_err();
-        assert!(unsigned.message().contains("does not show"), "{unsigned}");
+        assert!(unsigned.message().contains("the request is missing"), "{unsigned}");
     }
-    assert_eq!(scene.noted("does not show").await, 1);
-    // Whoever is refused knows why, until it is answered.
+    assert_eq!(scene.noted("the request is missing").await, 1);
+    // The rejected node remembers the reason until it receives a successful response.
     let dial = scene.stranger.dial();
     dial.heed_answer(1, Err::<(), Status>(scene.ask("tokligence-version", "2").await));
-    assert_eq!(dial.refusal(1).unwrap(), "the peer speaks version 2, this node speaks version 1");
+    assert_eq!(dial.refusal(1).unwrap(), "the peer uses protocol version 2, but this node uses version 1");
     dial.heed_answer(1, Ok(()));
     assert_eq!(dial.refusal(1), None);
-    // The same call with the right name of the cluster is answered.
+    // The same request succeeds with the correct cluster ID.
     let mut members = MembersClient::new(scene.channel().await);
     let status =
         members.status(scene.signed(peer::StatusRequest::default(), "tokligence-cluster", &ours)).await.unwrap();
@@ -161,7 +163,7 @@ async fn an_old_term_a_huge_message_and_an_unknown_method_change_nothing() {
         let senseless = peer::Proposal { entry: vec![0xff; 100] };
         ledger.propose(scene.signed(senseless, "tokligence-cluster", &ours)).await.unwrap_err();
     }
-    assert_eq!(scene.noted("node 2 leads in term 0, which is over").await, 1);
+    assert_eq!(scene.noted("node 2 claims to be the leader for the outdated term 0").await, 1);
     assert_eq!(scene.noted("message length too large").await, 1);
     scene.end().await;
 }

@@ -1,4 +1,4 @@
-//! The past by replay: what every member had at an index, from whichever snapshot is kept.
+//! Tests that replaying the log from any retained snapshot reconstructs the state that every member had at an index.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use ledger::state::State;
 
 use super::cluster::{free_addresses, settings};
 use crate::group::{Group, Settings};
+use crate::history::{PastUnavailable, What};
 use crate::leader::Leader;
-use crate::past::{PastUnavailable, What};
 use crate::replica::Replica;
 
 const SOON: Duration = Duration::from_secs(20);
@@ -27,7 +27,7 @@ async fn three(dir: &std::path::Path, keep_entries: u64) -> Vec<Leader> {
     nodes
 }
 
-/// Proposes by the first node until that has applied so many entries.
+/// Proposes entries through the first node until that node has applied the log up to `index`.
 async fn grow(nodes: &[Leader], index: u64) {
     let grown = async {
         for number in 0.. {
@@ -52,7 +52,7 @@ async fn shut_down(nodes: Vec<Leader>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replay_gives_the_digest_that_every_node_had_from_each_snapshot_that_is_kept() {
+async fn a_replay_from_any_retained_snapshot_gives_every_nodes_digest() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = three(dir.path(), 80).await;
     grow(&nodes, 330).await;
@@ -68,7 +68,7 @@ async fn a_replay_gives_the_digest_that_every_node_had_from_each_snapshot_that_i
                         compared += 1;
                     }
                     Err(PastUnavailable::Purged { lowest, .. }) => assert!(index < lowest),
-                    // One node may be a moment behind another.
+                    // One node can lag slightly behind another.
                     Err(PastUnavailable::ToCome { applied, .. }) => assert!(index > applied),
                     Err(error) => panic!("{error}"),
                 }
@@ -80,16 +80,17 @@ async fn a_replay_gives_the_digest_that_every_node_had_from_each_snapshot_that_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_log_no_longer_reaches_is_refused_with_the_lowest_index_that_can_be_had() {
+async fn a_purged_index_is_rejected_with_the_lowest_available_index() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = three(dir.path(), 10).await;
     grow(&nodes, 20).await;
-    // From the first entry on, while nothing is purged.
+    // While nothing is purged, the replay starts from the first entry.
     let first = nodes[0].group().at(15).await.unwrap();
     assert_eq!((first.snapshot, first.state().at().index), (None, 15));
     grow(&nodes, 200).await;
     let group = nodes[0].group();
-    // The log may still be being cut behind the last snapshot, so that what was the lowest a moment ago is gone, too.
+    // The purge after the last snapshot might still be running, so the lowest index that was just reported can be gone
+    // too.
     let lowest = loop {
         let Err(PastUnavailable::Purged { asked: 15, lowest }) = group.at(15).await else {
             panic!("entry 15 is purged")
@@ -104,7 +105,7 @@ async fn what_the_log_no_longer_reaches_is_refused_with_the_lowest_index_that_ca
     assert!(matches!(group.at(lowest - 1).await, Err(PastUnavailable::Purged { .. })));
     assert!(matches!(group.at(9_999).await, Err(PastUnavailable::ToCome { .. })));
 
-    // Events reach back as far as the log itself.
+    // Events are available as far back as the log itself.
     let (lowest, events) = loop {
         let Err(PastUnavailable::Purged { lowest, .. }) = group.events(1, 10, SOON).await else {
             panic!("entry 1 is purged")
@@ -126,7 +127,7 @@ async fn what_the_log_no_longer_reaches_is_refused_with_the_lowest_index_that_ca
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drained_leader_has_another_lead() {
+async fn a_drained_leader_transfers_leadership() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = three(dir.path(), 100).await;
     grow(&nodes, 10).await;

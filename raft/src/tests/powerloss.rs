@@ -1,8 +1,11 @@
-//! Power loss and `kill -9`: what was acknowledged is still there.
+//! Tests that acknowledged writes survive a power loss or `kill -9`.
 //!
-//! A child process (this test binary again) works on a store under a recording file layer, `tests/powerloss/shim.c`, and
-//! is killed. From the record come directories as a power loss at many moments may have left them; each must open and
-//! hold what had been promised by then. The same with `sync_data` left out must lose something, or the test is blind.
+//! A child process, which is this test binary again, writes to a store until it is killed. A shim
+//! (`tests/powerloss/shim.c`) traces its file operations. The trace is used to build the directories that a power loss
+//! could have left at various points. Each directory must open and contain everything that was acknowledged by that
+//! point.
+//!
+//! The same test must lose data when `sync_data` is skipped, which proves that it can detect a loss.
 
 use std::env;
 use std::fs;
@@ -11,26 +14,26 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use super::platter::{Dice, Platter, Record, read_records};
+use super::simulated_disk::{Dice, Platter, Record, read_records};
 use super::workload::{GroupLoad, Load, NOTES, StoreLoad};
-use crate::faults;
+use crate::injected_bugs;
 use base::clock;
 
-/// Set for a child: the directory it works on, and its seed.
+/// The environment variable that gives a child process its data directory. `CHILD_SEED` gives it its seed.
 const CHILD_DIR: &str = "RAFT_CHILD_DIR";
 const CHILD_SEED: &str = "RAFT_CHILD_SEED";
-/// Lives of the process on one disk, and power losses tried in each.
+/// The number of process runs on one disk. `LOSSES` power losses are simulated for each run.
 const LIVES: u64 = 3;
 const LOSSES: u64 = 4;
 
-/// In a child: works until killed. In the parent: goes on.
+/// Runs the workload until the process is killed if this is a child process. Returns immediately in the parent.
 fn be_a_child<L: Load>() {
     if let (Ok(dir), Ok(seed)) = (env::var(CHILD_DIR), env::var(CHILD_SEED)) {
         L::run(Path::new(&dir), seed.parse().unwrap());
     }
 }
 
-/// This test binary again, running one test, which becomes the child.
+/// Builds the command that runs one test of this test binary as the child process.
 fn child(test: &str, dir: &Path, seed: u64) -> Command {
     let mut command = Command::new(env::current_exe().unwrap());
     command.args(["--exact", test, "--nocapture", "--test-threads=1"]);
@@ -39,8 +42,10 @@ fn child(test: &str, dir: &Path, seed: u64) -> Command {
     command
 }
 
-/// Lets a child live for a while, then kills it; it must not have ended by itself. Most lives are counted from the
-/// first note, however slow the machine is; every fourth from the beginning, so that some end during open.
+/// Lets a child process run for a random time and then kills it. The child must not have exited on its own.
+///
+/// The time is usually measured from the child's first note, so that it makes progress even on a slow machine. In one
+/// of four runs, it is measured from the start, so that some children are killed while opening the store.
 fn kill_some_time(mut child: Child, dir: &Path, dice: &mut Dice) {
     let notes = dir.join(NOTES);
     let patience = clock::boot() + Duration::from_secs(10);
@@ -56,14 +61,15 @@ fn kill_some_time(mut child: Child, dir: &Path, dice: &mut Dice) {
 }
 
 fn build_shim(dir: &Path) -> PathBuf {
-    let (source, shim) = (concat!(env!("CARGO_MANIFEST_DIR"), "/tests/powerloss/shim.c"), dir.join("shim.so"));
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/powerloss/shim.c");
+    let shim = dir.join("shim.so");
     let mut cc = Command::new("cc");
     let built = cc.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&shim).arg(source).status();
     assert!(built.expect("a C compiler named cc, which rustc needs for linking, too").success());
     shim
 }
 
-/// All files below a directory, with their inodes.
+/// Returns the path, inode and contents of every file under a directory.
 fn files(dir: &Path) -> Vec<(PathBuf, u64, Vec<u8>)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
@@ -77,9 +83,10 @@ fn files(dir: &Path) -> Vec<(PathBuf, u64, Vec<u8>)> {
     found
 }
 
-/// What was promised by a moment of the record.
+/// Returns what had been acknowledged by the end of `records`, and the number of notes.
 fn promised<L: Load>(start: &L, notes_inode: u64, records: &[Record]) -> (L, usize) {
-    let (mut promised, mut notes) = (start.clone(), 0);
+    let mut promised = start.clone();
+    let mut notes = 0;
     for record in records.iter().filter(|record| record.kind == b'w' && record.inode == notes_inode) {
         String::from_utf8(record.data.clone()).unwrap().lines().for_each(|line| promised.note(line));
         notes += 1;
@@ -87,27 +94,31 @@ fn promised<L: Load>(start: &L, notes_inode: u64, records: &[Record]) -> (L, usi
     (promised, notes)
 }
 
-/// One disk through several lives and power losses; says what was lost.
+/// Runs several processes on one disk, with simulated power losses. Returns the number of notes checked, or a
+/// description of the lost data.
 fn disk_survives<L: Load>(test: &str, seed: u64, skip_sync: bool) -> Result<usize, String> {
     let scratch = tempfile::tempdir().unwrap();
     let shim = build_shim(scratch.path());
     let mut dice = Dice(seed);
-    let (mut disk, mut start, mut notes) = (scratch.path().join("disk"), L::default(), 0);
+    let mut disk = scratch.path().join("disk");
+    let mut start = L::default();
+    let mut notes = 0;
     fs::create_dir(&disk).unwrap();
     for life in 0..LIVES {
         fs::write(disk.join(NOTES), b"").unwrap();
-        let (base, log) = (files(&disk), scratch.path().join(format!("log{life}")));
+        let base = files(&disk);
+        let log = scratch.path().join(format!("log{life}"));
         let mut command = child(test, &disk, dice.roll(u64::MAX));
         command.env("LD_PRELOAD", &shim).env("POWERLOSS_DIR", &disk).env("POWERLOSS_LOG", &log);
         if skip_sync {
-            command.env(faults::SABOTAGE, faults::SKIP_SYNC);
+            command.env(injected_bugs::SABOTAGE, injected_bugs::SKIP_SYNC);
         }
         kill_some_time(command.spawn().unwrap(), &disk, &mut dice);
         let records = read_records(&log);
         let notes_inode = fs::metadata(disk.join(NOTES)).unwrap().ino();
         let mut next = None;
         for loss in 0..LOSSES {
-            // The last one is the moment of the kill, the others are any moment before.
+            // The last power loss happens at the time of the kill, and the others at random earlier points.
             let all = records.len() as u64;
             let cut = if loss + 1 == LOSSES { all } else { dice.roll(all + 1) } as usize;
             let left = scratch.path().join(format!("left{life}-{loss}"));
@@ -129,7 +140,8 @@ fn seeds(default: u64) -> u64 {
     env::var("POWERLOSS_SEEDS").map_or(default, |seeds| seeds.parse().unwrap())
 }
 
-/// Runs at least `seed_count` seeds, and more until enough acknowledgements were checked: a busy machine makes few in one life.
+/// Runs at least `seed_count` seeds, and continues until enough acknowledgments have been checked. A busy machine
+/// produces few acknowledgments per run.
 fn assert_nothing_is_lost<L: Load>(test: &str, seed_count: u64) {
     let mut notes = 0;
     for seed in 0..seed_count + 20 {
@@ -168,14 +180,16 @@ fn a_store_that_was_killed_during_open_opens_again() {
     let scratch = tempfile::tempdir().unwrap();
     let disk = scratch.path().join("disk");
     fs::create_dir(&disk).unwrap();
-    let (mut dice, mut start, mut notes) = (Dice(7), StoreLoad::default(), 0);
+    let mut dice = Dice(7);
+    let mut start = StoreLoad::default();
+    let mut notes = 0;
     let deadline = clock::boot() + Duration::from_secs(6);
     let test = "tests::powerloss::a_store_that_was_killed_during_open_opens_again";
     while clock::boot() < deadline {
         fs::write(disk.join(NOTES), b"").unwrap();
         let mut killed = child(test, &disk, dice.roll(u64::MAX)).spawn().unwrap();
         if dice.roll(2) == 0 {
-            // Over before the store is open.
+            // Kill the child before it has opened the store.
             std::thread::sleep(Duration::from_millis(dice.roll(40)));
             killed.kill().unwrap();
             killed.wait().unwrap();

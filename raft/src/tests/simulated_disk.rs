@@ -1,8 +1,10 @@
-//! What a power loss may leave of a directory, worked out from the record of what was done to it.
+//! Simulates the state of a directory after a power loss, based on a trace of its file operations.
 //!
-//! Kept for sure: what a finished `fsync` or `fdatasync` covers. Of everything later any subset may be kept, and a kept
-//! write may be torn at 512 bytes. Names (creations, renames, removals) are kept as a prefix of what was done, at least
-//! up to the last sync of their directory: file systems journal them in order.
+//! Data that a completed `fsync` or `fdatasync` covers always survives. Any subset of the later writes can survive, and
+//! a surviving write can be torn at 512-byte boundaries.
+//!
+//! File systems journal directory operations (creations, renames and removals) in order. A prefix of these operations
+//! therefore survives, which extends at least to the last sync of their directory.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 const SECTOR: usize = 512;
 
-/// A small generator of reproducible numbers.
+/// A small, deterministic pseudorandom number generator.
 #[derive(Debug, Clone)]
 pub(super) struct Dice(pub(super) u64);
 
@@ -24,7 +26,7 @@ impl Dice {
     }
 }
 
-/// One line of the record.
+/// One file operation in the trace.
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) kind: u8,
@@ -33,14 +35,16 @@ pub(super) struct Record {
     pub(super) data: Vec<u8>,
 }
 
-/// Reads a record; a torn last line is what a killed process leaves.
+/// Reads a trace. An incomplete last record, which a killed process can leave behind, is ignored.
 pub(super) fn read_records(path: &Path) -> Vec<Record> {
     let bytes = fs::read(path).unwrap_or_default();
-    let (mut rest, mut records) = (&bytes[..], Vec::new());
+    let mut rest = &bytes[..];
+    let mut records = Vec::new();
     let number = |at: &[u8]| u64::from_ne_bytes(at.try_into().unwrap());
     while let Some((head, tail)) = rest.split_first_chunk::<25>() {
         let Some((data, next)) = tail.split_at_checked(number(&head[17..25]) as usize) else { break };
-        let (inode, place) = (number(&head[1..9]), number(&head[9..17]));
+        let inode = number(&head[1..9]);
+        let place = number(&head[9..17]);
         records.push(Record { kind: head[0], inode, number: place, data: data.to_vec() });
         rest = next;
     }
@@ -56,9 +60,9 @@ enum Content {
 #[derive(Debug, Default)]
 struct FileLife {
     base: Vec<u8>,
-    /// Place in the record, and what was done.
+    /// The operations on the file, each with its position in the trace.
     done: Vec<(usize, Content)>,
-    /// Everything before this place in the record is on the platter.
+    /// The trace position before which all operations on the file are durable.
     durable: usize,
 }
 
@@ -77,7 +81,7 @@ impl Name {
     }
 }
 
-/// A directory with everything that was done to it until the power went.
+/// A directory and all operations that were performed on it before the power loss.
 #[derive(Debug)]
 pub(super) struct Platter<'a> {
     records: &'a [Record],
@@ -88,10 +92,11 @@ pub(super) struct Platter<'a> {
 }
 
 impl<'a> Platter<'a> {
-    /// Plays the record of what a process did below `dir` on top of what stood there before.
+    /// Replays a process's trace on top of the directory's initial files in `base`.
     pub(super) fn new(base: &[(PathBuf, u64, Vec<u8>)], records: &'a [Record]) -> Self {
         let mut platter = Self { records, files: Vec::new(), base: BTreeMap::new(), names: Vec::new(), pinned: 0 };
-        let (mut by_inode, mut paths) = (BTreeMap::new(), BTreeMap::new());
+        let mut by_inode = BTreeMap::new();
+        let mut paths = BTreeMap::new();
         for (path, inode, content) in base {
             by_inode.insert(*inode, platter.files.len());
             platter.base.insert(path.clone(), platter.files.len());
@@ -105,7 +110,7 @@ impl<'a> Platter<'a> {
                 b'c' => {
                     let known = by_inode.get(&record.inode).copied();
                     if known.is_none() || paths.get(&path()) != known.as_ref() {
-                        // A name that was free: a new file, even if the inode has had an earlier life.
+                        // The name was unused, so this is a new file even if its inode number is being reused.
                         by_inode.insert(record.inode, platter.files.len());
                         paths.insert(path(), platter.files.len());
                         platter.names.push((place, Name::Create(path(), platter.files.len())));
@@ -152,7 +157,8 @@ impl<'a> Platter<'a> {
         self.pinned = self.pinned.max(last.map_or(0, |last| last + 1));
     }
 
-    /// Writes what one power loss leaves to another directory; `dir` is how the record names the first.
+    /// Writes one possible result of a power loss to the directory `to`. `dir` is the original directory's path in the
+    /// trace.
     pub(super) fn lose_power(&self, dice: &mut Dice, dir: &Path, to: &Path) {
         let loose = (self.names.len() - self.pinned) as u64;
         let kept = self.pinned + if dice.roll(2) == 0 { 0 } else { dice.roll(loose + 1) as usize };
@@ -170,10 +176,10 @@ impl<'a> Platter<'a> {
                 Name::Mkdir(path) => fs::create_dir_all(moved(path)).unwrap(),
             }
         }
-        // How much of what was not synced reaches the platter differs from one power loss to the next.
+        // The fraction of unsynced writes that survive varies between power losses.
         let keep_of_8 = [0, 2, 4, 6, 8][dice.roll(5) as usize];
         for (path, file) in paths {
-            // Its directory may have stood there, empty, before the record began.
+            // The file's directory might have existed, empty, before the trace started.
             fs::create_dir_all(moved(&path).parent().unwrap()).unwrap();
             fs::write(moved(&path), self.content(&self.files[file], dice, keep_of_8)).unwrap();
         }
@@ -189,7 +195,8 @@ impl<'a> Platter<'a> {
             match content {
                 Content::Truncate { to } => bytes.resize(*to as usize, 0),
                 Content::Write { at, record } => {
-                    let (data, at) = (&self.records[*record].data, *at as usize);
+                    let data = &self.records[*record].data;
+                    let at = *at as usize;
                     let torn = !durable && dice.roll(3) == 0;
                     let mut from = 0;
                     while from < data.len() {
@@ -216,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_is_always_kept_and_what_was_not_only_sometimes() {
+    fn synced_data_always_survives_and_unsynced_data_only_sometimes() {
         let dir = tempfile::tempdir().unwrap();
         let old = Path::new("/watched");
         let records = [

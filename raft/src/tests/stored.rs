@@ -1,4 +1,5 @@
-//! What earlier builds stored, file by file. That it is read whole shows by writing it again: every byte is the same.
+//! Tests that files from earlier builds are read completely, by checking that writing them again produces identical
+//! bytes.
 
 use std::cell::Cell;
 use std::fs;
@@ -10,12 +11,12 @@ use support::Stored;
 use crate::backup::Backup;
 use crate::fault::Fault;
 use crate::identity::{self, Identity};
-use crate::machine::Machine;
 use crate::replica::Replica;
 use crate::snapshot;
+use crate::state_machine::Machine;
 use crate::store::Store;
 
-/// Looks at a copy of each data directory.
+/// Calls `look` with a copy of each stored data directory.
 fn each(look: impl Fn(&Stored, &Path)) {
     for stored in Stored::all().unwrap() {
         let dir = tempfile::tempdir().unwrap();
@@ -24,7 +25,7 @@ fn each(look: impl Fn(&Stored, &Path)) {
     }
 }
 
-/// The ledger in its form, as a build writes it that has just read it and whose group has not finalized another level.
+/// Restores a ledger snapshot and encodes it again, as a build would if its cluster has not finalized a higher level.
 fn again(ledger: &[u8]) -> (Replica, Vec<u8>) {
     let mut replica = Replica::new();
     replica.restore(ledger).unwrap();
@@ -33,7 +34,7 @@ fn again(ledger: &[u8]) -> (Replica, Vec<u8>) {
 }
 
 #[test]
-fn snapshots_are_read_whole() {
+fn snapshots_are_read_completely() {
     let held = Cell::new(0);
     each(|_, dir| {
         let files: Vec<_> = fs::read_dir(dir.join("snapshots")).unwrap().map(|file| file.unwrap().path()).collect();
@@ -53,7 +54,7 @@ fn snapshots_are_read_whole() {
 }
 
 #[test]
-fn backups_are_read_whole() {
+fn backups_are_read_completely() {
     each(|stored, _| {
         let bytes = fs::read(stored.path("ledger.backup")).unwrap();
         let backup = Backup::decode(&bytes).unwrap();
@@ -63,7 +64,7 @@ fn backups_are_read_whole() {
 }
 
 #[test]
-fn a_nodes_identity_is_read_whole() {
+fn a_nodes_identity_is_read_completely() {
     each(|_, dir| {
         let path = dir.join(identity::FILE);
         let bytes = fs::read(&path).unwrap();
@@ -74,7 +75,7 @@ fn a_nodes_identity_is_read_whole() {
 }
 
 #[test]
-fn a_log_is_read_whole() {
+fn a_log_is_read_completely() {
     each(|_, dir| {
         let store = Store::open(&dir.join("raft"), Fault::new(), Default::default()).unwrap();
         let entries = store.entries(0..u64::MAX, usize::MAX).unwrap();

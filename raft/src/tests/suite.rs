@@ -1,4 +1,4 @@
-//! openraft's own suite for log stores and state machines, run against ours.
+//! Runs openraft's test suite for log stores and state machines against this crate's implementations.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The version gate over a group of three, whose builds change one by one.
+//! Tests feature level gating in a three-node cluster whose builds are upgraded one at a time.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -19,11 +19,11 @@ async fn start(dir: &Path, id: u64, addresses: &[SocketAddr], members: &[u64], l
     start_with(settings(dir, id, addresses, members), level, Box::new(|_| {})).await
 }
 
-/// Starts a node of a build of some level, with its ledger's loop.
+/// Starts a node and its leader loop, simulating a build with the given feature level.
 pub(super) async fn start_with(settings: Settings, level: u32, on_reply: OnReply) -> Leader {
     for _ in 0..250 {
         match Group::start(settings.clone(), Replica::of_level(level)).await {
-            // A child of another test may hold the lock for a moment.
+            // A child process of another test might briefly hold the lock.
             Err(StartError::AlreadyRunning { .. }) => tokio::time::sleep(Duration::from_millis(20)).await,
             group => {
                 let config = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
@@ -34,7 +34,7 @@ pub(super) async fn start_with(settings: Settings, level: u32, on_reply: OnReply
     panic!("the directory is still locked");
 }
 
-/// Finalizes, once there is a leader and every member answers.
+/// Finalizes the upgrade, retrying until there is a leader and every member responds.
 async fn finalize(leader: &Leader) -> Result<u32, NotFinalized> {
     let finalized = async {
         loop {
@@ -42,7 +42,7 @@ async fn finalize(leader: &Leader) -> Result<u32, NotFinalized> {
                 Err(NotFinalized::Silent(_) | NotFinalized::Unproposed(_)) => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
-                // Before the first leader there is no member.
+                // The member list is empty until the first leader is elected.
                 Err(NotFinalized::Nothing { node: 0, .. }) => tokio::time::sleep(Duration::from_millis(20)).await,
                 decided => return decided,
             }
@@ -52,8 +52,9 @@ async fn finalize(leader: &Leader) -> Result<u32, NotFinalized> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_goes_to_a_level_only_when_every_build_knows_it() {
-    let (dir, addresses) = (tempfile::tempdir().unwrap(), free_addresses::<4>());
+async fn a_cluster_raises_its_level_only_when_every_build_supports_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let addresses = free_addresses::<4>();
     let all = [1, 2, 3];
     let one = start(dir.path(), 1, &addresses, &all, 5).await;
     let two = start(dir.path(), 2, &addresses, &all, 5).await;
@@ -64,7 +65,7 @@ async fn a_group_goes_to_a_level_only_when_every_build_knows_it() {
     drop(old);
 
     let three = start(dir.path(), 3, &addresses, &all, 6).await;
-    // From any node, and to what the lowest build knows.
+    // Any node can finalize, and the new level is the highest one that all builds support.
     assert_eq!(finalize(&three).await, Ok(5));
     for node in [&one, &two, &three] {
         let there = async {
@@ -75,16 +76,26 @@ async fn a_group_goes_to_a_level_only_when_every_build_knows_it() {
         tokio::time::timeout(SOON, there).await.unwrap();
     }
 
-    // A build of before is not taken in, and one that was a member stops with a sentence.
+    // An older build cannot join, and an existing member that is downgraded stops with an error message.
     let fourth = start(dir.path(), 4, &addresses, &[], 1).await;
     let refused = one.group().add(4, addresses[3].to_string()).await.unwrap_err();
-    assert!(refused.to_string().contains("node 4 has a build of level 1, the group is at level 5"), "{refused}");
+    assert!(
+        refused
+            .to_string()
+            .contains("Node 4 runs a release that supports feature level 1, but the cluster is at level 5"),
+        "{refused}"
+    );
     two.group().shutdown().await;
     drop(two);
     let back = start(dir.path(), 2, &addresses, &all, 1).await;
     let mut fatal = back.group().fatal();
     let why = tokio::time::timeout(SOON, fatal.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
-    assert!(why.contains("the group is at level 5, this build at level 1: start a newer build"), "{why}");
+    assert!(
+        why.contains(
+            "the cluster is at feature level 5, but this release supports only up to level 1; upgrade this node"
+        ),
+        "{why}"
+    );
     for node in [one, three, back, fourth] {
         node.group().shutdown().await;
     }

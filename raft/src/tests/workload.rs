@@ -1,8 +1,10 @@
-//! What a child process does while it is killed or loses power, and what must be left of it: once to a bare store,
-//! once to a whole group of one with its snapshots.
+//! The workloads that a child process runs until it is killed or loses power, and the checks of what must survive.
 //!
-//! Every step is written to a file of notes: before a step that takes something away, after a step that was
-//! acknowledged. The notes stand in the watched directory, so that the record knows what was promised when.
+//! One workload uses a bare store, and the other uses a single-node cluster with snapshots.
+//!
+//! Every step is logged in a notes file. A step that removes data is logged before it runs, and other steps are logged
+//! after they are acknowledged. The notes file is in the traced directory, so the trace shows when each write was
+//! acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
@@ -14,7 +16,7 @@ use openraft::EntryPayload;
 use tokio::sync::oneshot;
 
 use super::disks::entry;
-use super::platter::Dice;
+use super::simulated_disk::Dice;
 use super::{Tape, quick};
 use crate::fault::Fault;
 use crate::group::{Group, Settings};
@@ -22,29 +24,31 @@ use crate::store::Store;
 use crate::store::flusher::{Done, FsyncStats};
 use crate::types::{Entry, Payload, Vote, log_id};
 
-/// The file of notes within the directory.
+/// The name of the notes file in the data directory.
 pub(super) const NOTES: &str = "notes";
-/// The store within the directory.
+/// The name of the store's subdirectory.
 const STORE: &str = "raft";
 
-/// Something a child does, and what it promised.
+/// A workload for a child process, and the record of the writes that were acknowledged.
 pub(super) trait Load: Clone + Default {
-    /// Works in a directory until somebody kills the process.
+    /// Runs the workload in `dir` until the process is killed.
     fn run(dir: &Path, seed: u64);
 
-    /// Takes in one note.
+    /// Updates the expected state with one line from the notes file.
     fn note(&mut self, line: &str);
 
-    /// Opens what is left and compares; gives what is really there, which is what must be there from then on.
+    /// Opens the surviving data and compares it with the expected state. Returns the actual state, which later checks
+    /// must find too.
     fn check(&self, dir: &Path) -> Result<Self, String>;
 }
 
-/// What a store promised: entries with their terms, the newest vote, and what must not come back.
+/// The expected state of a store: the acknowledged entries with their terms, the latest vote, and the truncated entries
+/// that must not reappear.
 #[derive(Debug, Default, Clone)]
 pub(super) struct StoreLoad {
     entries: BTreeMap<u64, u64>,
     vote: u64,
-    /// After a truncation: above this index only entries of this term or later.
+    /// An index and a term for each truncation. Entries above the index must have that term or a later term.
     floors: Vec<(u64, u64)>,
 }
 
@@ -73,7 +77,8 @@ impl Load for StoreLoad {
         }
         let mut there = BTreeMap::new();
         for item in &found {
-            let (term, index) = (item.log_id.leader_id.term, item.log_id.index);
+            let term = item.log_id.leader_id.term;
+            let index = item.log_id.index;
             if item.payload != EntryPayload::Normal(Payload(payload(term, index))) {
                 return Err(format!("entry {index} of term {term} has another payload"));
             }
@@ -100,7 +105,8 @@ impl Load for StoreLoad {
             let store = Store::open(&dir.join(STORE), Fault::new(), Arc::new(FsyncStats::default())).unwrap();
             let last = store.ends().unwrap().1.unwrap_or(log_id(0, 0));
             let vote = store.vote().unwrap().map_or(0, |vote| vote.leader_id.voted_for);
-            let (term, next) = (last.leader_id.term + 1, last.index + 1);
+            let term = last.leader_id.term + 1;
+            let next = last.index + 1;
             let mut worker = Worker { store, notes, dice: Dice(seed), term, next, vote, open: Vec::new() };
             loop {
                 worker.step().await;
@@ -113,7 +119,8 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap().block_on(work)
 }
 
-/// The payload an entry must have: mostly short, now and then long, so that segments are used up and used again.
+/// Returns the expected payload of an entry. Most payloads are short, but some are long so that segments fill up and
+/// are reused.
 fn payload(term: u64, index: u64) -> Vec<u8> {
     let mut dice = Dice(term << 40 ^ index);
     let length = match dice.roll(100) {
@@ -166,7 +173,8 @@ impl Worker {
             }
             _ => {
                 let count = 1 + self.dice.roll(16);
-                let (first, last) = (self.next, self.next + count - 1);
+                let first = self.next;
+                let last = self.next + count - 1;
                 let entries: Vec<Entry> =
                     (first..=last).map(|index| entry(self.term, index, payload(self.term, index))).collect();
                 let (sender, receiver) = oneshot::channel();
@@ -178,7 +186,7 @@ impl Worker {
         }
     }
 
-    /// Waits for appends until at most so many are left open.
+    /// Waits for appends to complete until at most `left` are pending.
     async fn drain(&mut self, left: usize) {
         while self.open.len() > left {
             let (first, last, receiver) = self.open.remove(0);
@@ -192,7 +200,7 @@ impl Worker {
     }
 }
 
-/// What a group promised: numbers that were proposed and applied.
+/// The expected state of a cluster: the numbers that were proposed and applied.
 #[derive(Debug, Default, Clone)]
 pub(super) struct GroupLoad {
     numbers: BTreeSet<u64>,
@@ -204,10 +212,11 @@ impl Load for GroupLoad {
             let notes = Arc::new(OpenOptions::new().create(true).append(true).open(dir.join(NOTES)).unwrap());
             let group = Group::start(snapshotting(dir), Tape::default()).await.unwrap();
             let proposers = (0..4u64).map(|proposer| {
-                let (group, notes) = (group.clone(), notes.clone());
+                let group = group.clone();
+                let notes = notes.clone();
                 tokio::spawn(async move {
                     for step in 0u32.. {
-                        // Never the same number twice, whatever an earlier life did.
+                        // The numbers must be unique, including across earlier runs.
                         let number = (Dice(seed).roll(1 << 40) << 20) + (u64::from(step) << 2) + proposer;
                         group.propose(number.to_le_bytes().to_vec()).await.unwrap();
                         (&*notes).write_all(format!("applied {number}\n").as_bytes()).unwrap();
@@ -244,7 +253,7 @@ impl Load for GroupLoad {
     }
 }
 
-/// Takes a snapshot and purges at every turn.
+/// Returns settings that take snapshots and purge the log very frequently.
 fn snapshotting(dir: &Path) -> Settings {
     Settings { snapshot_every: 40, keep_entries: 5, ..quick(dir) }
 }

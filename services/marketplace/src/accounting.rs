@@ -1,7 +1,7 @@
-//! The books: double entry, in whole nano-dollars. What an account has is the sum of its entries.
+//! Double-entry accounting in integer nanodollars. An account's balance is the sum of its entries.
 
+use crate::api_error::{Refusal, answer, invalid, not_found, read, word};
 use crate::app::Market;
-use crate::refusal::{Refusal, answer, invalid, not_found, read, word};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
@@ -12,13 +12,13 @@ use serde_json::json;
 use store::db::Change;
 use store::db::sql::sql;
 
-/// What the marketplace keeps for itself.
+/// The account that receives the marketplace's commission.
 pub(crate) const MARKETPLACE: &str = "marketplace";
 
-/// Where money comes from, and goes to.
+/// The external account from which credits come and to which payouts go.
 const OUTSIDE: &str = "outside";
 
-/// Writes the entries of one reason. They must sum to zero.
+/// Writes the entries of one transaction, which `reason` identifies. The entries must sum to zero.
 pub(crate) async fn enter(
     change: &mut Change,
     reason: &str,
@@ -39,16 +39,16 @@ pub(crate) async fn enter(
 struct Payment {
     user_id: String,
     usd: f64,
-    /// Chosen by the admin, so that the same payment is entered once.
+    /// An idempotency key that the admin chooses, so that a payment is recorded only once.
     reference: String,
 }
 
-/// `POST /admin/credit`: money that came from an account's owner.
+/// Handles `POST /admin/credit`, which records a payment from an account's owner.
 pub(crate) async fn credit(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
     pay(&market, &headers, &body, 1).await
 }
 
-/// `POST /admin/payout`: money that went to an account's owner.
+/// Handles `POST /admin/payout`, which records a payment to an account's owner.
 pub(crate) async fn payout(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
     pay(&market, &headers, &body, -1).await
 }
@@ -58,7 +58,7 @@ async fn pay(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> R
     let Payment { user_id, usd, reference } = read(body)?;
     let reference = word("reference", &reference, 200)?;
     if !(usd > 0.0 && usd <= 1e9) {
-        return Err(invalid("usd: must be above 0"));
+        return Err(invalid("`usd` must be greater than 0."));
     }
     let nano = sign * (usd * 1e9).round() as i64;
     let now_us = wall_us();
@@ -68,14 +68,14 @@ async fn pay(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> R
     if change.run(sql(text).bind(nano).bind(&*user_id)).await? == 0 {
         let there = market.database.first(sql("SELECT id FROM users WHERE id = $1").bind(&*user_id)).await?;
         return Err(if there.is_some() {
-            invalid("usd: the account has less than that")
+            invalid("The amount in `usd` exceeds the account's balance.")
         } else {
-            not_found("the account")
+            not_found("The account")
         });
     }
     let reason = format!("payment:{reference}");
     if change.first(sql("SELECT reason FROM entries WHERE reason = $1").bind(&*reason)).await?.is_some() {
-        return Err(invalid(format!("reference: `{reference}` is entered already")));
+        return Err(invalid(format!("A transaction with the reference \"{reference}\" has already been recorded.")));
     }
     enter(
         &mut change,
@@ -89,12 +89,19 @@ async fn pay(market: &Market, headers: &HeaderMap, body: &Bytes, sign: i64) -> R
     Ok(answer(StatusCode::OK, &json!({ "user_id": user_id, "nano_usd": nano, "reference": reference })))
 }
 
-/// `GET /admin/books`: the sum of all entries, which is zero, and accounts whose balance is not that of their entries, which are none.
+/// Handles `GET /admin/books`, which audits the accounts.
+///
+/// The response contains the sum of all entries, which should be zero. It also lists the accounts whose balance does
+/// not match their entries, of which there should be none.
 pub(crate) async fn check(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
     market.admin(&headers).await?;
     let text = "SELECT CAST(coalesce(sum(nano_usd), 0) AS BIGINT) AS total, count(*) AS entries, \
                 CAST(coalesce(sum(CASE WHEN account = $1 THEN nano_usd ELSE 0 END), 0) AS BIGINT) AS commission FROM entries";
-    let sums = market.database.first(sql(text).bind(MARKETPLACE)).await?.ok_or_else(|| not_found("the books"))?;
+    let sums = market
+        .database
+        .first(sql(text).bind(MARKETPLACE))
+        .await?
+        .ok_or_else(|| not_found("The marketplace's own account"))?;
     let text = "SELECT u.id FROM users u LEFT JOIN (SELECT account, sum(nano_usd) AS nano FROM entries GROUP BY account) e ON e.account = u.id \
                 WHERE u.balance <> coalesce(e.nano, 0) OR u.held < 0 OR u.held > u.balance LIMIT 100";
     let wrong = market.database.all(sql(text)).await?;

@@ -1,12 +1,13 @@
-//! Accounts: how somebody gets a key, and what the account's gateway signs with.
+//! Manages accounts, their API keys and the signing keys of their gateways.
 
+use crate::api_error::{Refusal, answer, invalid, not_found, read, refused, word};
 use crate::app::{Account, Caller, Market, hash, new_id, random};
-use crate::refusal::{Refusal, answer, invalid, not_found, read, refused, word};
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::response::Response;
 use base::clock::wall_us;
 use http::{HeaderMap, StatusCode};
+use market_protocol::PublicKey;
 use serde::Deserialize;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -15,9 +16,8 @@ use store::db::sql::sql;
 use subtle::ConstantTimeEq;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
-use trade::PublicKey;
 
-/// An address that nobody proved is free again after so long.
+/// The time after which an unverified account expires and its email address is released.
 pub(crate) const UNPROVEN_US: u64 = 24 * 3_600_000_000;
 
 #[derive(Deserialize)]
@@ -28,7 +28,10 @@ struct NewUser {
     display_name: String,
 }
 
-/// `POST /users`: an admin gets an account with its key; anybody else, a mail with a code.
+/// Handles `POST /users`, which creates an account.
+///
+/// The admin receives the account's key immediately, as does any caller if accounts are open. Otherwise, a verification
+/// code is sent by email.
 pub(crate) async fn create(
     State(market): State<Market>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
@@ -39,7 +42,8 @@ pub(crate) async fn create(
     if !is_admin {
         market.signups.admit(from.ip(), wall_us())?;
         if market.config.accounts() == "by_admin" {
-            let message = "on this marketplace the admin makes accounts: ask for a key, and set it as provider.marketplace.api_key";
+            let message = "Only the administrator can create accounts on this marketplace. Request a key from them and set it \
+                 as `provider.marketplace.api_key`.";
             return Err(refused(StatusCode::FORBIDDEN, "forbidden", message));
         }
     }
@@ -52,9 +56,14 @@ pub(crate) async fn create(
         .first(sql("SELECT id FROM users WHERE email = $1 AND proven_us IS NOT NULL").bind(&*email))
         .await?;
     if taken.is_some() {
-        return Err(refused(StatusCode::CONFLICT, "conflict", "email: there is an account of this address"));
+        return Err(refused(
+            StatusCode::CONFLICT,
+            "conflict",
+            "The account cannot be created because there is an account with this email address.",
+        ));
     }
-    let (id, now) = (new_id()?, wall_us());
+    let id = new_id()?;
+    let now = wall_us();
     let text = "INSERT INTO users (id, email, display_name, domain, key_hash, code_hash, made_us, proven_us) \
                 VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
     let user = sql(text).bind(&*id).bind(&*email).bind(&*name).bind(&*domain);
@@ -63,14 +72,14 @@ pub(crate) async fn create(
         market.database.run(user.bind(hash(&key)).bind(None::<[u8; 32]>).bind(now).bind(now)).await?;
         return Ok(answer(StatusCode::CREATED, &json!({ "id": id, "email": email, "api_key": key })));
     }
-    // Twelve digits: who guesses has twenty tries a minute, and a day.
+    // Twelve digits are enough, because an attacker gets 20 attempts per minute for one day.
     let code = u64::from_le_bytes(random::<8>()?) % 1_000_000_000_000;
     let code = format!("{code:012}");
     market.database.run(user.bind(None::<[u8; 32]>).bind(hash(&code)).bind(now).bind(None::<u64>)).await?;
     market.mail(&email, &id, &code).await?;
     Ok(answer(
         StatusCode::ACCEPTED,
-        &json!({ "id": id, "email": email, "next": format!("POST /users/{id}/proof with the code that was mailed") }),
+        &json!({ "id": id, "email": email, "next": format!("POST /users/{id}/proof with the verification code from the email") }),
     ))
 }
 
@@ -80,7 +89,8 @@ struct Proof {
     code: String,
 }
 
-/// `POST /users/{id}/proof`: the code of the mail gives the account its key, once.
+/// Handles `POST /users/{id}/proof`, which exchanges the emailed verification code for the account's key. A code works
+/// only once.
 pub(crate) async fn prove(
     State(market): State<Market>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
@@ -92,31 +102,37 @@ pub(crate) async fn prove(
     let Proof { code } = read(&body)?;
     let text = "SELECT email, code_hash FROM users WHERE id = $1 AND proven_us IS NULL AND made_us > $2";
     let row = market.database.first(sql(text).bind(&*id).bind(now.saturating_sub(UNPROVEN_US))).await?;
-    let row = row.ok_or_else(|| not_found("an account that waits for its code"))?;
+    let row = row.ok_or_else(|| not_found("An account awaiting verification with this ID"))?;
     let expected: [u8; 32] = row.bytes("code_hash")?;
     if !bool::from(expected.ct_eq(&hash(code.trim()))) {
-        return Err(refused(StatusCode::FORBIDDEN, "wrong_code", "this is not the code that was mailed"));
+        return Err(refused(
+            StatusCode::FORBIDDEN,
+            "wrong_code",
+            "The verification code is incorrect. Use the code from the email.",
+        ));
     }
     let key = new_key()?;
     let text = "UPDATE users SET proven_us = $1, key_hash = $2, code_hash = NULL WHERE id = $3 AND proven_us IS NULL";
-    // Two accounts may wait for codes at one address: the index lets one of them pass.
+    // Two unverified accounts can have the same email address. The unique index lets only one of them be verified.
     match market.database.run(sql(text).bind(now).bind(hash(&key)).bind(&*id)).await {
         Ok(1) => Ok(answer(StatusCode::OK, &json!({ "id": id, "api_key": key }))),
-        Ok(_) => Err(not_found("an account that waits for its code")),
-        Err(sqlx::Error::Database(error)) if error.is_unique_violation() => {
-            Err(refused(StatusCode::CONFLICT, "conflict", "there is an account of this address"))
-        }
+        Ok(_) => Err(not_found("An account awaiting verification with this ID")),
+        Err(sqlx::Error::Database(error)) if error.is_unique_violation() => Err(refused(
+            StatusCode::CONFLICT,
+            "conflict",
+            "The account cannot be created because there is an account with this email address.",
+        )),
         Err(error) => Err(error.into()),
     }
 }
 
-/// `POST /users/me/key`: the account gets a new key; the one before is refused from then on.
+/// Handles `POST /users/me/key`, which rotates the caller's key. The previous key is rejected from then on.
 pub(crate) async fn renew_key(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
     let account = market.account(&headers).await?;
     market.set_key(&account.id, true).await
 }
 
-/// `POST /users/{id}/key`: the same by the admin, for who has lost it.
+/// Handles `POST /users/{id}/key`, with which the admin rotates the key of an account, e.g. after the key was lost.
 pub(crate) async fn replace_key(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -126,7 +142,8 @@ pub(crate) async fn replace_key(
     market.set_key(&id, true).await
 }
 
-/// `DELETE /users/{id}/key`: nothing is bought or sold with its key any more, until it gets another one.
+/// Handles `DELETE /users/{id}/key`, which revokes an account's key. The account cannot buy or sell until it gets a new
+/// key.
 pub(crate) async fn revoke_key(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -142,7 +159,8 @@ struct GatewayKey {
     public_key: PublicKey,
 }
 
-/// `PUT /users/me/gateway-key`: what the account's gateway signs with from now on. Passes of before stay good.
+/// Handles `PUT /users/me/gateway-key`, which registers the signing key of the account's gateway. Existing passes
+/// remain valid.
 pub(crate) async fn set_gateway_key(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -155,11 +173,11 @@ pub(crate) async fn set_gateway_key(
     Ok(answer(StatusCode::OK, &json!({ "public_key": public_key })))
 }
 
-/// `GET /users/me`: the account, with its money.
+/// Handles `GET /users/me`, which returns the caller's account and balance.
 pub(crate) async fn me(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
     let Account { id, public_key, .. } = market.account(&headers).await?;
     let text = "SELECT email, display_name, balance, held, answers, unsigned FROM users WHERE id = $1";
-    let row = market.database.first(sql(text).bind(&*id)).await?.ok_or_else(|| not_found("the account"))?;
+    let row = market.database.first(sql(text).bind(&*id)).await?.ok_or_else(|| not_found("The account"))?;
     Ok(answer(
         StatusCode::OK,
         &json!({
@@ -170,11 +188,11 @@ pub(crate) async fn me(State(market): State<Market>, headers: HeaderMap) -> Resu
     ))
 }
 
-/// `GET /users`: all accounts, for the admin.
+/// Handles `GET /users`, which lists all accounts for the admin.
 pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
     let caller = market.caller(&headers).await?;
     let Caller::Admin = caller else {
-        return Err(refused(StatusCode::FORBIDDEN, "forbidden", "this is for the admin"));
+        return Err(refused(StatusCode::FORBIDDEN, "forbidden", "This endpoint requires the marketplace admin key."));
     };
     let text = "SELECT id, email, display_name, balance, held FROM users WHERE proven_us IS NOT NULL ORDER BY email LIMIT 10000";
     let rows = market.database.all(sql(text)).await?;
@@ -191,7 +209,7 @@ fn new_key() -> Result<String, Refusal> {
     Ok(format!("mkt_{}", hex::encode(random::<24>()?)))
 }
 
-/// A mail address in small letters, and its domain.
+/// Validates an email address, and returns the lowercase address and its domain.
 fn address(text: &str) -> Result<(String, String), Refusal> {
     let address = word("email", text, 254)?.to_lowercase();
     let is_plain = address.chars().all(|letter| !letter.is_whitespace() && !"<>,;\"()".contains(letter));
@@ -205,18 +223,18 @@ fn address(text: &str) -> Result<(String, String), Refusal> {
             let domain = domain.to_owned();
             Ok((address, domain))
         }
-        _ => Err(invalid("email: is not like `ann@example.org`")),
+        _ => Err(invalid("`email` must be a valid email address, e.g. ann@example.org.")),
     }
 }
 
 impl Market {
     async fn set_key(&self, id: &str, gets_another: bool) -> Result<Response, Refusal> {
         let key = gets_another.then(new_key).transpose()?;
-        // Nobody may have that of the marketplace's own account.
+        // The domain check ensures that no key is ever issued for the marketplace's own account.
         let text = "UPDATE users SET key_hash = $1 WHERE id = $2 AND proven_us IS NOT NULL AND domain <> ''";
         let user = sql(text).bind(key.as_deref().map(hash)).bind(id);
         match self.database.run(user).await? {
-            0 => Err(not_found("the account")),
+            0 => Err(not_found("The account")),
             _ => Ok(answer(StatusCode::OK, &json!({ "id": id, "api_key": key }))),
         }
     }
@@ -226,14 +244,13 @@ impl Market {
             refused(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "no_mail",
-                "this marketplace cannot send mail now: ask its admin for an account",
+                "This marketplace cannot send email right now. Ask its administrator to create an account for you.",
             )
         };
         let mut words = self.config.mail_command.split_whitespace();
         let program = words.next().ok_or_else(no_mail)?;
         let text = format!(
-            "To: {to}\nSubject: Your code for the marketplace\nContent-Type: text/plain; charset=utf-8\n\n\
-             The code is {code}. It is good for a day, for the account {id}.\n\nIf you did not ask for it, do nothing.\n"
+            "To: {to}\nSubject: Your marketplace verification code\nContent-Type: text/plain; charset=utf-8\n\nThe code is {code}. It verifies account {id} and expires in 24 hours.\n\nIf you did not request this code, you can ignore this email.\n"
         );
         let sent = async {
             let mut mail = Command::new(program)
@@ -242,7 +259,10 @@ impl Market {
                 .stdout(Stdio::null())
                 .kill_on_drop(true)
                 .spawn()?;
-            let mut input = mail.stdin.take().ok_or_else(|| std::io::Error::other("it takes no input"))?;
+            let mut input = mail
+                .stdin
+                .take()
+                .ok_or_else(|| std::io::Error::other("failed to open the standard input of the mail command"))?;
             input.write_all(text.as_bytes()).await?;
             drop(input);
             let ended = mail.wait().await?;
@@ -250,7 +270,7 @@ impl Market {
         };
         let sent = tokio::time::timeout(std::time::Duration::from_secs(20), sent).await;
         sent.unwrap_or_else(|late| Err(late.into())).map_err(|cause| {
-            tracing::error!(%cause, program, "a mail was not sent");
+            tracing::error!(%cause, program, "failed to send an email");
             no_mail()
         })
     }
@@ -261,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_people_write_them() {
+    fn addresses_are_parsed_in_common_formats() {
         assert_eq!(address(" Ann@Example.ORG ").unwrap(), ("ann@example.org".to_owned(), "example.org".to_owned()));
         for wrong in [
             "",

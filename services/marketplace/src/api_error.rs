@@ -1,4 +1,4 @@
-//! Why a request is refused, and how that looks on the wire: `{"error":{"code","message"}}`.
+//! Request errors and their wire format, `{"error":{"code","message"}}`.
 
 use axum::extract::Query;
 use axum::extract::rejection::QueryRejection;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-/// A refusal, as whoever asked gets it.
+/// An error response to a rejected request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
     pub(crate) status: StatusCode,
@@ -20,22 +20,22 @@ pub(crate) fn refused(status: StatusCode, code: &'static str, message: impl Into
     Refusal { status, code, message: message.into() }
 }
 
-/// Something that was said makes no sense.
+/// Returns a 400 error for invalid input.
 pub(crate) fn invalid(message: impl Into<String>) -> Refusal {
     refused(StatusCode::BAD_REQUEST, "invalid", message)
 }
 
 pub(crate) fn not_found(what: &str) -> Refusal {
-    refused(StatusCode::NOT_FOUND, "not_found", format!("{what} is not here"))
+    refused(StatusCode::NOT_FOUND, "not_found", format!("{what} was not found."))
 }
 
 impl From<sqlx::Error> for Refusal {
     fn from(cause: sqlx::Error) -> Self {
-        tracing::error!(%cause, "the database refused");
+        tracing::error!(%cause, "a database operation failed");
         refused(
             StatusCode::SERVICE_UNAVAILABLE,
             "unavailable",
-            "the database does not answer: nothing was changed, try again",
+            "The marketplace database is unavailable, and nothing was changed. Try again later.",
         )
     }
 }
@@ -46,32 +46,34 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// An answer in JSON that no cache may keep.
+/// Builds a JSON response that must not be cached.
 pub(crate) fn answer(status: StatusCode, body: &impl Serialize) -> Response {
     let text = serde_json::to_vec(body).expect("answers have plain keys");
     let head = [(http::header::CONTENT_TYPE, "application/json"), (http::header::CACHE_CONTROL, "no-store")];
     (status, head, text).into_response()
 }
 
-/// Reads a body; what is wrong with it is named.
+/// Parses a JSON request body. An error describes what is invalid.
 pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|cause| invalid(cause.to_string()))
 }
 
-/// What stands in an address behind its question mark.
+/// The result of parsing a query string.
 pub(crate) type Asked<T> = Result<Query<T>, QueryRejection>;
 
 pub(crate) fn asked<T>(query: Asked<T>) -> Result<T, Refusal> {
     query.map(|Query(asked)| asked).map_err(|cause| invalid(cause.body_text()))
 }
 
-/// A short text that somebody typed: not empty, and without line breaks or other control characters.
+/// Trims and validates a short text field, which must not be empty or contain line breaks or other control characters.
 pub(crate) fn word(name: &str, text: &str, most: usize) -> Result<String, Refusal> {
     let text = text.trim();
     match () {
-        () if text.is_empty() => Err(invalid(format!("{name}: must not be empty"))),
-        () if text.len() > most => Err(invalid(format!("{name}: at most {most} bytes"))),
-        () if text.chars().any(char::is_control) => Err(invalid(format!("{name}: has a control character"))),
+        () if text.is_empty() => Err(invalid(format!("`{name}` must not be empty."))),
+        () if text.len() > most => Err(invalid(format!("`{name}` must be at most {most} bytes long."))),
+        () if text.chars().any(char::is_control) => {
+            Err(invalid(format!("`{name}` must not contain control characters.")))
+        }
         () => Ok(text.to_owned()),
     }
 }

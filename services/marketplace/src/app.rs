@@ -1,34 +1,35 @@
-//! What all routes share: the database, the key that signs passes, and who calls.
+//! The state that all routes share, including the database and the key that signs passes, and the authentication of
+//! callers.
 
+use crate::api_error::{Refusal, refused};
 use crate::config::Config;
-use crate::refusal::{Refusal, refused};
 use crate::schema::SCHEMA;
-use crate::signups::Signups;
+use crate::signup_limiter::Signups;
 use anyhow::Context;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, StatusCode};
+use market_protocol::{PublicKey, SigningKey};
 use net::SupplierClient;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use store::db::Database;
 use store::db::sql::{Row, sql};
 use subtle::ConstantTimeEq;
-use trade::{PublicKey, SigningKey};
 
-/// A running marketplace. Clones share it; beside its database it keeps nothing that another process would miss.
+/// A running marketplace. Clones share the same state. All state that another process would need is in the database.
 #[derive(Clone, Debug)]
 pub struct Market {
     pub(crate) database: Database,
     pub(crate) config: Arc<Config>,
     pub(crate) signing: Arc<SigningKey>,
     pub(crate) signups: Arc<Signups>,
-    /// What its own requests are signed with, and how they are sent.
+    /// The key that signs trial requests, which are sent with `suppliers`.
     pub(crate) trials: Arc<SigningKey>,
     pub(crate) suppliers: Arc<SupplierClient>,
     admin: [u8; 32],
 }
 
-/// An account that calls.
+/// An authenticated account.
 #[derive(Clone, Debug)]
 pub(crate) struct Account {
     pub(crate) id: String,
@@ -39,7 +40,7 @@ pub(crate) struct Account {
     pub(crate) settled: u64,
 }
 
-/// Who calls.
+/// The authenticated caller of a route.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
     Admin,
@@ -47,20 +48,21 @@ pub(crate) enum Caller {
 }
 
 impl Market {
-    /// Opens the database, and reads the secrets.
+    /// Reads the secrets and opens the database.
     ///
     /// # Errors
-    /// When one of them cannot be had.
+    /// Returns an error if a secret is missing or invalid, or the database cannot be opened.
     pub async fn open(config: Config) -> anyhow::Result<Self> {
         let admin = config.admin_key.reveal().context("admin_key")?;
         anyhow::ensure!(
             admin.len() >= 16,
-            "admin_key: must be set, 16 letters at least: `tokligence-marketplace keys` makes one"
+            "admin_key: is required and must be at least 16 characters long; generate one with \
+             `tokligence-marketplace keys`"
         );
         let seed = hex::decode(config.signing_key.reveal().context("signing_key")?.trim()).ok();
         let seed: Option<[u8; 32]> = seed.and_then(|seed| seed.try_into().ok());
-        let seed =
-            seed.context("signing_key: must be 64 hexadecimal digits: `tokligence-marketplace keys` makes one")?;
+        let seed = seed
+            .context("signing_key: must be 64 hexadecimal digits; generate one with `tokligence-marketplace keys`")?;
         let database = Database::open_with(&config.database_address().context("database_url")?, SCHEMA).await?;
         Ok(Self {
             database,
@@ -75,10 +77,15 @@ impl Market {
         })
     }
 
-    /// Who calls, by the key in the request's head.
+    /// Authenticates the caller by the key in the `Authorization` header.
     pub(crate) async fn caller(&self, headers: &HeaderMap) -> Result<Caller, Refusal> {
-        let nobody =
-            || refused(StatusCode::UNAUTHORIZED, "unauthorized", "this needs a key: `Authorization: Bearer KEY`");
+        let nobody = || {
+            refused(
+                StatusCode::UNAUTHORIZED,
+                "unauthorized",
+                "The API key is missing or invalid. Send a marketplace key as `Authorization: Bearer KEY`.",
+            )
+        };
         let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         let key = given.and_then(|given| given.strip_prefix("Bearer ")).ok_or_else(nobody)?;
         let hash = hash(key.trim());
@@ -90,20 +97,24 @@ impl Market {
         Ok(Caller::Account(account(&row)?))
     }
 
-    /// The account that calls; the admin has none.
+    /// Authenticates the caller as an account. The admin key is rejected, because the admin has no account.
     pub(crate) async fn account(&self, headers: &HeaderMap) -> Result<Account, Refusal> {
         match self.caller(headers).await? {
             Caller::Account(account) => Ok(account),
-            Caller::Admin => {
-                Err(refused(StatusCode::FORBIDDEN, "forbidden", "this is for accounts, not for the admin"))
-            }
+            Caller::Admin => Err(refused(
+                StatusCode::FORBIDDEN,
+                "forbidden",
+                "This endpoint requires an account key. The admin key cannot be used here.",
+            )),
         }
     }
 
     pub(crate) async fn admin(&self, headers: &HeaderMap) -> Result<(), Refusal> {
         match self.caller(headers).await? {
             Caller::Admin => Ok(()),
-            Caller::Account(_) => Err(refused(StatusCode::FORBIDDEN, "forbidden", "this is for the admin")),
+            Caller::Account(_) => {
+                Err(refused(StatusCode::FORBIDDEN, "forbidden", "This endpoint requires the marketplace admin key."))
+            }
         }
     }
 }
@@ -119,22 +130,26 @@ fn account(row: &Row) -> Result<Account, sqlx::Error> {
     })
 }
 
-/// How secrets are stored.
+/// Hashes a secret for storage.
 pub(crate) fn hash(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
 
-/// Random words of an id or a secret.
+/// Generates random bytes for an ID or a secret.
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], Refusal> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|cause| {
-        tracing::error!(%cause, "the system gives no randomness");
-        refused(StatusCode::INTERNAL_SERVER_ERROR, "internal", "the marketplace failed; its log holds the cause")
+        tracing::error!(%cause, "failed to generate random bytes");
+        refused(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "internal",
+            "An internal error occurred in the marketplace. See the marketplace log for details.",
+        )
     })?;
     Ok(bytes)
 }
 
-/// A new id, in the form of a UUID of version 4.
+/// Generates an ID in the format of a version 4 UUID.
 pub(crate) fn new_id() -> Result<String, Refusal> {
     let mut bytes = random::<16>()?;
     bytes[6] = bytes[6] & 0x0f | 0x40;

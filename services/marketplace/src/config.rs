@@ -1,4 +1,4 @@
-//! The configuration: these defaults < a file < variables that begin with `MARKETPLACE_`.
+//! Loads the configuration. A file overrides the defaults, and `MARKETPLACE_*` environment variables override the file.
 
 use crate::gateways::Gateway;
 use anyhow::{Context, bail};
@@ -12,47 +12,48 @@ use toml::{Table, Value};
 /// The documented file that `tokligence-marketplace config` prints.
 pub const DEFAULT_FILE: &str = include_str!("default.toml");
 
-/// The database of a service that names none.
+/// The database that is used if none is configured.
 const DEFAULT_DATABASE: &str = "sqlite:data/marketplace/marketplace.db";
 
 const PREFIX: &str = "MARKETPLACE_";
 
-/// Everything the service is configured by.
+/// The configuration of the marketplace service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Where it listens.
+    /// The address on which the service listens.
     pub listen: SocketAddr,
-    /// `postgres://..` or `sqlite:PATH`; empty: [`DEFAULT_DATABASE`].
+    /// The database URL, as `postgres://..` or `sqlite:PATH`. An empty value selects [`DEFAULT_DATABASE`].
     pub database_url: Secret,
-    /// The key of the admin.
+    /// The admin's API key.
     pub admin_key: Secret,
-    /// The seed of the key that signs passes, in hexadecimal digits.
+    /// The seed of the key that signs passes, in hexadecimal.
     pub signing_key: Secret,
-    /// Whether accounts are made by the admin alone, and endpoints may be anywhere.
+    /// Whether the marketplace is private. In that case, only the admin creates accounts by default, and endpoints can
+    /// be at any address.
     pub private: bool,
-    /// The program that takes a mail on its standard input, as `sendmail -t`.
+    /// The command that sends an email from its standard input, e.g. `sendmail -t`.
     pub mail_command: String,
-    /// Whether on a private service whoever reaches it gets an account.
+    /// Whether anyone who can reach a private marketplace can create an account.
     pub open_accounts: bool,
-    /// What it takes on top of what suppliers ask for.
+    /// The commission that is added to suppliers' prices.
     pub commission_percent: Commission,
-    /// What each pass holds back of its buyer's balance, in dollars.
+    /// The amount that each pass reserves from the buyer's balance, in USD.
     pub pass_usd: f64,
-    /// How many requests of the marketplace's own each supplier gets in a day.
+    /// The number of trial requests that each supplier receives per day.
     pub trials_per_day: u64,
-    /// Gateways of the same company, whose keys' tiers and priorities may be read.
+    /// Gateways of the same company, from which the tiers and priorities of API keys can be read.
     pub gateways: Vec<Gateway>,
-    /// The newest version of the gateway, for those who send telemetry.
+    /// The latest gateway version, which is returned to gateways that send telemetry.
     pub newest_version: String,
 }
 
-/// What the service takes on top of what suppliers ask for: `auto`, or percent.
+/// The commission that is added to suppliers' prices, which is either `auto` or a percentage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Commission {
-    /// Nothing on a private service, five percent on a public one.
+    /// No commission on a private marketplace, and 5% on a public marketplace.
     Auto,
-    /// So much.
+    /// A fixed percentage.
     Percent(u64),
 }
 
@@ -77,7 +78,7 @@ impl<'de> Deserialize<'de> for Commission {
         let percent = percent.filter(|percent| *percent <= 100);
         percent
             .map(Self::Percent)
-            .ok_or_else(|| serde::de::Error::custom("must be auto, or whole percent from 0 to 100"))
+            .ok_or_else(|| serde::de::Error::custom("must be \"auto\" or a whole percentage from 0 to 100"))
     }
 }
 
@@ -101,14 +102,15 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Reads a file, if there is one, and the environment.
+    /// Loads the configuration from an optional file and the environment.
     ///
     /// # Errors
-    /// What is wrong, with its layer.
+    /// Returns an error if the file cannot be read or a setting is invalid. The error identifies the file, variable or
+    /// key.
     pub fn load(file: Option<&Path>, environment: impl Iterator<Item = (OsString, OsString)>) -> anyhow::Result<Self> {
         let mut table = Table::new();
         if let Some(path) = file {
-            let text = std::fs::read_to_string(path).with_context(|| format!("{} cannot be read", path.display()))?;
+            let text = std::fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
             table = text.trim_start_matches('\u{feff}').parse().with_context(|| path.display().to_string())?;
             known(&table).with_context(|| path.display().to_string())?;
         }
@@ -116,20 +118,20 @@ impl Config {
         for (name, value) in environment {
             let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
             let Some(key) = name.strip_prefix(PREFIX).map(str::to_lowercase) else { continue };
-            // Variables that name services, as Kubernetes makes them, are no configuration.
+            // Ignore unknown variables, such as those that Kubernetes creates for services.
             let Some(default) = defaults.get(&key) else { continue };
             let read = match default {
                 Value::String(_) => Some(Value::String(value.to_owned())),
                 _ => format!("it = {value}").parse::<Table>().ok().and_then(|mut read| read.remove("it")),
             };
-            table.insert(key, read.with_context(|| format!("{name}: `{value}` is not of the right kind"))?);
+            table.insert(key, read.with_context(|| format!("{name}: `{value}` has the wrong type for this setting"))?);
         }
         let config: Self = table.try_into()?;
         if !(0.000_001..=1_000_000.0).contains(&config.pass_usd) {
-            bail!("pass_usd: must be above 0");
+            bail!("pass_usd: must be between 0.000001 and 1000000");
         }
         if config.trials_per_day > 86_400 {
-            bail!("trials_per_day: must be 86400 at the most, one a second");
+            bail!("trials_per_day: must be at most 86400 (one per second)");
         }
         Ok(config)
     }
@@ -139,7 +141,7 @@ impl Config {
         Ok(if address.is_empty() { DEFAULT_DATABASE.to_owned() } else { address })
     }
 
-    /// Who makes accounts, as gateways are told.
+    /// Returns the account creation mode that is reported to gateways.
     pub(crate) fn accounts(&self) -> &'static str {
         match (self.private, self.open_accounts) {
             (true, true) => "open",
@@ -148,16 +150,16 @@ impl Config {
         }
     }
 
-    /// What it takes on top of what suppliers ask for, in percent.
+    /// Returns the commission that is added to suppliers' prices, in percent.
     pub(crate) fn commission_percent(&self) -> u64 {
         match self.commission_percent {
             Commission::Percent(percent) => percent,
             Commission::Auto if self.private => 0,
-            Commission::Auto => trade::money::COMMISSION_PERCENT,
+            Commission::Auto => market_protocol::money::COMMISSION_PERCENT,
         }
     }
 
-    /// What each pass holds back, in nano-dollars.
+    /// Returns the amount that each pass reserves, in nanodollars.
     pub(crate) fn pass_nano_usd(&self) -> u64 {
         (self.pass_usd * 1e9).round() as u64
     }
@@ -167,7 +169,7 @@ fn known(table: &Table) -> anyhow::Result<()> {
     let defaults = Table::try_from(Config::default())?;
     let Some(key) = table.keys().find(|key| !defaults.contains_key(*key)) else { return Ok(()) };
     let nearest = store::nearest(key, defaults.keys().map(String::as_str));
-    let nearest = nearest.map(|near| format!("; the nearest known one is {near}"));
+    let nearest = nearest.map(|near| format!("; did you mean `{near}`?"));
     bail!("{key}: unknown key{}", nearest.unwrap_or_default())
 }
 
@@ -183,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_beat_the_file_and_the_file_beats_the_defaults() {
+    fn env_vars_override_the_file_and_the_file_overrides_defaults() {
         let config =
             load("private = true\npass_usd = 2.5", &[("MARKETPLACE_PASS_USD", "3"), ("MARKETPLACE_PORT", "tcp://x")]);
         let config = config.unwrap();
@@ -191,16 +193,16 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_named_with_what_was_meant() {
+    fn a_typo_is_reported_with_a_suggestion() {
         let said = format!("{:#}", load("pas_usd = 1", &[]).unwrap_err());
-        assert!(said.ends_with("pas_usd: unknown key; the nearest known one is pass_usd"), "{said}");
+        assert!(said.ends_with("pas_usd: unknown key; did you mean `pass_usd`?"), "{said}");
         assert!(
             format!("{:#}", load("", &[("MARKETPLACE_PRIVATE", "yes")]).unwrap_err()).contains("MARKETPLACE_PRIVATE")
         );
     }
 
     #[test]
-    fn numbers_out_of_bounds_are_refused_by_name() {
+    fn out_of_range_numbers_are_rejected_by_name() {
         for slip in ["pass_usd = 0.0", "trials_per_day = 86401"] {
             let said = format!("{:#}", load(slip, &[]).unwrap_err());
             assert!(said.starts_with(slip.split(' ').next().unwrap()), "{said}");

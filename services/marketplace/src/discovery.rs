@@ -1,29 +1,30 @@
-//! `POST /v1/marketplace/discover`: who serves a model, the best first, each with a pass.
+//! Implements `POST /v1/marketplace/discover`, which returns the suppliers of a model, best first, each with a pass.
 
+use crate::api_error::{Refusal, answer, read, refused, word};
 use crate::app::{Account, Market};
 use crate::health::Health;
 use crate::offers::per_1k;
 use crate::passes::{self, Offered, PassSize, SILENT_US};
-use crate::refusal::{Refusal, answer, read, refused, word};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
 use base::clock::wall_us;
 use http::{HeaderMap, StatusCode};
+use market_protocol::money::Price;
+use market_protocol::pass::{LASTING_S, Pass};
+use market_protocol::ranking::Offer;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use store::db::sql::{Row, sql};
-use trade::choice::Offer;
-use trade::money::Price;
-use trade::pass::{LASTING_S, Pass};
 
-/// How many offers a buyer gets.
+/// The maximum number of offers that a buyer receives.
 const OFFERS: usize = 5;
 
-/// Of how many the best are chosen: the cheapest.
+/// The number of cheapest offers from which the best are selected.
 const LOOKED_AT: u64 = 1_000;
 
-/// A buyer that has not reported more than one in a hundred answers gets no more passes, from so many answers on.
+/// The number of responses from which a buyer's reporting is checked. A buyer that has failed to report more than 1% of
+/// its responses gets no more passes.
 const ANSWERS_MIN: u64 = 100;
 
 #[derive(Deserialize)]
@@ -48,11 +49,16 @@ pub(crate) async fn discover(
         refused(
             StatusCode::CONFLICT,
             "no_gateway_key",
-            "this account's gateway has not said yet what it signs with: it does so by itself, seconds after `gateway marketplace enable`",
+            "This account's gateway has not registered its signing key yet. It does so automatically a few seconds \
+             after `gateway marketplace enable`.",
         )
     })?;
     if buyer.answers >= ANSWERS_MIN && buyer.unsigned * 100 > buyer.answers {
-        let message = format!("{} of {} answers were never told of: ask the admin", buyer.unsigned, buyer.answers);
+        let message = format!(
+            "This account cannot buy because it did not report usage for {} of its {} responses. Contact the \
+             marketplace administrator.",
+            buyer.unsigned, buyer.answers
+        );
         return Err(refused(StatusCode::FORBIDDEN, "unsigned", message));
     }
     let offers = market.offers(&buyer, &model, most, wanted.region.trim()).await?;
@@ -60,9 +66,9 @@ pub(crate) async fn discover(
     let mut change = market.database.begin().await?;
     passes::release_gone(&mut change, Some(&buyer.id), now_us).await?;
     for (offer, score) in &offers {
-        // Who has less money than a whole pass holds can still buy of the best one.
+        // A buyer whose balance does not cover a full pass can still buy from the best supplier.
         let size = PassSize { nano_usd: market.config.pass_nano_usd(), may_be_less: providers.is_empty() };
-        // Where money is left for one, a worse one costs no less.
+        // If the balance does not cover this pass, it does not cover the passes for lower-ranked offers either.
         let Some((pass, left)) = passes::renew(&mut change, &buyer, &key, offer, size, now_us).await? else { break };
         providers.push(json!({
             "provider_id": offer.supplier, "endpoint": offer.endpoint, "model": offer.model, "score": score,
@@ -78,15 +84,18 @@ pub(crate) async fn discover(
         return Err(refused(
             StatusCode::PAYMENT_REQUIRED,
             "no_balance",
-            "the account has no money left to buy with: whoever runs the marketplace enters what was paid (POST /admin/credit)",
+            "This account has insufficient balance. Ask the marketplace administrator to add credit (POST \
+             /admin/credit).",
         ));
     }
     Ok(answer(StatusCode::OK, &json!({ "providers": providers })))
 }
 
 impl Market {
-    /// What this buyer may be offered, the best first. On a public marketplace nobody trades with their own domain or machine; on a
-    /// private one, not with their own account.
+    /// Returns the offers that are available to a buyer with their scores, best first.
+    ///
+    /// On a public marketplace, a buyer cannot trade with its own domain or host. On a private marketplace, only the
+    /// buyer's own account is excluded.
     async fn offers(
         &self,
         buyer: &Account,
@@ -108,7 +117,7 @@ impl Market {
         let rows = self.database.all(query).await?;
         let percent = self.config.commission_percent();
         let mut offers = rows.iter().map(|row| read_offer(row, region, percent)).collect::<Result<Vec<_>, _>>()?;
-        // Of more than a buyer gets, those of its region are among them: it may want no others.
+        // Prefer offers in the buyer's region when truncating the list, because the buyer might not accept any others.
         offers.sort_by(|(_, a), (_, b)| b.is_near.cmp(&a.is_near).then_with(|| a.better_first(b)));
         offers.truncate(OFFERS);
         offers.sort_by(|(_, a), (_, b)| a.better_first(b));
@@ -116,7 +125,7 @@ impl Market {
     }
 }
 
-/// What an offer costs.
+/// Reads the price of an offer from its database row.
 pub(crate) fn price_of(row: &Row, commission_percent: u64) -> Result<Price, sqlx::Error> {
     let of = |column: &str| row.whole(column);
     Ok(Price {

@@ -1,8 +1,11 @@
-//! `GET /users/{id}/keys`: whose requests go before those of buyers at a supplier. Where one company runs the marketplace and the gateways, it
-//! reads tier and priority of their keys there, and keeps nothing of it.
+//! Implements `GET /users/{id}/keys`, which lists the API keys whose requests take precedence over buyers' requests at
+//! a supplier.
+//!
+//! If one company runs both the marketplace and the gateways, the marketplace reads each key's tier and priority from
+//! the gateway. None of this data is stored.
 
+use crate::api_error::{Refusal, answer, not_found, refused};
 use crate::app::{Caller, Market};
-use crate::refusal::{Refusal, answer, not_found, refused};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::header::AUTHORIZATION;
@@ -15,22 +18,22 @@ use store::db::sql::sql;
 
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// Keys of one gateway; so many pages of a hundred are read.
+/// The maximum number of pages of 100 keys that are read from one gateway.
 const PAGES_MAX: usize = 100;
 
-/// A gateway of the same company.
+/// A gateway that belongs to the same company as the marketplace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Gateway {
-    /// The mail address of its account here.
+    /// The email address of the gateway's marketplace account.
     pub account: String,
-    /// Where it is.
+    /// The base URL of the gateway.
     pub url: String,
-    /// A key of an admin there.
+    /// An admin key for the gateway.
     pub key: Secret,
 }
 
-/// What is shown of a key.
+/// The fields of an API key that are included in the response.
 #[derive(Debug, Serialize, Deserialize)]
 struct Metadata {
     name: String,
@@ -50,15 +53,16 @@ pub(crate) async fn keys(
         Caller::Account(account) => account.id == id,
     };
     if !is_allowed {
-        return Err(refused(StatusCode::FORBIDDEN, "forbidden", "these are another account's"));
+        return Err(refused(StatusCode::FORBIDDEN, "forbidden", "You cannot view the keys of another account."));
     }
     let text = "SELECT email FROM users WHERE id = $1 AND proven_us IS NOT NULL";
-    let email = market.database.first(sql(text).bind(&*id)).await?.ok_or_else(|| not_found("the account"))?;
+    let email = market.database.first(sql(text).bind(&*id)).await?.ok_or_else(|| not_found("The account"))?;
     let email = email.text("email")?;
     let gateway = market.config.gateways.iter().find(|gateway| gateway.account.eq_ignore_ascii_case(&email));
-    let gateway = gateway.ok_or_else(|| not_found("a gateway of this account in `gateways` of the configuration"))?;
+    let gateway = gateway
+        .ok_or_else(|| not_found("An entry for this account under `gateways` in the marketplace configuration"))?;
     let keys = market.keys_of(gateway).await.map_err(|cause| {
-        let message = format!("the gateway at {} does not say it: {cause}", gateway.url);
+        let message = format!("Failed to list the keys of the gateway at {}: {cause}", gateway.url);
         refused(StatusCode::BAD_GATEWAY, "no_answer", message)
     })?;
     Ok(answer(StatusCode::OK, &json!({ "id": id, "keys": keys })))
@@ -68,7 +72,8 @@ impl Market {
     async fn keys_of(&self, gateway: &Gateway) -> Result<Vec<Metadata>, String> {
         let key = gateway.key.fetch().await.map_err(|error| error.to_string())?;
         let bearer = HeaderValue::try_from(format!("Bearer {}", key.trim())).map_err(|error| error.to_string())?;
-        let (mut keys, mut after) = (Vec::new(), String::new());
+        let mut keys = Vec::new();
+        let mut after = String::new();
         for _ in 0..PAGES_MAX {
             let url = format!("{}/api/v1/admin/keys{after}", gateway.url.trim_end_matches('/'));
             let headers = HeaderMap::from_iter([(AUTHORIZATION, bearer.clone())]);

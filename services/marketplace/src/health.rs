@@ -1,7 +1,7 @@
-//! How well suppliers serve, as those say who paid them.
+//! Tracks the latency and success rate of suppliers, based on reports from paying buyers.
 
+use crate::api_error::{Refusal, answer, invalid, not_found, read};
 use crate::app::Market;
-use crate::refusal::{Refusal, answer, invalid, not_found, read};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
@@ -12,26 +12,28 @@ use serde_json::json;
 use store::db::Change;
 use store::db::sql::{Row, sql};
 
-/// What was said longer ago counts no more.
+/// The age after which reports and trial results are ignored.
 pub(crate) const LATELY_US: u64 = 7 * 24 * 3_600_000_000;
 
-/// So many buyers must have said something before it counts. Until then trials do, from as many of them on.
+/// The minimum number of buyers whose reports are needed. With fewer buyers, trial results are used if there are at
+/// least this many trials.
 const REPORTERS_MIN: usize = 5;
 
-/// How a supplier serves a model.
+/// The latency and success rate of one supplier for one model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Health {
     pub(crate) p50_ms: u64,
     pub(crate) p99_ms: u64,
-    /// Of ten thousand requests, how many are answered.
+    /// The number of successful requests per 10,000.
     pub(crate) success: u64,
 }
 
 impl Health {
-    /// What is taken for true of somebody of whom little is known.
+    /// The default values for a supplier with too little data.
     pub(crate) const MIDDLE: Self = Self { p50_ms: 1_250, p99_ms: 2_500, success: 5_000 };
 
-    /// The mean of what buyers say, each with the weight of what it has paid for answers.
+    /// Returns the mean of the buyers' reports, weighted by the amount that each buyer has paid. Returns `None` if
+    /// there are too few reports.
     fn of(reports: &[(Self, u64)]) -> Option<Self> {
         let all: u128 = reports.iter().map(|(_, weight)| u128::from(*weight)).sum();
         if reports.len() < REPORTERS_MIN || all == 0 {
@@ -44,7 +46,7 @@ impl Health {
         Some(Self { p50_ms: mean(|it| it.p50_ms), p99_ms: mean(|it| it.p99_ms), success: mean(|it| it.success) })
     }
 
-    /// What the marketplace's own requests have shown: of each, how long its answer took, if one came.
+    /// Computes the health from trial requests. Each item is the latency of a trial, or `None` if the trial failed.
     fn tried(trials: &[Option<u64>]) -> Option<Self> {
         let mut latencies: Vec<u64> = trials.iter().flatten().copied().collect();
         latencies.sort_unstable();
@@ -65,22 +67,22 @@ struct Report {
     success_rate: f64,
     #[serde(default)]
     model: String,
-    /// Known from the service; gateways of the first design send it.
+    /// Unused, because the offer specifies the region. Gateways of the original design still send this field.
     #[serde(default, rename = "region")]
     _region: String,
     latency_p99_ms: Option<f64>,
 }
 
-/// `POST /v1/marketplace/health`: what a buyer's gateway has seen of a supplier that it used.
+/// Handles `POST /v1/marketplace/health`, which records a buyer's measurements of a supplier that it has used.
 pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
     let buyer = market.account(&headers).await?;
     let report: Report = read(&body)?;
     if !(0.0..=1.0).contains(&report.success_rate) {
-        return Err(invalid("success_rate: must be from 0 to 1"));
+        return Err(invalid("`success_rate` must be between 0 and 1."));
     }
     let ms = |name: &str, ms: f64| match (0.0..=86_400_000.0).contains(&ms) {
         true => Ok(ms.round() as u64),
-        false => Err(invalid(format!("{name}: must be milliseconds"))),
+        false => Err(invalid(format!("`{name}` must be a valid latency in milliseconds."))),
     };
     let p50_ms = ms("latency_ms", report.latency_ms)?;
     let p99_ms = report.latency_p99_ms.map_or(Ok(p50_ms), |p99| ms("latency_p99_ms", p99))?.max(p50_ms);
@@ -90,14 +92,15 @@ pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, bod
     let query = sql(text).bind(&*report.provider_id).bind(endpoint).bind(&*report.model);
     let services = market.database.all(query).await?;
     if services.is_empty() {
-        return Err(not_found("a service of this supplier and endpoint"));
+        return Err(not_found("A service with this supplier and endpoint"));
     }
-    // A supplier's own words never count, nor those of somebody who has paid nothing.
+    // Ignore reports from the supplier itself and from accounts that have never paid for anything.
     let counts = buyer.settled > 0 && buyer.id != report.provider_id;
     if counts {
         let mut change = market.database.begin().await?;
         for service in &services {
-            let (model, region) = (service.text("model")?, service.text("region")?);
+            let model = service.text("model")?;
+            let region = service.text("region")?;
             take(
                 &mut change,
                 &buyer.id,
@@ -129,9 +132,10 @@ async fn take(
     weigh(change, of, is_postgres).await
 }
 
-/// Works out how a supplier serves, by all that was said and tried lately.
+/// Recomputes and stores a supplier's health from the recent reports and trials.
 pub(crate) async fn weigh(change: &mut Change, of: [&str; 4], is_postgres: bool) -> Result<(), sqlx::Error> {
-    let ([provider, endpoint, model, region], now) = (of, wall_us());
+    let [provider, endpoint, model, region] = of;
+    let now = wall_us();
     let since = now.saturating_sub(LATELY_US);
     let text = "SELECT r.latency_ms, r.latency_p99_ms, r.success_rate, u.settled FROM health_reports r JOIN users u ON u.id = r.reporter_id \
                 WHERE r.provider_id = $1 AND r.endpoint = $2 AND r.model = $3 AND r.at_us > $4";
@@ -148,7 +152,8 @@ pub(crate) async fn weigh(change: &mut Change, of: [&str; 4], is_postgres: bool)
 }
 
 fn said(row: &Row) -> Result<(Health, u64), sqlx::Error> {
-    let (p50_ms, p99_ms) = (row.whole("latency_ms")?, row.whole("latency_p99_ms")?);
+    let p50_ms = row.whole("latency_ms")?;
+    let p99_ms = row.whole("latency_p99_ms")?;
     Ok((Health { p50_ms, p99_ms, success: row.whole("success_rate")? }, row.whole("settled")?))
 }
 
@@ -165,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn five_who_paid_are_believed_by_what_they_paid_and_fewer_are_not() {
+    fn reports_are_weighted_by_spend_and_need_five_paying_buyers() {
         let good = Health { p50_ms: 100, p99_ms: 200, success: 10_000 };
         let bad = Health { p50_ms: 4_000, p99_ms: 9_000, success: 0 };
         assert_eq!(Health::of(&[(good, 10); 4]), None);
@@ -175,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn of_five_trials_the_middle_and_the_slowest_count_and_how_many_were_answered() {
+    fn five_trials_yield_median_and_max_latency_and_response_count() {
         let trials = [Some(300), None, Some(100), Some(900), Some(200)];
         assert_eq!(Health::tried(&trials), Some(Health { p50_ms: 200, p99_ms: 900, success: 8_000 }));
         assert_eq!(Health::tried(&trials[1..]), None);

@@ -1,10 +1,10 @@
-//! The marketplace: where gateways offer spare capacity of their own models, find that of others, and settle what was used. It never sees
-//! what requests say.
+//! The marketplace service, where gateways offer spare capacity on their own models, discover other gateways' capacity
+//! and settle usage. The service never sees the content of requests.
 
+mod accounting;
 mod accounts;
+mod api_error;
 mod app;
-mod books;
-mod circles;
 pub mod config;
 mod discovery;
 pub mod gateways;
@@ -13,10 +13,10 @@ mod models;
 mod offers;
 mod openapi;
 mod passes;
-mod refusal;
+mod payment_cycles;
 mod routes;
 mod schema;
-mod signups;
+mod signup_limiter;
 mod statement;
 mod sweep;
 mod telemetry;

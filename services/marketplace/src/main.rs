@@ -1,4 +1,4 @@
-//! `tokligence-marketplace`: its command line.
+//! The command line of `tokligence-marketplace`.
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-/// The marketplace: gateways offer spare capacity of their own models there, and find that of others.
+/// Run a marketplace where gateways buy and sell spare capacity on self-hosted models.
 #[derive(Debug, Parser)]
 #[command(name = "tokligence-marketplace", version, arg_required_else_help = true)]
 struct Command {
@@ -22,41 +22,41 @@ struct Command {
 
 #[derive(Debug, Subcommand)]
 enum Run {
-    /// Serve on loopback, for a private marketplace, with SQLite in data/marketplace. Makes its keys.
+    /// Start a private marketplace for local development, with SQLite and generated keys.
     Dev {
-        /// Where it listens.
+        /// Address and port to listen on.
         #[arg(long, default_value = "127.0.0.1:8090")]
         listen: SocketAddr,
-        /// Where its data and keys are.
+        /// Directory for the database and keys.
         #[arg(long, value_name = "DIR", default_value = "data/marketplace")]
         data_dir: PathBuf,
     },
-    /// Serve as configured.
+    /// Start the marketplace from a configuration file or environment variables.
     Serve {
-        /// The configuration file; without one, the environment alone (`MARKETPLACE_*`).
+        /// Configuration file. If omitted, only `MARKETPLACE_*` environment variables are used.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
-    /// Write who bought what from whom in a month, as a file for spreadsheets.
+    /// Export a month's purchases by buyer and supplier as CSV.
     Statement {
-        /// The month in UTC, as 2026-12.
+        /// Month to export (UTC), e.g. 2026-12.
         month: String,
-        /// The configuration file; without one, the environment alone (`MARKETPLACE_*`), and the database of `dev`.
+        /// Configuration file. If omitted, only `MARKETPLACE_*` environment variables are used, and the database defaults to the `dev` database.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
-    /// Print the documented configuration file with every key and its default.
+    /// Print a configuration file that documents every key and its default value.
     Config,
-    /// Print an admin key and a signing key, new ones each time.
+    /// Generate and print a new admin key and signing key.
     Keys,
 }
 
 fn main() -> ExitCode {
     let work: LocalBoxFuture<'_, anyhow::Result<()>> = Box::pin(run(Command::parse().run));
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let outcome = runtime.context("the runtime cannot start").and_then(|runtime| runtime.block_on(work));
+    let outcome = runtime.context("failed to start the async runtime").and_then(|runtime| runtime.block_on(work));
     let Err(error) = outcome else { return ExitCode::SUCCESS };
-    // Standard error is the last resort: when it is closed nothing can be reported.
+    // Standard error is the last resort. If it is closed, the error cannot be reported.
     let _ = writeln!(stderr(), "tokligence-marketplace: {error:#}");
     ExitCode::from(2)
 }
@@ -74,7 +74,7 @@ async fn run(command: Run) -> anyhow::Result<()> {
         }
         Run::Serve { config } => serve(Config::load(config.as_deref(), std::env::vars_os())?, None).await,
         Run::Dev { listen, data_dir } => {
-            std::fs::create_dir_all(&data_dir).with_context(|| format!("{} cannot be made", data_dir.display()))?;
+            std::fs::create_dir_all(&data_dir).with_context(|| format!("failed to create {}", data_dir.display()))?;
             let key = |name: &str, prefix: &str, length: usize| {
                 let path = data_dir.join(name);
                 if !path.exists() {
@@ -82,11 +82,13 @@ async fn run(command: Run) -> anyhow::Result<()> {
                 }
                 Ok::<_, anyhow::Error>(path)
             };
-            let (admin, signing) = (key("admin-key", "mka_", 48)?, key("signing-key", "", 64)?);
+            let admin = key("admin-key", "mka_", 48)?;
+            let signing = key("signing-key", "", 64)?;
             let secret = |path: &PathBuf| store::config::Secret::new(format!("file:{}", path.display()));
             let database_url =
                 store::config::Secret::new(format!("sqlite:{}", data_dir.join("marketplace.db").display()));
-            let (admin_key, signing_key) = (secret(&admin), secret(&signing));
+            let admin_key = secret(&admin);
+            let signing_key = secret(&signing);
             let config = Config {
                 listen,
                 database_url,
@@ -110,28 +112,25 @@ async fn serve(config: Config, admin_key: Option<PathBuf>) -> anyhow::Result<()>
         lines.json().flatten_event(true).init()
     }
     let listen = config.listen;
-    let listener = net::bind(listen).with_context(|| format!("listen: {listen} cannot be taken"))?;
+    let listener = net::bind(listen).with_context(|| format!("listen: failed to listen on {listen}"))?;
     let market = Market::open(config).await?;
     let address = listener.local_addr()?;
     match admin_key {
         Some(path) => {
             let greeting = format!(
-                "A private marketplace at http://{address}. Its admin's key is in {0}:\n\n  \
-                 export MARKETPLACE=http://{address} ADMIN=\"Authorization: Bearer $(cat {0})\"\n  \
-                 curl $MARKETPLACE/models/llama-3.3-70b -X PUT -H \"$ADMIN\"\n  \
-                 curl $MARKETPLACE/users -H \"$ADMIN\" -d '{{\"email\":\"research@example.org\"}}'\n\n\
-                 $MARKETPLACE/openapi.json has all routes.",
+                "A private marketplace is running at http://{address}. The admin key is stored in {0}.\n\nAdd a model and create an account:\n\n  export MARKETPLACE=http://{address} ADMIN=\"Authorization: Bearer $(cat {0})\"\n  curl $MARKETPLACE/models/llama-3.3-70b -X PUT -H \"$ADMIN\"\n  curl $MARKETPLACE/users -H \"$ADMIN\" -d '{{\"email\":\"research@example.org\"}}'\n\nSee $MARKETPLACE/openapi.json for all endpoints.",
                 path.display()
             );
-            // It serves, also where nobody reads this.
+            // Keep serving even if standard output is closed.
             let _ = writeln!(stdout(), "{greeting}");
         }
-        None => tracing::info!(%address, "the marketplace serves"),
+        None => tracing::info!(%address, "the marketplace is listening"),
     }
     let jobs = jobs::Jobs::default();
     market.start_sweeps(&jobs);
     market.start_trials(&jobs);
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let stopped = async move {
         tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
     };
@@ -143,14 +142,14 @@ async fn serve(config: Config, admin_key: Option<PathBuf>) -> anyhow::Result<()>
 
 fn new_key() -> anyhow::Result<String> {
     let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| anyhow::anyhow!("the system gives no randomness: {error}"))?;
+    getrandom::fill(&mut bytes).map_err(|error| anyhow::anyhow!("failed to generate random bytes: {error}"))?;
     Ok(hex::encode(bytes))
 }
 
-/// Nobody but the owner may read it.
+/// Writes a secret to a new file that only its owner can read.
 fn write_secret(path: &std::path::Path, secret: &str) -> anyhow::Result<()> {
     use std::os::unix::fs::OpenOptionsExt;
     let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
     let written = file.and_then(|mut file| file.write_all(secret.as_bytes()));
-    written.with_context(|| format!("{} cannot be written", path.display()))
+    written.with_context(|| format!("failed to write {}", path.display()))
 }

@@ -1,7 +1,7 @@
-//! The list of models that may be sold: those with public weights, as the admin keeps it.
+//! Manages the admin's list of models that can be sold, which are models with public weights.
 
+use crate::api_error::{Refusal, answer, not_found, word};
 use crate::app::Market;
-use crate::refusal::{Refusal, answer, not_found, word};
 use axum::extract::{Path, State};
 use axum::response::Response;
 use base::clock::wall_us;
@@ -9,7 +9,7 @@ use http::{HeaderMap, StatusCode};
 use serde_json::json;
 use store::db::sql::sql;
 
-/// `GET /models`.
+/// Handles `GET /models`, which lists the models that can be sold.
 pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
     market.caller(&headers).await?;
     let rows = market.database.all(sql("SELECT name FROM models ORDER BY name")).await?;
@@ -17,7 +17,7 @@ pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Re
     Ok(answer(StatusCode::OK, &json!({ "models": names })))
 }
 
-/// `PUT /models/{name}`.
+/// Handles `PUT /models/{name}`, which allows a model to be sold.
 pub(crate) async fn add(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -30,7 +30,7 @@ pub(crate) async fn add(
     Ok(answer(StatusCode::OK, &json!({ "name": name })))
 }
 
-/// `DELETE /models/{name}`: what is offered of it ends, too.
+/// Handles `DELETE /models/{name}`, which removes a model and withdraws all offers for it.
 pub(crate) async fn remove(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -39,7 +39,7 @@ pub(crate) async fn remove(
     market.admin(&headers).await?;
     let mut change = market.database.begin().await?;
     if change.run(sql("DELETE FROM models WHERE name = $1").bind(&*name)).await? == 0 {
-        return Err(not_found("the model"));
+        return Err(not_found("The model"));
     }
     let text = "UPDATE services SET ended_us = $1 WHERE model = $2 AND ended_us IS NULL";
     let ended = change.run(sql(text).bind(wall_us()).bind(&*name)).await?;

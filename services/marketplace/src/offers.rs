@@ -1,17 +1,17 @@
-//! What suppliers offer: `POST /services`, and the lists from which people and gateways choose.
+//! Publishes suppliers' offers (`POST /services`), and lists them for users and gateways.
 
+use crate::api_error::{Asked, Refusal, answer, asked, invalid, not_found, read, refused, word};
 use crate::app::Market;
-use crate::refusal::{Asked, Refusal, answer, asked, invalid, not_found, read, refused, word};
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use base::clock::wall_us;
 use http::{HeaderMap, StatusCode, Uri};
+use market_protocol::money::Price;
+use market_protocol::vendors::{is_below, vendor_of};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use store::db::sql::{Row, sql};
-use trade::money::Price;
-use trade::vendors::{is_below, vendor_of};
 
 const PAGE: u64 = 100;
 
@@ -25,15 +25,16 @@ struct NewService {
     output_usd_per_million: f64,
     #[serde(default)]
     context: u64,
-    /// Tokens a second that are to be had.
+    /// The available capacity in tokens per second.
     #[serde(default)]
     capacity: u64,
-    /// Where another account offers the same model, and answers as this one should.
+    /// The endpoint at which another account offers the same model. Trial responses are compared with this reference.
     #[serde(default)]
     reference: String,
 }
 
-/// `POST /services`: offers a model; the same again replaces it.
+/// Handles `POST /services`, which publishes an offer. The offer replaces the account's existing offer for the same
+/// model and endpoint.
 pub(crate) async fn publish(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -41,7 +42,8 @@ pub(crate) async fn publish(
 ) -> Result<Response, Refusal> {
     let account = market.account(&headers).await?;
     let new: NewService = read(&body)?;
-    let (model, region) = (word("model", &new.model, 128)?, word("region", &new.region, 64)?);
+    let model = word("model", &new.model, 128)?;
+    let region = word("region", &new.region, 64)?;
     let (endpoint, host) = place(&new.endpoint, market.config.private, &account.domain)?;
     let reference = match new.reference.trim() {
         "" => String::new(),
@@ -53,10 +55,13 @@ pub(crate) async fn publish(
         ..Price::default()
     };
     if market.database.first(sql("SELECT name FROM models WHERE name = $1").bind(&*model)).await?.is_none() {
-        let message = format!("model: `{model}` is not on the list of models that may be sold: GET /models");
+        let message = format!(
+            "Model \"{model}\" cannot be sold on this marketplace. Use `GET /models` to list the allowed models."
+        );
         return Err(refused(StatusCode::UNPROCESSABLE_ENTITY, "unknown_model", message));
     }
-    let (id, now) = (crate::app::new_id()?, wall_us());
+    let id = crate::app::new_id()?;
+    let now = wall_us();
     let mut change = market.database.begin().await?;
     let text =
         "UPDATE services SET ended_us = $1 WHERE user_id = $2 AND model = $3 AND endpoint = $4 AND ended_us IS NULL";
@@ -80,7 +85,8 @@ struct Alive {
     endpoint: String,
 }
 
-/// `POST /services/alive`: the gateway at an endpoint says that it is there. One that stops saying so is offered no more after a minute.
+/// Handles `POST /services/alive`, the heartbeat of a supplier's gateway. If the heartbeats stop, the gateway's offers
+/// are hidden after one minute.
 pub(crate) async fn alive(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
     let account = market.account(&headers).await?;
     let Alive { endpoint } = read(&body)?;
@@ -89,7 +95,7 @@ pub(crate) async fn alive(State(market): State<Market>, headers: HeaderMap, body
     Ok(answer(StatusCode::OK, &json!({ "services": market.database.run(services).await? })))
 }
 
-/// `DELETE /services/{id}`: nothing of it is offered any more. Passes that are out stay good until they are over.
+/// Handles `DELETE /services/{id}`, which withdraws an offer. Issued passes remain valid until they expire.
 pub(crate) async fn end(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -98,12 +104,12 @@ pub(crate) async fn end(
     let account = market.account(&headers).await?;
     let text = "UPDATE services SET ended_us = $1 WHERE id = $2 AND user_id = $3 AND ended_us IS NULL";
     match market.database.run(sql(text).bind(wall_us()).bind(&*id).bind(&*account.id)).await? {
-        0 => Err(not_found("a service of this id and account")),
+        0 => Err(not_found("A service with this ID in your account")),
         _ => Ok(answer(StatusCode::OK, &json!({ "id": id, "ended": true }))),
     }
 }
 
-/// What a list is asked for.
+/// The query parameters for listing offers.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Filter {
@@ -112,12 +118,12 @@ pub(crate) struct Filter {
     #[serde(default)]
     region: String,
     max_price: Option<f64>,
-    /// The last id of the page before.
+    /// The last ID on the previous page.
     #[serde(default)]
     after: String,
 }
 
-/// `GET /services`: all that is offered, a hundred on a page.
+/// Handles `GET /services`, which lists all offers with 100 per page.
 pub(crate) async fn list(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -130,7 +136,7 @@ pub(crate) async fn list(
     Ok(answer(StatusCode::OK, &json!({ "services": services, "next": next })))
 }
 
-/// `GET /providers`: the same by supplier.
+/// Handles `GET /providers`, which lists the offers grouped by supplier.
 pub(crate) async fn providers(
     State(market): State<Market>,
     headers: HeaderMap,
@@ -140,7 +146,8 @@ pub(crate) async fn providers(
     let rows = page(&market, &asked(query)?).await?;
     let mut providers: Vec<Value> = Vec::new();
     for row in &rows {
-        let (id, service) = (row.text("user_id")?, shown(row)?);
+        let id = row.text("user_id")?;
+        let service = shown(row)?;
         match providers.iter_mut().find(|provider| provider["id"] == id.as_str()) {
             Some(provider) => provider["services"].as_array_mut().into_iter().for_each(|all| all.push(service.clone())),
             None => providers.push(json!({ "id": id, "name": row.text("display_name")?, "services": [service] })),
@@ -192,37 +199,37 @@ fn shown(row: &Row) -> Result<Value, sqlx::Error> {
     }))
 }
 
-/// A price in dollars for a million tokens, as it is kept.
+/// Validates a price in USD per million tokens, and converts it to the stored unit of nanodollars per 1,000 tokens.
 pub(crate) fn per_1k(name: &str, usd_per_million: f64) -> Result<u64, Refusal> {
     if !(0.0..=1_000_000.0).contains(&usd_per_million) {
-        return Err(invalid(format!("{name}: must be dollars for a million tokens, 0 or more")));
+        return Err(invalid(format!("`{name}` must be a price in USD per million tokens, 0 or greater.")));
     }
     Ok((usd_per_million * 1e6).round() as u64)
 }
 
-/// Checks where a supplier's gateway is. Gives the address without a slash at its end, and its host.
+/// Validates the URL of a supplier's gateway. Returns the URL without a trailing slash, and its host.
 fn place(endpoint: &str, is_private: bool, domain: &str) -> Result<(String, String), Refusal> {
     let endpoint = word("endpoint", endpoint, 512)?.trim_end_matches('/').to_owned();
-    let uri: Uri = endpoint.parse().map_err(|_| invalid("endpoint: is no address"))?;
+    let uri: Uri = endpoint.parse().map_err(|_| invalid("`endpoint` must be a valid URL."))?;
     let host = uri.host().unwrap_or_default().trim_end_matches('.').to_lowercase();
     if host.is_empty()
         || uri.authority().is_some_and(|authority| authority.as_str().contains('@'))
         || uri.query().is_some()
     {
-        return Err(invalid("endpoint: must be like `https://llm.example.org`"));
+        return Err(invalid("`endpoint` must be a base URL, e.g. https://llm.example.org."));
     }
     if let Some(vendor) = vendor_of(&host) {
         return Err(invalid(format!(
-            "endpoint: {vendor} is a vendor's, and capacity that is bought there may not be sold on"
+            "`endpoint` points to the commercial provider {vendor}. Capacity bought from a provider cannot be resold."
         )));
     }
     match uri.scheme_str() {
         Some("https") => {}
         Some("http") if is_private => {}
-        _ => return Err(invalid("endpoint: must begin with https://")),
+        _ => return Err(invalid("`endpoint` must start with https://.")),
     }
     if !is_private && !is_below(&host, domain) {
-        return Err(invalid(format!("endpoint: must be below {domain}, the domain that the account has proven")));
+        return Err(invalid(format!("`endpoint` must be within {domain}, the account's verified domain.")));
     }
     Ok((endpoint, host))
 }
@@ -232,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoint_is_below_the_proven_domain_and_no_vendors() {
+    fn an_endpoint_must_be_under_the_verified_domain_and_not_a_providers() {
         let at =
             |endpoint: &str, is_private: bool| place(endpoint, is_private, "example.org").map(|(endpoint, _)| endpoint);
         assert_eq!(at("https://llm.Example.org:8443/", false).unwrap(), "https://llm.Example.org:8443");
@@ -248,7 +255,7 @@ mod tests {
             assert!(at(wrong, false).is_err(), "{wrong}");
         }
         assert_eq!(at("http://10.0.0.7:8081", true).unwrap(), "http://10.0.0.7:8081");
-        assert!(at("https://api.openai.com", true).unwrap_err().message.contains("openai.com is a vendor's"));
+        assert!(at("https://api.openai.com", true).unwrap_err().message.contains("commercial provider openai.com"));
     }
 
     #[test]

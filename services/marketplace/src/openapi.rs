@@ -1,8 +1,8 @@
-//! `GET /openapi.json`: what each route takes and gives.
+//! Builds the document for `GET /openapi.json`, which describes the request and response of each route.
 
 use serde_json::{Map, Value, json};
 
-/// Who may call a route.
+/// The callers that are allowed to use a route.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Who {
     Anybody,
@@ -11,7 +11,8 @@ pub(crate) enum Who {
     Both,
 }
 
-/// Method, path, who may call it, what it does, and the fields of its body: `name: type`, with `?` where it may be left out.
+/// The description of a route: its method, path, allowed callers, summary and body fields. Each field has the form
+/// `name: type`, and `?` marks an optional field.
 pub(crate) struct Route(
     pub(crate) &'static str,
     pub(crate) &'static str,
@@ -23,56 +24,63 @@ pub(crate) struct Route(
 use Who::{Account, Admin, Anybody, Both};
 
 pub(crate) const ROUTES: [Route; 32] = [
-    Route("get", "/health", Anybody, "Whether the service and its database are there", &[]),
-    Route("get", "/openapi.json", Anybody, "This document", &[]),
-    Route("get", "/users", Admin, "All accounts, with their money", &[]),
+    Route("get", "/health", Anybody, "Check the health of the service and its database", &[]),
+    Route("get", "/openapi.json", Anybody, "Get this OpenAPI document", &[]),
+    Route("get", "/users", Admin, "List all accounts with their balances", &[]),
     Route(
         "post",
         "/users",
         Anybody,
-        "Asks for an account: a code is mailed. For the admin: makes one, with its key",
+        "Sign up and receive a verification code by email. With the admin key, create an account and return its key",
         &["email: string", "display_name?: string"],
     ),
-    Route("get", "/users/me", Account, "The account, with its money", &[]),
+    Route("get", "/users/me", Account, "Get your account and its balance", &[]),
     Route(
         "put",
         "/users/me/gateway-key",
         Account,
-        "What the account's gateway signs with: an Ed25519 key in base64url",
+        "Register your gateway's signing key (an Ed25519 public key in base64url)",
         &["public_key: string"],
     ),
-    Route("post", "/users/me/key", Account, "Gives the account a new key; the one before is refused from then on", &[]),
-    Route("post", "/users/{id}/key", Admin, "The same for any account", &[]),
-    Route("delete", "/users/{id}/key", Admin, "Has an account's key refused until it gets another one", &[]),
+    Route("post", "/users/me/key", Account, "Rotate your account key. The previous key stops working immediately", &[]),
+    Route("post", "/users/{id}/key", Admin, "Rotate the key of any account", &[]),
+    Route(
+        "delete",
+        "/users/{id}/key",
+        Admin,
+        "Revoke an account's key. The account has no access until its key is rotated",
+        &[],
+    ),
     Route(
         "get",
         "/users/{id}/keys",
         Both,
-        "Tier and priority of the keys of an account's gateway, where one company runs both",
+        "List the tier and priority of each key on an account's gateway (when one company runs both services)",
         &[],
     ),
     Route(
         "post",
         "/users/{id}/proof",
         Anybody,
-        "Proves a mail address, and gives the account's key, once",
+        "Verify an email address and return the account key. The key is shown only once",
         &["code: string"],
     ),
-    Route("get", "/models", Both, "Models that may be sold", &[]),
-    Route("put", "/models/{name}", Admin, "Adds a model", &[]),
-    Route("delete", "/models/{name}", Admin, "Removes a model, and what is offered of it", &[]),
+    Route("get", "/models", Both, "List the models that can be sold", &[]),
+    Route("put", "/models/{name}", Admin, "Allow a model to be sold", &[]),
+    Route("delete", "/models/{name}", Admin, "Delete a model and all offers for it", &[]),
     Route(
         "get",
         "/services",
         Both,
-        "What is offered; filter by model, region, max_price; `after` is `next` of the page before",
+        "List offers. Filter by `model`, `region` or `max_price`. To paginate, pass the previous page's `next` as \
+         `after`",
         &[],
     ),
     Route(
         "post",
         "/services",
         Account,
-        "Offers a model",
+        "Create an offer for a model",
         &[
             "model: string",
             "endpoint: string",
@@ -88,23 +96,23 @@ pub(crate) const ROUTES: [Route; 32] = [
         "post",
         "/services/alive",
         Account,
-        "A gateway says that it is there; one that stops is offered no more after a minute",
+        "Send a gateway heartbeat. A gateway's offers are hidden after one minute without a heartbeat",
         &["endpoint: string"],
     ),
-    Route("delete", "/services/{id}", Account, "Ends an offer", &[]),
-    Route("get", "/providers", Both, "What is offered, by supplier", &[]),
+    Route("delete", "/services/{id}", Account, "Delete an offer", &[]),
+    Route("get", "/providers", Both, "List offers by supplier", &[]),
     Route(
         "post",
         "/v1/marketplace/discover",
         Account,
-        "Who serves a model: five at most, the best first, each with a pass",
+        "Find up to five suppliers for a model, best first, each with an access pass",
         &["model: string", "region?: string", "max_price: number"],
     ),
     Route(
         "post",
         "/v1/marketplace/health",
         Account,
-        "What a buyer has seen of a supplier",
+        "Report the latency and success rate that a buyer measured for a supplier",
         &[
             "provider_id: string",
             "endpoint: string",
@@ -119,49 +127,55 @@ pub(crate) const ROUTES: [Route; 32] = [
         "post",
         "/v1/marketplace/usage",
         Account,
-        "Tells of answers, a thousand at once; the same one twice counts once",
+        "Report usage, up to 1,000 records per request. Duplicate records are counted once",
         &["rows: array"],
     ),
-    Route("get", "/usage", Account, "What was bought and sold, the latest first", &[]),
+    Route("get", "/usage", Account, "List purchases and sales, newest first", &[]),
     Route("post", "/usage", Account, "As /v1/marketplace/usage", &["rows: array"]),
-    Route("get", "/usage/summary", Both, "Sums by day, model, buyer and supplier; of all accounts for the admin", &[]),
+    Route(
+        "get",
+        "/usage/summary",
+        Both,
+        "Get totals by day, model, buyer and supplier. With the admin key, totals cover all accounts",
+        &[],
+    ),
     Route(
         "post",
         "/v1/telemetry",
         Anybody,
-        "A gateway says that it runs",
+        "Submit a gateway telemetry report",
         &["install_id: string", "version: string", "platform: string", "database: string", "nodes: integer"],
     ),
-    Route("get", "/v1/telemetry/stats", Admin, "Active installations by day and by week", &[]),
+    Route("get", "/v1/telemetry/stats", Admin, "Count active installations by day and by week", &[]),
     Route(
         "post",
         "/admin/credit",
         Admin,
-        "Enters money that came from an account's owner",
+        "Record a payment from an account owner",
         &["user_id: string", "usd: number", "reference: string"],
     ),
     Route(
         "post",
         "/admin/payout",
         Admin,
-        "Enters money that went to an account's owner",
+        "Record a payout to an account owner",
         &["user_id: string", "usd: number", "reference: string"],
     ),
     Route(
         "get",
         "/admin/books",
         Admin,
-        "The sum of all entries, which is zero, and accounts that do not fit theirs",
+        "Check that all transactions sum to zero, and list accounts whose balance does not match their transactions",
         &[],
     ),
     Route(
         "get",
         "/admin/statement",
         Admin,
-        "Who bought what from whom in a month: `month=2026-12`; with `format=csv` as a file for spreadsheets",
+        "Get the monthly statement of purchases by buyer and supplier, e.g. `month=2026-12`. Add `format=csv` for CSV",
         &[],
     ),
-    Route("get", "/admin/circles", Admin, "Accounts that pay each other in a circle", &[]),
+    Route("get", "/admin/circles", Admin, "List accounts with circular payments", &[]),
 ];
 
 pub(crate) fn document() -> Value {
@@ -181,7 +195,7 @@ pub(crate) fn document() -> Value {
 fn described(Route(_, path, who, summary, fields): &Route) -> Value {
     let mut operation = json!({
         "summary": summary,
-        "responses": { "200": { "description": "Done" }, "default": { "description": "Refused: `error` has a code and a message" } },
+        "responses": { "200": { "description": "Done" }, "default": { "description": "The request was rejected. `error` contains a code and a message" } },
     });
     if *who != Anybody {
         operation["security"] = json!([{ "key": [] }]);
@@ -200,7 +214,8 @@ fn described(Route(_, path, who, summary, fields): &Route) -> Value {
         operation["parameters"] = parameters.into();
     }
     if !fields.is_empty() {
-        let (mut properties, mut required) = (Map::new(), Vec::new());
+        let mut properties = Map::new();
+        let mut required = Vec::new();
         for (name, kind) in fields.iter().filter_map(|field| field.split_once(": ")) {
             let plain = name.trim_end_matches('?');
             properties.insert(plain.to_owned(), json!({ "type": kind }));

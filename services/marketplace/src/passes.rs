@@ -1,20 +1,22 @@
-//! Passes: what holds back a part of a buyer's balance for a supplier.
+//! Issues and releases passes, each of which reserves part of a buyer's balance for one supplier.
 
+use crate::api_error::Refusal;
 use crate::app::{Account, new_id};
-use crate::refusal::Refusal;
+use market_protocol::PublicKey;
+use market_protocol::money::Price;
+use market_protocol::pass::{LASTING_S, Pass, VALID_S};
 use store::db::Change;
 use store::db::sql::{Row, sql};
-use trade::PublicKey;
-use trade::money::Price;
-use trade::pass::{LASTING_S, Pass, VALID_S};
 
-/// Answers may be reported for so long after a pass is over. Then what is left of it goes back to the buyer.
+/// The time after a pass expires during which usage can still be reported. The unspent amount is then released to the
+/// buyer.
 pub(crate) const TOLD_WITHIN_US: u64 = 24 * 3_600_000_000;
 
-/// A supplier whose gateway has not said for so long that it is there is offered no more. They say so every 20 seconds.
+/// The time without a heartbeat after which a supplier is no longer offered. Gateways send a heartbeat every 20
+/// seconds.
 pub(crate) const SILENT_US: u64 = 60_000_000;
 
-/// What somebody can be bought from.
+/// An offer for which a pass can be issued.
 #[derive(Clone, Debug)]
 pub(crate) struct Offered {
     pub(crate) service: String,
@@ -25,16 +27,16 @@ pub(crate) struct Offered {
     pub(crate) region: String,
 }
 
-/// What a pass is to hold beyond what was spent of it.
+/// The amount that a pass should reserve, in addition to what has already been spent on it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PassSize {
     pub(crate) nano_usd: u64,
-    /// Whether it may hold what there is, where that is less.
+    /// Whether the pass can reserve the available balance if that is less than `nano_usd`.
     pub(crate) may_be_less: bool,
 }
 
-/// Gives a buyer a pass for an offer, or makes the one that it has good for longer; and what it still pays for. None where the balance does
-/// not reach.
+/// Issues a pass for an offer, or extends the buyer's existing pass. Returns the pass and its unspent amount, or `None`
+/// if the balance is insufficient.
 pub(crate) async fn renew(
     change: &mut Change,
     buyer: &Account,
@@ -53,7 +55,7 @@ pub(crate) async fn renew(
         }
         None => (new_id()?, 0, 0, false),
     };
-    // Nothing is held any more for one whose supplier was gone.
+    // A pass that was released because its supplier was unavailable no longer reserves anything.
     let held = if is_released { 0 } else { max - spent };
     let mut more = size.nano_usd.saturating_sub(held);
     if size.may_be_less {
@@ -66,8 +68,9 @@ pub(crate) async fn renew(
     if left == 0 || more > 0 && change.run(sql(text).bind(more).bind(&*buyer.id)).await? == 0 {
         return Ok(None);
     }
-    // Its buyer has a lasting one beside it, for when the marketplace is away.
-    let (max, until_us) = (spent + left, now_us + LASTING_S * 1_000_000);
+    // Store the later expiration time of the long-lived pass, which the buyer keeps for marketplace outages.
+    let max = spent + left;
+    let until_us = now_us + LASTING_S * 1_000_000;
     if known.is_some() {
         let text = "UPDATE passes SET max_nano_usd = $1, until_us = $2, is_released = 0, commission_percent = $3 WHERE id = $4";
         let pass = sql(text).bind(max).bind(until_us).bind(offer.price.commission_percent);
@@ -97,8 +100,10 @@ pub(crate) async fn renew(
     Ok(Some((pass, left)))
 }
 
-/// Gives back what passes hold for suppliers that are gone, or offer nothing any more: those of one buyer, or of all. Answers of before
-/// are paid all the same, as far as there is money.
+/// Releases the funds that passes reserve for unresponsive suppliers and withdrawn offers, for one buyer or for all
+/// buyers.
+///
+/// Earlier responses are still paid, as far as the buyer's balance allows.
 pub(crate) async fn release_gone(change: &mut Change, buyer: Option<&str>, now_us: u64) -> Result<(), sqlx::Error> {
     let text = "SELECT p.id, p.buyer_id, p.max_nano_usd - p.spent_nano_usd AS left FROM passes p JOIN services s ON s.id = p.service_id \
                 WHERE p.closed_us IS NULL AND p.is_released = 0 AND (p.buyer_id = $1 OR $1 = '') \
@@ -114,7 +119,7 @@ pub(crate) async fn release_gone(change: &mut Change, buyer: Option<&str>, now_u
     Ok(())
 }
 
-/// A pass as the books know it.
+/// A pass as it is stored in the database.
 #[derive(Clone, Debug)]
 pub(crate) struct Issued {
     pub(crate) id: String,
@@ -125,11 +130,11 @@ pub(crate) struct Issued {
     pub(crate) price: Price,
     pub(crate) left: u64,
     pub(crate) is_open: bool,
-    /// Whether nothing is held back for it any more.
+    /// Whether the funds that the pass reserved have been released.
     pub(crate) is_released: bool,
 }
 
-/// Finds a pass, and keeps others from it until the change is done.
+/// Loads a pass, and locks it until the transaction ends.
 pub(crate) async fn lock(change: &mut Change, id: &str) -> Result<Option<Issued>, Refusal> {
     change.run(sql("UPDATE passes SET reports = reports + 1 WHERE id = $1").bind(id)).await?;
     let text = "SELECT id, buyer_id, supplier_id, model, public_key, input_nano_usd_per_1k, output_nano_usd_per_1k, \
@@ -137,7 +142,7 @@ pub(crate) async fn lock(change: &mut Change, id: &str) -> Result<Option<Issued>
     let Some(row) = change.first(sql(text).bind(id)).await? else { return Ok(None) };
     let mut issued = issued(&row)?;
     if issued.is_released {
-        // What others hold by now is not to be had.
+        // Funds that other passes have reserved since the release are not available.
         let text = "SELECT balance - held AS free FROM users WHERE id = $1";
         let free = change.first(sql(text).bind(&*issued.buyer)).await?.map_or(Ok(0), |row| row.signed("free"))?;
         issued.left = issued.left.min(u64::try_from(free).unwrap_or(0));
@@ -146,7 +151,7 @@ pub(crate) async fn lock(change: &mut Change, id: &str) -> Result<Option<Issued>
 }
 
 fn issued(row: &Row) -> Result<Issued, sqlx::Error> {
-    let unreadable = |_| store::db::sql::unreadable("public_key", "is no key");
+    let unreadable = |_| store::db::sql::unreadable("public_key", "is not a valid public key");
     Ok(Issued {
         id: row.text("id")?,
         buyer: row.text("buyer_id")?,

@@ -1,7 +1,8 @@
-//! Accounts that pay each other in a circle: perhaps friends, perhaps one who looks like several.
+//! Finds accounts that pay each other in a cycle. Such accounts might be legitimate partners, or one party that poses
+//! as several.
 
+use crate::api_error::{Refusal, answer};
 use crate::app::Market;
-use crate::refusal::{Refusal, answer};
 use axum::extract::State;
 use axum::response::Response;
 use http::{HeaderMap, StatusCode};
@@ -9,7 +10,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use store::db::sql::sql;
 
-/// `GET /admin/circles`.
+/// Handles `GET /admin/circles`, which lists the groups of accounts with circular payments.
 pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
     market.admin(&headers).await?;
     let text = "SELECT buyer_id, supplier_id FROM trades WHERE state = 'paid' GROUP BY buyer_id, supplier_id";
@@ -19,15 +20,18 @@ pub(crate) async fn list(State(market): State<Market>, headers: HeaderMap) -> Re
     Ok(answer(StatusCode::OK, &json!({ "circles": circles(&pairs) })))
 }
 
-/// Groups in which everybody has paid everybody, at least by way of others: those who reach each other along the payments.
+/// Returns the groups in which each account has paid every other account, directly or indirectly. These are the
+/// strongly connected components of the payment graph.
 fn circles(pairs: &[(String, String)]) -> Vec<Vec<&str>> {
     let (mut pays, mut paid_by): (Graph<'_>, Graph<'_>) = (BTreeMap::new(), BTreeMap::new());
     for (buyer, supplier) in pairs {
         pays.entry(buyer).or_default().insert(supplier);
         paid_by.entry(supplier).or_default().insert(buyer);
     }
-    // Kosaraju's way: in the order in which they are done along the payments, last first, each group is what is reached against them.
-    let (mut seen, mut done) = (BTreeSet::new(), Vec::new());
+    // Kosaraju's algorithm: visit the accounts in reverse postorder. Each group consists of the new accounts that are
+    // reachable in the reversed graph.
+    let mut seen = BTreeSet::new();
+    let mut done = Vec::new();
     for account in pays.keys() {
         reach(&pays, account, &mut seen, &mut done);
     }
@@ -43,7 +47,7 @@ fn circles(pairs: &[(String, String)]) -> Vec<Vec<&str>> {
 
 type Graph<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-/// Goes from an account to all that were not seen before; each is done when those behind it are.
+/// Visits all unseen accounts that are reachable from `from` depth-first, and appends them to `done` in postorder.
 fn reach<'a>(graph: &Graph<'a>, from: &'a str, seen: &mut BTreeSet<&'a str>, done: &mut Vec<&'a str>) {
     let mut path = vec![(from, false)];
     while let Some((account, is_left)) = path.pop() {
@@ -68,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_who_pay_each_other_are_found_and_nobody_else() {
+    fn only_accounts_that_pay_each_other_are_detected() {
         let pairs = [("a", "b"), ("b", "c"), ("c", "a"), ("c", "d"), ("d", "e"), ("f", "a"), ("g", "h"), ("h", "g")];
         let pairs = pairs.map(|(buyer, supplier)| (buyer.to_owned(), supplier.to_owned()));
         let mut found = circles(&pairs);

@@ -1,9 +1,9 @@
-//! Which route does what. `openapi.rs` describes the same list.
+//! Maps routes to their handlers. `openapi.rs` documents the same routes.
 
-use crate::refusal::{answer, not_found, refused};
+use crate::api_error::{answer, not_found, refused};
 use crate::{
-    accounts, app::Market, books, circles, discovery, gateways, health, models, offers, openapi, statement, telemetry,
-    usage,
+    accounting, accounts, app::Market, discovery, gateways, health, models, offers, openapi, payment_cycles, statement,
+    telemetry, usage,
 };
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
@@ -13,10 +13,11 @@ use http::StatusCode;
 use serde_json::json;
 use store::db::sql::sql;
 
-/// The longest body: a thousand rows of usage.
+/// The maximum size of a request body, which is enough for 1,000 usage records.
 const BODY_MAX: usize = 1 << 20;
 
-/// Every route of the service. It wants to know where a call comes from: serve it with `into_make_service_with_connect_info`.
+/// Returns the router with all routes of the service. Serve it with `into_make_service_with_connect_info`, because some
+/// handlers need the client's address.
 pub fn router(market: Market) -> Router {
     Router::new()
         .route("/health", get(alive))
@@ -41,26 +42,30 @@ pub fn router(market: Market) -> Router {
         .route("/usage/summary", get(usage::summary))
         .route("/v1/telemetry", post(telemetry::take))
         .route("/v1/telemetry/stats", get(telemetry::stats))
-        .route("/admin/credit", post(books::credit))
-        .route("/admin/payout", post(books::payout))
-        .route("/admin/books", get(books::check))
+        .route("/admin/credit", post(accounting::credit))
+        .route("/admin/payout", post(accounting::payout))
+        .route("/admin/books", get(accounting::check))
         .route("/admin/statement", get(statement::show))
-        .route("/admin/circles", get(circles::list))
-        .fallback(async || not_found("the route"))
+        .route("/admin/circles", get(payment_cycles::list))
+        .fallback(async || not_found("The endpoint"))
         .method_not_allowed_fallback(async || {
-            refused(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "this method is not for this route")
+            refused(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method_not_allowed",
+                "This endpoint does not support the HTTP method of the request.",
+            )
         })
         .layer(DefaultBodyLimit::max(BODY_MAX))
         .with_state(market)
 }
 
-/// `GET /health`: whether it and its database are there.
+/// Handles `GET /health`, which checks that the service and its database are available.
 async fn alive(State(market): State<Market>) -> Response {
     match market.database.first(sql("SELECT 1 AS one")).await {
         Ok(_) => answer(
             StatusCode::OK,
             &json!({ "status": "ok", "version": env!("CARGO_PKG_VERSION"), "accounts": market.config.accounts() }),
         ),
-        Err(cause) => crate::refusal::Refusal::from(cause).into_response(),
+        Err(cause) => crate::api_error::Refusal::from(cause).into_response(),
     }
 }

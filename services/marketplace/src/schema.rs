@@ -1,4 +1,4 @@
-//! The tables of both databases, as the files in `migrations/` have them.
+//! The schema for both database types, as defined by the files in `migrations/`.
 
 use store::db::Schema;
 

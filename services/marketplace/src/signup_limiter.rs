@@ -1,13 +1,13 @@
-//! How often an address may ask for what needs no key. Kept in memory for a minute, and nowhere else.
+//! Rate limits unauthenticated requests by IP address. The addresses are kept only in memory, and only for one minute.
 
-use crate::refusal::{Refusal, refused};
+use crate::api_error::{Refusal, refused};
 use http::StatusCode;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
 const PER_MINUTE: u32 = 20;
-/// Beyond so many addresses in a minute nobody new is counted, and so nobody new is let in.
+/// The maximum number of addresses that are tracked in one minute. Requests from any further addresses are rejected.
 const ADDRESSES_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
@@ -30,7 +30,10 @@ impl Signups {
             return Err(refused(
                 StatusCode::TOO_MANY_REQUESTS,
                 "too_many",
-                format!("{PER_MINUTE} a minute from one address: come again in a minute"),
+                format!(
+                    "Too many requests from this IP address (the limit is {PER_MINUTE} per minute). Try again in a \
+                     minute."
+                ),
             ));
         }
         Ok(())
@@ -42,8 +45,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_refused_for_the_rest_of_its_minute() {
-        let (signups, one) = (Signups::default(), IpAddr::from([10, 0, 0, 1]));
+    fn an_address_is_rate_limited_for_the_rest_of_the_minute() {
+        let signups = Signups::default();
+        let one = IpAddr::from([10, 0, 0, 1]);
         assert!((0..PER_MINUTE).all(|_| signups.admit(one, 5).is_ok()));
         assert_eq!(signups.admit(one, 59_000_000).unwrap_err().status, 429);
         assert!(signups.admit(IpAddr::from([10, 0, 0, 2]), 5).is_ok());

@@ -1,8 +1,8 @@
-//! `GET /admin/statement`: who bought from whom in a month, as finance books it.
+//! Implements `GET /admin/statement`, the monthly statement of purchases by buyer and supplier for accounting.
 
+use crate::api_error::{Asked, Refusal, answer, asked, invalid};
 use crate::app::Market;
 use crate::config::Config;
-use crate::refusal::{Asked, Refusal, answer, asked, invalid};
 use crate::schema::SCHEMA;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -13,7 +13,7 @@ use store::db::Database;
 use store::db::sql::{Row, sql};
 use time::{Date, Month};
 
-/// The columns of the file, in their order.
+/// The columns of the CSV file, in order.
 const COLUMNS: [&str; 12] = [
     "month",
     "buyer",
@@ -37,7 +37,7 @@ pub(crate) struct Period {
     format: String,
 }
 
-/// What is booked for one buyer, supplier and model.
+/// The totals for one combination of buyer, supplier and model.
 #[derive(Clone, Debug, PartialEq)]
 struct Line {
     names: [String; 5],
@@ -65,14 +65,14 @@ pub(crate) async fn show(
                 [(header::CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()), (header::CONTENT_DISPOSITION, name)];
             Ok((head, csv(&month, &lines)).into_response())
         }
-        _ => Err(invalid("format: must be json or csv")),
+        _ => Err(invalid("`format` must be \"json\" or \"csv\".")),
     }
 }
 
-/// The file of a month, from the database that a configuration names.
+/// Returns the statement for `month` as CSV, reading from the database in `config`.
 ///
 /// # Errors
-/// When the database does not answer, or the month is none.
+/// Returns an error if the database is unavailable or `month` is invalid.
 pub async fn of(config: &Config, month: &str) -> anyhow::Result<String> {
     let database = Database::open_with(&config.database_address()?, SCHEMA).await?;
     database.prepare().await?;
@@ -81,9 +81,9 @@ pub async fn of(config: &Config, month: &str) -> anyhow::Result<String> {
     Ok(csv(month, &lines))
 }
 
-/// What was paid in a month of UTC, as `2026-12`, by buyer, supplier and model.
+/// Loads the payments in a UTC month such as `2026-12`, grouped by buyer, supplier and model.
 async fn lines(database: &Database, month: &str) -> Result<Vec<Line>, Refusal> {
-    let [from_us, to_us] = span(month).ok_or_else(|| invalid("month: must be like 2026-12"))?;
+    let [from_us, to_us] = span(month).ok_or_else(|| invalid("`month` must have the format YYYY-MM, e.g. 2026-12."))?;
     let text = "SELECT b.display_name AS buyer, b.email AS buyer_email, s.display_name AS supplier, s.email AS supplier_email, t.model, \
                 count(*) AS answers, CAST(sum(t.prompt_tokens) AS BIGINT) AS prompt, CAST(sum(t.completion_tokens) AS BIGINT) AS completion, \
                 CAST(sum(t.cost_nano_usd) AS BIGINT) AS cost, CAST(sum(t.commission_nano_usd) AS BIGINT) AS commission \
@@ -97,7 +97,8 @@ impl Line {
     fn read(row: &Row) -> Result<Self, sqlx::Error> {
         let names = ["buyer", "buyer_email", "supplier", "supplier_email", "model"].map(|name| row.text(name));
         let counts = ["answers", "prompt", "completion"].map(|name| row.whole(name));
-        let ([a, b, c, d, e], [f, g, h]) = (names, counts);
+        let [a, b, c, d, e] = names;
+        let [f, g, h] = counts;
         Ok(Self {
             names: [a?, b?, c?, d?, e?],
             counts: [f?, g?, h?],
@@ -138,7 +139,7 @@ impl Line {
     }
 }
 
-/// The file, for spreadsheets: with the mark by which they know its letters.
+/// Formats the statement as CSV, with a byte order mark so that spreadsheets detect the encoding.
 fn csv(month: &str, lines: &[Line]) -> String {
     let mut text = format!("\u{feff}{}\r\n", COLUMNS.join(","));
     for line in lines {
@@ -149,7 +150,7 @@ fn csv(month: &str, lines: &[Line]) -> String {
     text
 }
 
-/// A cell as CSV has it. What a spreadsheet would take for a formula stays text.
+/// Escapes a CSV cell, and prevents spreadsheets from interpreting it as a formula.
 fn written(cell: &str) -> String {
     let formula = if cell.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
     if formula.is_empty() && !cell.contains([',', '"', '\n', '\r', ';']) {
@@ -158,12 +159,12 @@ fn written(cell: &str) -> String {
     format!("\"{formula}{}\"", cell.replace('"', "\"\""))
 }
 
-/// Whole nano-dollars in dollars, exactly.
+/// Formats nanodollars as an exact amount in dollars.
 fn dollars(nano_usd: u64) -> String {
     format!("{}.{:09}", nano_usd / 1_000_000_000, nano_usd % 1_000_000_000)
 }
 
-/// When a month begins and ends in UTC, in microseconds since 1970.
+/// Returns the start and end of a UTC month, in microseconds since the Unix epoch.
 fn span(month: &str) -> Option<[u64; 2]> {
     let (year, number) = month.split_once('-')?;
     let (year, number): (i32, u8) = (year.parse().ok()?, number.parse().ok()?);
@@ -182,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_month_has_its_days_and_a_cell_stays_text() {
+    fn a_month_spans_its_days_and_cells_stay_text() {
         assert_eq!(span("1970-01"), Some([0, 31 * 86_400_000_000]));
         assert_eq!(span("2026-12").map(|[from, to]| (to - from) / 86_400_000_000), Some(31));
         assert_eq!((span("2026-13"), span("December"), span("1969-12")), (None, None, None));

@@ -1,22 +1,22 @@
-//! What time brings: answers that only one side reported, and passes that are over.
+//! Periodically closes expired passes, and responses that only one side has reported.
 
 use crate::accounts::UNPROVEN_US;
+use crate::api_error::Refusal;
 use crate::app::Market;
 use crate::health::LATELY_US;
 use crate::passes::{TOLD_WITHIN_US, lock, release_gone};
-use crate::refusal::Refusal;
 use crate::usage::{Owed, Owing, record};
 use jobs::{Job, Jobs, Schedule};
+use market_protocol::money::{Shares, Tokens};
 use std::time::Duration;
 use store::db::sql::sql;
-use trade::money::{Shares, Tokens};
 
 const EVERY: Duration = Duration::from_secs(60);
 
-/// How often a database is asked for that does not answer.
+/// The interval between attempts to set up the schema while the database is unavailable.
 const PREPARED_EVERY: Duration = Duration::from_secs(2);
 
-/// How many are looked at in one go.
+/// The maximum number of rows that are processed in one transaction.
 const AT_ONCE: u64 = 500;
 
 impl Market {
@@ -32,7 +32,7 @@ impl Market {
     }
 
     pub(crate) async fn sweep(&self, now_us: u64) -> Result<(), Refusal> {
-        // Nothing refers to an account that nobody proved, and its address is somebody's.
+        // Delete unverified accounts. Nothing refers to them, and each of them stores a person's email address.
         let text = "DELETE FROM users WHERE proven_us IS NULL AND made_us < $1";
         self.database.run(sql(text).bind(now_us.saturating_sub(UNPROVEN_US))).await?;
         self.database.run(sql("DELETE FROM trials WHERE at_us < $1").bind(now_us.saturating_sub(LATELY_US))).await?;
@@ -44,16 +44,19 @@ impl Market {
         Ok(())
     }
 
-    /// Answers that a supplier reported, and its buyer did not within a day: nothing is paid, and the buyer has it on record.
+    /// Closes the responses that a supplier reported but the buyer did not report within a day. Nothing is paid, and
+    /// each response is recorded against the buyer.
     async fn close_unsigned(&self, before: u64, now_us: u64) -> Result<usize, Refusal> {
         let text = "SELECT r.pass_id, r.request_id, r.prompt_tokens, r.completion_tokens FROM usage_reports r \
                     WHERE r.at_us < $1 AND r.side = 'supplier' \
                     AND NOT EXISTS (SELECT 1 FROM trades t WHERE t.pass_id = r.pass_id AND t.request_id = r.request_id) \
                     ORDER BY r.pass_id, r.request_id LIMIT $2";
         let rows = self.database.all(sql(text).bind(before).bind(AT_ONCE)).await?;
-        let (mut change, mut owed) = (self.database.begin().await?, Owed::default());
+        let mut change = self.database.begin().await?;
+        let mut owed = Owed::default();
         for row in &rows {
-            let (pass, request) = (row.text("pass_id")?, row.text("request_id")?);
+            let pass = row.text("pass_id")?;
+            let request = row.text("request_id")?;
             let Some(pass) = lock(&mut change, &pass).await? else { continue };
             let text = "SELECT state FROM trades WHERE pass_id = $1 AND request_id = $2";
             if change.first(sql(text).bind(&*pass.id).bind(&*request)).await?.is_some() {
@@ -68,11 +71,12 @@ impl Market {
         Ok(rows.len())
     }
 
-    /// Passes that were over a day ago: what is left of them goes back.
+    /// Closes the passes that expired more than a day ago, and releases their unspent funds.
     async fn close_passes(&self, before: u64, now_us: u64) -> Result<usize, Refusal> {
         let text = "SELECT id FROM passes WHERE closed_us IS NULL AND until_us < $1 ORDER BY id LIMIT $2";
         let rows = self.database.all(sql(text).bind(before).bind(AT_ONCE)).await?;
-        let (mut change, mut owed) = (self.database.begin().await?, Owed::default());
+        let mut change = self.database.begin().await?;
+        let mut owed = Owed::default();
         for row in &rows {
             let Some(pass) = lock(&mut change, &row.text("id")?).await? else { continue };
             let text = "UPDATE passes SET closed_us = $1 WHERE id = $2 AND closed_us IS NULL AND until_us < $3";

@@ -1,7 +1,7 @@
-//! Gateways that say that they run: how many, of which version. No address is kept.
+//! Collects telemetry on the number and versions of running gateways. IP addresses are not stored.
 
+use crate::api_error::{Refusal, answer, invalid, read};
 use crate::app::Market;
-use crate::refusal::{Refusal, answer, invalid, read};
 use axum::body::Bytes;
 use axum::extract::{ConnectInfo, State};
 use axum::response::Response;
@@ -25,7 +25,7 @@ struct Heartbeat {
     nodes: u64,
 }
 
-/// `POST /v1/telemetry`: needs no key. Answers with the newest version.
+/// Handles `POST /v1/telemetry`, which requires no key. The response contains the latest gateway version.
 pub(crate) async fn take(
     State(market): State<Market>,
     ConnectInfo(from): ConnectInfo<SocketAddr>,
@@ -38,7 +38,9 @@ pub(crate) async fn take(
         (1..=64).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_. ".contains(c))
     };
     if ![&install_id, &version, &platform, &database].into_iter().all(is_plain) || nodes > 1_000 {
-        return Err(invalid("each text: 1 to 64 letters, digits, and `-_. `"));
+        return Err(invalid(
+            "Each text field must be 1 to 64 characters long and contain only letters, digits, spaces and `-_.`.",
+        ));
     }
     let mut change = market.database.begin().await?;
     let text = "INSERT INTO installations (id, version, platform, database_type, nodes, first_us, last_us) \
@@ -52,11 +54,12 @@ pub(crate) async fn take(
     Ok(answer(StatusCode::OK, &json!({ "newest_version": market.config.newest_version })))
 }
 
-/// `GET /v1/telemetry/stats`: how many installations were active, by day and by week from Monday on.
+/// Handles `GET /v1/telemetry/stats`, which counts the active installations per day and per week. Weeks start on
+/// Monday.
 pub(crate) async fn stats(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
     market.admin(&headers).await?;
     let today = wall_us() / DAY_US;
-    // 1970 began on a Thursday.
+    // The Unix epoch was a Thursday, so weeks need an offset of three days.
     let counted = async |per: u64, offset: u64, last: u64| {
         let text = "SELECT (day + $1) / $2 AS span, count(DISTINCT id) AS active FROM installation_days WHERE day > $3 GROUP BY 1 ORDER BY 1 DESC";
         let rows = market.database.all(sql(text).bind(offset).bind(per).bind(today.saturating_sub(last))).await?;
@@ -66,11 +69,12 @@ pub(crate) async fn stats(State(market): State<Market>, headers: HeaderMap) -> R
         });
         rows.collect::<Result<Vec<_>, sqlx::Error>>()
     };
-    let (days, weeks) = (counted(1, 0, 30).await?, counted(7, 3, 84).await?);
+    let days = counted(1, 0, 30).await?;
+    let weeks = counted(7, 3, 84).await?;
     Ok(answer(StatusCode::OK, &json!({ "days": days, "weeks": weeks })))
 }
 
-/// A day since 1970, as `2026-12-21`.
+/// Formats a number of days since the Unix epoch as a date, e.g. `2026-12-21`.
 pub(crate) fn day_name(day: u64) -> String {
     let date =
         i64::try_from(day).ok().and_then(|day| Date::from_ordinal_date(1970, 1).ok()?.checked_add(Duration::days(day)));
@@ -82,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_have_names() {
+    fn days_are_formatted_as_dates() {
         assert_eq!((day_name(0), day_name(20_808)), ("1970-01-01".to_owned(), "2026-12-21".to_owned()));
     }
 }

@@ -1,4 +1,4 @@
-//! The service as its callers see it, on both databases.
+//! Tests the service through its HTTP API, on both database types.
 
 use crate::config::{Commission, Config};
 use crate::{Market, openapi, router};
@@ -6,28 +6,28 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
+use market_protocol::SigningKey;
+use market_protocol::money::Tokens;
+use market_protocol::pass::Pass;
+use market_protocol::settlement::sign_receipt;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Mutex;
 use store::config::Secret;
 use support::PostgresServer;
 use tower::ServiceExt;
-use trade::SigningKey;
-use trade::money::Tokens;
-use trade::pass::Pass;
-use trade::settlement::sign_receipt;
 
 const ADMIN: &str = "mka_the-admin-of-the-tests";
 const DAY_US: u64 = 86_400_000_000;
 
 struct Scene {
     market: Market,
-    /// With what its users' gateways sign.
+    /// The seeds of the signing keys of the users' gateways.
     seeds: Mutex<Vec<[u8; 32]>>,
     _dir: tempfile::TempDir,
 }
 
-/// An account, and what its gateway signs with.
+/// An account and the signing key of its gateway.
 struct User {
     id: String,
     key: String,
@@ -64,7 +64,7 @@ impl Scene {
         (status, serde_json::from_slice(&bytes).unwrap_or(Value::Null))
     }
 
-    /// Calls for something that must succeed.
+    /// Sends a request, and asserts that it succeeds.
     async fn done(&self, method: &str, path: &str, key: &str, body: Value) -> Value {
         let (status, answer) = self.call(method, path, key, body).await;
         assert!(status.is_success(), "{method} {path}: {status} {answer}");
@@ -99,7 +99,7 @@ impl Scene {
         self.call("POST", "/v1/marketplace/discover", &buyer.key, wanted).await
     }
 
-    /// The best offer's pass.
+    /// Returns the pass for the best offer.
     async fn pass(&self, buyer: &User) -> Pass {
         let (status, found) = self.discover(buyer).await;
         assert_eq!(status, 200, "{found}");
@@ -109,11 +109,11 @@ impl Scene {
         Pass::open(best["pass"].as_str().unwrap(), &self.market.signing.public(), endpoint, now_s).unwrap()
     }
 
-    /// What the pass's buyer signed when it asked.
+    /// Returns the buyer's signature for a request, in the form that a supplier reports it.
     fn asked(&self, pass: &Pass, request: &str) -> Value {
         let keys = self.seeds.lock().unwrap().iter().map(SigningKey::of).collect::<Vec<_>>();
         let buyer = keys.iter().find(|key| key.public() == pass.buyer).unwrap();
-        let asked = trade::pass::Request { pass: &pass.id, id: request, body: "00", at_s: 5 };
+        let asked = market_protocol::pass::Request { pass: &pass.id, id: request, body: "00", at_s: 5 };
         json!({ "body": "00", "at_s": 5, "signature": asked.sign(buyer) })
     }
 
@@ -146,9 +146,10 @@ async fn on_both(test: impl AsyncFn(Scene)) {
 }
 
 #[tokio::test]
-async fn an_answer_of_which_both_tell_is_paid_once_and_the_books_sum_to_zero() {
+async fn a_response_reported_by_both_sides_is_paid_once_and_accounts_sum_to_zero() {
     on_both(async |scene| {
-        let (buyer, seller) = (scene.user("buyer", 10.0).await, scene.user("seller", 0.0).await);
+        let buyer = scene.user("buyer", 10.0).await;
+        let seller = scene.user("seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
         let pass = scene.pass(&buyer).await;
         assert_eq!(scene.money(&buyer).await, [10_000_000_000, 1_000_000_000]);
@@ -167,11 +168,11 @@ async fn an_answer_of_which_both_tell_is_paid_once_and_the_books_sum_to_zero() {
             (&json!(1), &json!(12_000_000))
         );
         assert_eq!(scene.done("GET", "/usage", &seller.key, Value::Null).await["usage"][0]["side"], "supplier");
-        // Another discovery makes the same pass good for longer, and holds back what was spent of it.
+        // Another discovery extends the same pass, and tops up its reservation by the amount that was spent.
         let again = scene.pass(&buyer).await;
         assert_eq!((&again.id, again.max_nano_usd), (&pass.id, 1_012_600_000));
         assert_eq!(scene.money(&buyer).await[1], 1_000_000_000);
-        // A day after its end all that is left goes back.
+        // A day after the pass expires, its unspent funds are released.
         scene.market.sweep(base::clock::wall_us() + 2 * DAY_US).await.unwrap();
         assert_eq!(scene.money(&buyer).await, [9_987_400_000, 0]);
         scene.books_are_right().await;
@@ -180,9 +181,10 @@ async fn an_answer_of_which_both_tell_is_paid_once_and_the_books_sum_to_zero() {
 }
 
 #[tokio::test]
-async fn pages_of_usage_have_every_answer_also_those_that_were_settled_together() {
+async fn usage_pages_include_every_response_even_those_settled_together() {
     on_both(async |scene| {
-        let (buyer, seller) = (scene.user("buyer", 10.0).await, scene.user("seller", 0.0).await);
+        let buyer = scene.user("buyer", 10.0).await;
+        let seller = scene.user("seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
         scene.pass(&buyer).await;
         let text = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2010) \
@@ -190,7 +192,8 @@ async fn pages_of_usage_have_every_answer_also_those_that_were_settled_together(
                     cost_nano_usd, commission_nano_usd, at_us) \
                     SELECT p.id, 'r' || n.i, p.buyer_id, p.supplier_id, 'm', 'paid', 1, 1, 1, 0, 1000 + n.i / 7 FROM passes p, n";
         scene.market.database.run(store::db::sql::sql(text)).await.unwrap();
-        let (mut seen, mut path) = (std::collections::BTreeSet::new(), "/usage".to_owned());
+        let mut seen = std::collections::BTreeSet::new();
+        let mut path = "/usage".to_owned();
         loop {
             let page = scene.done("GET", &path, &buyer.key, Value::Null).await;
             for row in page["usage"].as_array().unwrap() {
@@ -205,9 +208,10 @@ async fn pages_of_usage_have_every_answer_also_those_that_were_settled_together(
 }
 
 #[tokio::test]
-async fn who_tells_other_numbers_is_not_paid_and_after_three_times_not_matched_again() {
+async fn mismatched_usage_is_not_paid_and_three_mismatches_stop_matching() {
     on_both(async |scene| {
-        let (buyer, seller) = (scene.user("buyer", 10.0).await, scene.user("seller", 0.0).await);
+        let buyer = scene.user("buyer", 10.0).await;
+        let seller = scene.user("seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
         let pass = scene.pass(&buyer).await;
         for request in ["a", "b", "c"] {
@@ -223,9 +227,10 @@ async fn who_tells_other_numbers_is_not_paid_and_after_three_times_not_matched_a
 }
 
 #[tokio::test]
-async fn of_an_answer_that_was_cut_the_lower_number_is_paid_unless_too_many_are() {
+async fn truncated_responses_are_paid_at_the_lower_count_unless_too_frequent() {
     on_both(async |scene| {
-        let (buyer, seller) = (scene.user("buyer", 10.0).await, scene.user("seller", 0.0).await);
+        let buyer = scene.user("buyer", 10.0).await;
+        let seller = scene.user("seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
         let pass = scene.pass(&buyer).await;
         for number in 0..25 {
@@ -251,9 +256,10 @@ async fn of_an_answer_that_was_cut_the_lower_number_is_paid_unless_too_many_are(
 }
 
 #[tokio::test]
-async fn a_supplier_cannot_tell_of_answers_that_nobody_asked_for() {
+async fn a_supplier_cannot_report_unrequested_responses() {
     on_both(async |scene| {
-        let (buyer, seller) = (scene.user("buyer", 10.0).await, scene.user("seller", 0.0).await);
+        let buyer = scene.user("buyer", 10.0).await;
+        let seller = scene.user("seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
         let pass = scene.pass(&buyer).await;
         let told = async |asked: Value| {
@@ -262,7 +268,7 @@ async fn a_supplier_cannot_tell_of_answers_that_nobody_asked_for() {
             answer["rows"][0]["state"].clone()
         };
         let of_another = scene.asked(&pass, "real");
-        let own = trade::pass::Request { pass: &pass.id, id: "made-up", body: "00", at_s: 5 }.sign(&seller.signs);
+        let own = market_protocol::pass::Request { pass: &pass.id, id: "made-up", body: "00", at_s: 5 }.sign(&seller.signs);
         for asked in [Value::Null, of_another, json!({ "body": "00", "at_s": 5, "signature": own })] {
             assert_eq!(told(asked).await, "refused");
         }
@@ -274,9 +280,10 @@ async fn a_supplier_cannot_tell_of_answers_that_nobody_asked_for() {
 }
 
 #[tokio::test]
-async fn without_the_buyers_word_nothing_is_paid_and_who_never_tells_gets_no_more_passes() {
+async fn payment_needs_the_buyers_report_and_non_reporting_buyers_get_no_passes() {
     on_both(async |scene| {
-        let (buyer, seller) = (scene.user("buyer", 10.0).await, scene.user("seller", 0.0).await);
+        let buyer = scene.user("buyer", 10.0).await;
+        let seller = scene.user("seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
         let pass = scene.pass(&buyer).await;
         let forged = json!({ "request_id": "x", "pass_id": pass.id, "prompt_tokens": 5, "completion_tokens": 0, "receipt": "AAAA" });
@@ -300,9 +307,10 @@ async fn without_the_buyers_word_nothing_is_paid_and_who_never_tells_gets_no_mor
 }
 
 #[tokio::test]
-async fn nobody_is_offered_their_own_and_a_balance_holds_no_more_than_it_has() {
+async fn own_offers_are_excluded_and_holds_never_exceed_the_balance() {
     on_both(async |scene| {
-        let (both, poor) = (scene.user("both", 10.0).await, scene.user("poor", 1.5).await);
+        let both = scene.user("both", 10.0).await;
+        let poor = scene.user("poor", 1.5).await;
         for port in 1..4 {
             scene.sells(&both, port, 8.0).await;
         }
@@ -322,7 +330,7 @@ async fn nobody_is_offered_their_own_and_a_balance_holds_no_more_than_it_has() {
 }
 
 #[tokio::test]
-async fn only_who_paid_is_asked_how_a_supplier_serves() {
+async fn only_paying_buyers_rate_a_supplier() {
     on_both(async |scene| {
         let seller = scene.user("seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
@@ -351,7 +359,7 @@ async fn only_who_paid_is_asked_how_a_supplier_serves() {
 }
 
 #[tokio::test]
-async fn on_a_public_marketplace_an_address_is_proven_by_its_code() {
+async fn a_public_marketplace_verifies_an_address_with_a_code() {
     let mails = tempfile::tempdir().unwrap();
     let mail = mails.path().join("mail");
     let scene = Scene::new(None, |config| {
@@ -368,7 +376,7 @@ async fn on_a_public_marketplace_an_address_is_proven_by_its_code() {
     let key = scene.done("POST", &path, "", json!({ "code": code })).await["api_key"].as_str().unwrap().to_owned();
     assert_eq!(scene.call("POST", &path, "", json!({ "code": code })).await.0, 404, "a code is good once");
     assert_eq!(scene.call("POST", "/users", "", json!({ "email": "ann@example.org" })).await.0, 409);
-    // What nobody proves is forgotten after a day; what somebody did stays.
+    // An unverified account is deleted after a day, but a verified account is kept.
     let late = scene.done("POST", "/users", "", json!({ "email": "bob@example.org" })).await;
     scene.market.sweep(base::clock::wall_us() + DAY_US + 1).await.unwrap();
     let path = format!("/users/{}/proof", late["id"].as_str().unwrap());
@@ -377,13 +385,13 @@ async fn on_a_public_marketplace_an_address_is_proven_by_its_code() {
     let service = |endpoint: &str| json!({ "model": "llama", "endpoint": endpoint, "region": "eu", "input_usd_per_million": 1, "output_usd_per_million": 1 });
     assert_eq!(scene.call("POST", "/services", &key, service("https://llm.other.org")).await.0, 400);
     scene.done("POST", "/services", &key, service("https://llm.example.org")).await;
-    // A colleague is of the same domain, and so no partner.
+    // A colleague has the same domain, and so cannot trade with this supplier.
     let colleague = scene.user("colleague", 10.0).await;
     assert_eq!(scene.discover(&colleague).await.1, json!({ "providers": [] }));
 }
 
 #[tokio::test]
-async fn telemetry_counts_installations_and_tells_of_a_newer_version() {
+async fn telemetry_counts_installations_and_reports_a_newer_version() {
     on_both(async |scene| {
         let beat = |id: &str| json!({ "install_id": id, "version": "0.1.0", "platform": "linux-x86_64", "database": "sqlite", "nodes": 3 });
         for id in ["a", "b", "a"] {
@@ -398,7 +406,7 @@ async fn telemetry_counts_installations_and_tells_of_a_newer_version() {
 }
 
 #[tokio::test]
-async fn every_route_is_described_and_asks_for_its_key() {
+async fn every_route_is_documented_and_requires_its_key() {
     let scene = Scene::new(None, |_| ()).await;
     let described = scene.done("GET", "/openapi.json", "", Value::Null).await;
     let mut open = Vec::new();
@@ -408,7 +416,7 @@ async fn every_route_is_described_and_asks_for_its_key() {
             .await;
         assert_ne!(
             (status.as_u16(), &said["error"]["message"]),
-            (404, &json!("the route is not here")),
+            (404, &json!("The endpoint was not found.")),
             "{method} {path}"
         );
         assert_ne!(status, 405, "{method} {path}");
@@ -424,9 +432,10 @@ async fn every_route_is_described_and_asks_for_its_key() {
 }
 
 #[tokio::test]
-async fn finance_gets_who_bought_from_whom_as_a_file_and_within_a_company_nothing_comes_on_top() {
+async fn the_statement_lists_buyers_and_suppliers_and_internal_trades_have_no_fee() {
     let test = async |scene: Scene| {
-        let (buyer, seller) = (scene.user("buyer", 10.0).await, scene.user("=seller", 0.0).await);
+        let buyer = scene.user("buyer", 10.0).await;
+        let seller = scene.user("=seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
         let pass = scene.pass(&buyer).await;
         for request in ["a", "b"] {
@@ -457,17 +466,18 @@ async fn finance_gets_who_bought_from_whom_as_a_file_and_within_a_company_nothin
 }
 
 #[tokio::test]
-async fn a_gateway_that_is_gone_is_offered_no_more_and_holds_no_credit() {
+async fn an_offline_gateway_is_not_offered_and_holds_no_credit() {
     on_both(async |scene| {
-        let (buyer, gone, here) =
-            (scene.user("buyer", 1.5).await, scene.user("gone", 0.0).await, scene.user("here", 0.0).await);
+        let buyer = scene.user("buyer", 1.5).await;
+        let gone = scene.user("gone", 0.0).await;
+        let here = scene.user("here", 0.0).await;
         scene.sells(&gone, 1, 5.0).await;
         let alive = |port: u16| json!({ "endpoint": format!("http://10.0.0.7:{port}/") });
         assert_eq!(scene.done("POST", "/services/alive", &gone.key, alive(1)).await["services"], 1);
         let pass = scene.pass(&buyer).await;
         scene.tells(&gone, &pass, "r", 1_000).await;
         assert_eq!(scene.money(&buyer).await, [1_500_000_000, 1_000_000_000]);
-        // A minute and more without a word.
+        // Simulate more than a minute without a heartbeat.
         let text = "UPDATE services SET seen_us = seen_us - 61000000";
         scene.market.database.run(store::db::sql::sql(text)).await.unwrap();
         scene.sells(&here, 2, 8.0).await;
@@ -475,11 +485,11 @@ async fn a_gateway_that_is_gone_is_offered_no_more_and_holds_no_credit() {
         assert_eq!(found["providers"].as_array().unwrap().len(), 1);
         assert_eq!(found["providers"][0]["provider_id"], here.id.as_str());
         assert_eq!(scene.money(&buyer).await, [1_500_000_000, 1_000_000_000], "it holds for the one that is there");
-        // What was answered before is paid.
+        // The earlier response is still paid.
         assert_eq!(scene.tells(&buyer, &pass, "r", 1_000).await, "paid");
         assert_eq!(scene.money(&gone).await[0], 5_000_000);
         scene.books_are_right().await;
-        // It is back.
+        // The supplier comes back.
         scene.done("POST", "/services/alive", &gone.key, alive(1)).await;
         assert_eq!(scene.pass(&buyer).await.id, pass.id);
         scene.market.sweep(base::clock::wall_us() + 3 * DAY_US).await.unwrap();
@@ -490,9 +500,10 @@ async fn a_gateway_that_is_gone_is_offered_no_more_and_holds_no_credit() {
 }
 
 #[tokio::test]
-async fn who_has_less_than_a_whole_pass_holds_buys_with_what_there_is() {
+async fn a_buyer_with_less_than_a_full_pass_spends_the_remaining_balance() {
     on_both(async |scene| {
-        let (poor, seller) = (scene.user("poor", 0.5).await, scene.user("seller", 0.0).await);
+        let poor = scene.user("poor", 0.5).await;
+        let seller = scene.user("seller", 0.0).await;
         scene.sells(&seller, 1, 8.0).await;
         for _ in 0..2 {
             let pass = scene.pass(&poor).await;
@@ -503,7 +514,7 @@ async fn who_has_less_than_a_whole_pass_holds_buys_with_what_there_is() {
 }
 
 #[tokio::test]
-async fn a_key_that_was_renewed_or_revoked_is_refused_at_once() {
+async fn a_rotated_or_revoked_key_is_rejected_immediately() {
     on_both(async |scene| {
         let user = scene.user("ann", 0.0).await;
         let key_of = |said: Value| said["api_key"].as_str().unwrap_or_default().to_owned();
@@ -522,7 +533,7 @@ async fn a_key_that_was_renewed_or_revoked_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn an_open_marketplace_of_a_company_gives_an_account_to_whoever_reaches_it() {
+async fn an_open_company_marketplace_gives_any_client_an_account() {
     let open = Scene::new(None, |config| config.open_accounts = true).await;
     assert_eq!(open.done("GET", "/health", "", Value::Null).await["accounts"], "open");
     let made = open.done("POST", "/users", "", json!({ "email": "ann@example.org" })).await;
@@ -535,9 +546,9 @@ async fn an_open_marketplace_of_a_company_gives_an_account_to_whoever_reaches_it
     assert_eq!(closed.call("POST", "/users", "", json!({ "email": "ann@example.org" })).await.0, 403);
 }
 
-/// The service starts before its database, as machines do that start together.
+/// Starts the service before its database, as can happen when machines boot at the same time.
 #[tokio::test]
-async fn tables_are_made_when_the_database_comes_late() {
+async fn tables_are_created_when_the_database_starts_late() {
     let mut server = PostgresServer::start().unwrap();
     let url = server.create("late").unwrap();
     server.kill().unwrap();

@@ -1,37 +1,38 @@
-//! A few requests of the marketplace's own, at random times: whether suppliers answer, and whether they do as their reference does.
+//! Sends trial requests to suppliers at random times, to check that they respond and that their responses match their
+//! reference supplier's.
 
+use crate::api_error::Refusal;
 use crate::app::{Account, Market, random};
 use crate::discovery::price_of;
 use crate::health;
 use crate::passes::{self, Offered, PassSize};
-use crate::refusal::Refusal;
 use crate::usage::{UsageReport, record_all};
 use base::clock::{boot_us, wall_us};
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use jobs::{Job, Jobs, Schedule};
+use market_protocol::money::Tokens;
+use market_protocol::pass::Request;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 use store::db::sql::{Row, sql};
-use trade::money::Tokens;
-use trade::pass::Request;
 
-/// The account that pays for them. An admin credits it; with nothing there, nothing is asked.
+/// The account that pays for trial requests. The admin adds credit to it, and no trials are sent while it has no funds.
 const ACCOUNT: &str = "trials";
 
 const DAY_US: u64 = 24 * 3_600_000_000;
 
-/// So many begin at once.
+/// The maximum number of trials that start at the same time.
 const AT_ONCE: u64 = 100;
 
-/// How long an answer may take.
+/// The timeout for a trial request.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
-/// What a supplier said.
+/// A supplier's response to a trial request.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Answer {
-    /// The tools that it called, each with its arguments.
+    /// The names and arguments of the tool calls.
     tools: Vec<(String, Value)>,
     tokens: Tokens,
 }
@@ -41,7 +42,8 @@ impl Answer {
         let said: Value = serde_json::from_slice(bytes).ok()?;
         let called = said["choices"][0]["message"]["tool_calls"].as_array().into_iter().flatten();
         let tools = called.map(|call| {
-            let (name, arguments) = (&call["function"]["name"], &call["function"]["arguments"]);
+            let name = &call["function"]["name"];
+            let arguments = &call["function"]["arguments"];
             let arguments = arguments.as_str().and_then(|text| serde_json::from_str(text).ok());
             (name.as_str().unwrap_or_default().to_owned(), arguments.unwrap_or_default())
         });
@@ -51,9 +53,11 @@ impl Answer {
     }
 }
 
-/// A question whose answer has little to choose. By its number it is one for which a tool is to be called, or one for which none is.
+/// Builds a trial request with a predictable response. `number` selects the prompt, and whether the model should call a
+/// tool.
 fn question(model: &str, number: u64) -> Value {
-    let (a, b) = (number / 3 % 1_000, number / 3_000 % 1_000);
+    let a = number / 3 % 1_000;
+    let b = number / 3_000 % 1_000;
     let text = match number % 3 {
         0 => format!("What is {a} plus {b}? Use a tool."),
         1 => format!("Look up the weather in the place with the postal code {}.", 10_000 + a * 80 + b % 80),
@@ -81,7 +85,7 @@ impl Market {
         });
     }
 
-    /// When a supplier's next trial is: it cannot know.
+    /// Returns the time of a supplier's next trial, which is random so that the supplier cannot predict it.
     pub(crate) fn next_trial_us(&self, now_us: u64) -> Result<u64, Refusal> {
         let every_us = DAY_US.checked_div(self.config.trials_per_day).unwrap_or(DAY_US);
         Ok(now_us + u64::from_le_bytes(random()?) % (2 * every_us))
@@ -96,7 +100,7 @@ impl Market {
         for row in &rows {
             let text = "UPDATE services SET trial_us = $1 WHERE id = $2 AND trial_us = $3";
             let next = sql(text).bind(self.next_trial_us(now_us)?).bind(&*row.text("id")?);
-            // Another process may have been first.
+            // Another process might have claimed this trial first.
             if self.database.run(next.bind(row.whole("trial_us")?)).await? > 0 {
                 begun.push(self.try_one(row));
             }
@@ -105,7 +109,8 @@ impl Market {
     }
 
     async fn try_one(&self, row: &Row) -> Result<(), Refusal> {
-        let (now_us, offered) = (wall_us(), offered(row, self.config.commission_percent())?);
+        let now_us = wall_us();
+        let offered = offered(row, self.config.commission_percent())?;
         let text = "SELECT * FROM services WHERE endpoint = $1 AND model = $2 AND user_id <> $3 AND ended_us IS NULL ORDER BY id LIMIT 1";
         let reference = sql(text).bind(&*row.text("reference")?).bind(&*offered.model).bind(&*offered.supplier);
         let reference = self
@@ -140,9 +145,11 @@ impl Market {
         Ok(change.commit().await?)
     }
 
-    /// Buys one answer, and pays for it. The outer none where there is no money for that, the inner one where nothing of use came.
+    /// Sends one trial request and pays for it. Returns `None` if the funds are insufficient, and `Some(None)` if there
+    /// was no usable response.
     async fn ask(&self, of: &Offered, question: &str) -> Result<Option<Option<Answer>>, Refusal> {
-        let (signing, now_us) = (&self.trials, wall_us());
+        let signing = &self.trials;
+        let now_us = wall_us();
         let key = signing.public();
         let buyer = Account {
             id: ACCOUNT.to_owned(),
@@ -157,7 +164,8 @@ impl Market {
         let pass = passes::renew(&mut change, &buyer, &key, of, size, now_us).await?;
         change.commit().await?;
         let Some((pass, _)) = pass else { return Ok(None) };
-        let (id, at_s) = (crate::app::new_id()?, now_us / 1_000_000);
+        let id = crate::app::new_id()?;
+        let at_s = now_us / 1_000_000;
         let body = hex::encode(Sha256::digest(question));
         let said = Request { pass: &pass.id, id: &id, body: &body, at_s }.headers(&pass.seal(&self.signing), signing);
         let header = |(name, text)| Some((HeaderName::from_static(name), HeaderValue::try_from(text).ok()?));
@@ -167,11 +175,11 @@ impl Market {
         let answer = match sent {
             Ok((status, bytes)) if status.is_success() => Answer::read(&bytes),
             Ok((status, _)) => {
-                tracing::info!(endpoint = of.endpoint, %status, "a supplier did not answer a trial");
+                tracing::info!(endpoint = of.endpoint, %status, "a trial request to a supplier failed");
                 None
             }
             Err(cause) => {
-                tracing::info!(endpoint = of.endpoint, cause, "a supplier did not answer a trial");
+                tracing::info!(endpoint = of.endpoint, cause, "a trial request to a supplier failed");
                 None
             }
         };
@@ -198,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_its_tools_with_their_arguments_however_they_are_written() {
+    fn responses_compare_by_tool_calls_regardless_of_formatting() {
         let said = |arguments: &str| {
             let call = json!({ "id": "x", "function": { "name": "add", "arguments": arguments } });
             let usage = json!({ "prompt_tokens": 90, "completion_tokens": 12 });
@@ -212,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn questions_differ_and_ask_for_a_tool_or_for_none() {
+    fn trial_prompts_vary_and_require_a_tool_or_none() {
         let text = |number: u64| question("m", number)["messages"][0]["content"].as_str().unwrap().to_owned();
         assert_eq!(text(3 * (17 + 1_000 * 25)), "What is 17 plus 25? Use a tool.");
         assert_eq!(text(1), "Look up the weather in the place with the postal code 10000.");

@@ -1,35 +1,40 @@
-//! What was used: both sides report each answer, and what they agree on is paid.
+//! Records and settles usage. Both the buyer and the supplier report each response, and the amount that they agree on
+//! is paid.
 
+use crate::accounting::{MARKETPLACE, enter};
+use crate::api_error::{Asked, Refusal, answer, asked, invalid, read, word};
 use crate::app::{Account, Caller, Market};
-use crate::books::{MARKETPLACE, enter};
 use crate::passes::{self, Issued};
-use crate::refusal::{Asked, Refusal, answer, asked, invalid, read, word};
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::response::Response;
 use base::clock::wall_us;
 use http::{HeaderMap, StatusCode};
+use market_protocol::money::{Shares, Tokens};
+use market_protocol::pass::Request;
+use market_protocol::settlement::{Settlement, check_receipt, settle, sign_receipt};
+use market_protocol::{PublicKey, SigningKey};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use store::db::Change;
 use store::db::sql::{Row, sql};
-use trade::money::{Shares, Tokens};
-use trade::pass::Request;
-use trade::settlement::{Settlement, check_receipt, settle, sign_receipt};
-use trade::{PublicKey, SigningKey};
 
-/// Rows of one call.
+/// The maximum number of usage records per request.
 const ROWS_MAX: usize = 1_000;
 
-/// So many frozen answers among the last hundred part a buyer and a supplier for good.
+/// The number of frozen responses among the last 100 at which a buyer and a supplier are permanently separated.
 const FROZEN_MAX: u64 = 3;
-/// So many do that were cut, and whose numbers are apart: people break off less than that, and who pays for less than they read says so.
+/// The number of interrupted responses with mismatched counts, among the last 100, at which a buyer and a supplier are
+/// permanently separated.
+///
+/// Real users interrupt responses less often than this, but a buyer who underreports its usage would claim an
+/// interruption.
 const CUT_MAX: u64 = 25;
 
 const PAGE: u64 = 1_000;
 
-/// One answer, as one side reports it.
+/// One side's usage report for one response.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UsageReport {
@@ -39,17 +44,17 @@ pub(crate) struct UsageReport {
     model: String,
     prompt_tokens: u64,
     completion_tokens: u64,
-    /// Whether it was broken off.
+    /// Whether the response was interrupted.
     #[serde(default)]
     cut: bool,
-    /// The buyer's signature.
+    /// The buyer's signed receipt.
     #[serde(default)]
     receipt: String,
-    /// The supplier's proof that the buyer asked.
+    /// The supplier's proof that the buyer sent the request.
     asked: Option<Asking>,
 }
 
-/// What a buyer signed when it asked.
+/// The buyer's signature on a request, with the signed fields.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Asking {
@@ -59,7 +64,7 @@ struct Asking {
 }
 
 impl UsageReport {
-    /// What a buyer says of an answer.
+    /// Creates a buyer's report for a response, including the signed receipt.
     pub(crate) fn bought(buyer: &SigningKey, (request, pass): (&str, &str), tokens: Tokens) -> Self {
         Self {
             request_id: request.to_owned(),
@@ -89,7 +94,8 @@ enum Body {
     One(UsageReport),
 }
 
-/// `POST /v1/marketplace/usage` and `POST /usage`: the same row twice counts once.
+/// Handles `POST /v1/marketplace/usage` and `POST /usage`, which record usage reports. A duplicate record is counted
+/// once.
 pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, body: Bytes) -> Result<Response, Refusal> {
     let account = market.account(&headers).await?;
     let rows = match read::<Body>(&body) {
@@ -97,27 +103,30 @@ pub(crate) async fn report(State(market): State<Market>, headers: HeaderMap, bod
         Ok(Body::One(row)) => vec![row],
         Err(_) => {
             return Err(invalid(
-                "give `rows`: each with request_id, pass_id, prompt_tokens, completion_tokens; a buyer's has its receipt, a supplier's has `asked`",
+                "The body must contain `rows`, each with `request_id`, `pass_id`, `prompt_tokens` and \
+                 `completion_tokens`. A buyer's rows also need a receipt, and a supplier's rows need `asked`.",
             ));
         }
     };
     if rows.len() > ROWS_MAX {
-        return Err(invalid(format!("rows: at most {ROWS_MAX} at once")));
+        return Err(invalid(format!("`rows` can contain at most {ROWS_MAX} records per request.")));
     }
     let shown = record_all(&market, &account, rows).await?;
     Ok(answer(StatusCode::OK, &json!({ "acknowledged": shown.len(), "rows": shown })))
 }
 
-/// Takes rows of one account into the books. Says what became of each.
+/// Records one account's usage reports in a transaction, and returns the state of each report.
 pub(crate) async fn record_all(
     market: &Market,
     account: &Account,
     mut rows: Vec<UsageReport>,
 ) -> Result<Vec<Value>, Refusal> {
-    // Several calls lock passes in the same order.
+    // Sort the reports so that concurrent requests lock passes in the same order.
     rows.sort_by(|a, b| (&a.pass_id, &a.request_id).cmp(&(&b.pass_id, &b.request_id)));
-    let (mut change, now_us) = (market.database.begin().await?, wall_us());
-    let (mut shown, mut owed) = (Vec::new(), Owed::default());
+    let mut change = market.database.begin().await?;
+    let now_us = wall_us();
+    let mut shown = Vec::new();
+    let mut owed = Owed::default();
     for row in &rows {
         let state = match record_report(&mut change, account, row, &mut owed, now_us).await? {
             Ok(state) => json!({ "request_id": row.request_id, "pass_id": row.pass_id, "state": state }),
@@ -132,7 +141,8 @@ pub(crate) async fn record_all(
     Ok(shown)
 }
 
-/// Takes one side's word; settles when both are there. Says what became of the answer, or why the row makes no sense.
+/// Records one side's report, and settles the response once both sides have reported. The inner result is the state of
+/// the response, or the reason that the report is invalid.
 async fn record_report(
     change: &mut Change,
     account: &Account,
@@ -142,29 +152,29 @@ async fn record_report(
 ) -> Result<Result<&'static str, &'static str>, Refusal> {
     let tokens = Tokens { prompt: row.prompt_tokens, completion: row.completion_tokens };
     if word("request_id", &row.request_id, 128).is_err() || tokens.prompt.max(tokens.completion) > 1 << 40 {
-        return Ok(Err("the request's id, or its numbers, cannot be"));
+        return Ok(Err("the request ID or the token counts are invalid"));
     }
-    let Some(pass) = passes::lock(change, &row.pass_id).await? else { return Ok(Err("there is no such pass")) };
+    let Some(pass) = passes::lock(change, &row.pass_id).await? else { return Ok(Err("the pass does not exist")) };
     let side = match &*account.id {
         id if id == pass.buyer => "buyer",
         id if id == pass.supplier => "supplier",
-        _ => return Ok(Err("there is no such pass")),
+        _ => return Ok(Err("the pass does not exist")),
     };
     if !row.model.is_empty() && row.model != pass.model {
-        return Ok(Err("the pass is for another model"));
+        return Ok(Err("the pass was issued for a different model"));
     }
     if side == "buyer" && check_receipt(&pass.key, &row.request_id, &pass.id, tokens, &row.receipt).is_err() {
         return Ok(Err("the receipt is not signed by the buyer's gateway"));
     }
-    // Else answers could be made up, and held against a buyer who never reports them.
+    // Otherwise, a supplier could invent responses, which would count against the buyer as unreported.
     if side == "supplier" && !row.was_asked(&pass.key) {
-        return Ok(Err("`asked` does not have the request as its buyer signed it"));
+        return Ok(Err("`asked` does not match the request that the buyer signed"));
     }
     if let Some(state) = state_of(change, &pass.id, &row.request_id).await? {
         return Ok(Ok(state));
     }
     if !pass.is_open {
-        return Ok(Err("the pass was closed a day after its end"));
+        return Ok(Err("the pass expired more than a day ago and no longer accepts usage"));
     }
     let text = "INSERT INTO usage_reports (pass_id, request_id, side, prompt_tokens, completion_tokens, receipt, at_us, is_cut) \
                 VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT (pass_id, request_id, side) DO NOTHING";
@@ -190,7 +200,7 @@ fn tokens_of(row: &Row) -> Result<Tokens, sqlx::Error> {
     Ok(Tokens { prompt: row.whole("prompt_tokens")?, completion: row.whole("completion_tokens")? })
 }
 
-/// Settles an answer that both sides reported.
+/// Settles a response that both sides have reported.
 async fn close(
     change: &mut Change,
     (pass, request): (&Issued, &str),
@@ -203,7 +213,8 @@ async fn close(
         Settlement::Cut(cost) => ("cut", cost),
         Settlement::Frozen => ("frozen", 0),
     };
-    let (shares, [buyer, _]) = (pass.price.shares(cost), tokens);
+    let shares = pass.price.shares(cost);
+    let [buyer, _] = tokens;
     record(change, pass, request, state, buyer, shares, now_us).await?;
     let total = shares.buyer.unsigned_abs();
     if cost > 0 {
@@ -230,7 +241,7 @@ async fn close(
     Ok(state)
 }
 
-/// Writes down what became of an answer.
+/// Stores the outcome of a response in the `trades` table.
 pub(crate) async fn record(
     change: &mut Change,
     pass: &Issued,
@@ -248,7 +259,7 @@ pub(crate) async fn record(
     change.run(trade.bind(now_us)).await.map(drop)
 }
 
-/// Parts the two for good where their numbers differ too often.
+/// Permanently separates the buyer and the supplier of a pass if their reports differ too often.
 async fn part(change: &mut Change, pass: &Issued, now_us: u64) -> Result<(), sqlx::Error> {
     let text = "SELECT state, count(*) AS answers FROM (SELECT state FROM trades WHERE buyer_id = $1 AND supplier_id = $2 \
                 ORDER BY at_us DESC LIMIT 100) lately GROUP BY state";
@@ -267,14 +278,15 @@ async fn part(change: &mut Change, pass: &Issued, now_us: u64) -> Result<(), sql
     Ok(())
 }
 
-/// What a call changes of each account. Written at its end and in order, so that calls do not wait for each other in a circle.
+/// The pending changes to each account in a transaction. The changes are written last and in account order, to prevent
+/// deadlocks.
 #[derive(Debug, Default)]
 pub(crate) struct Owed(BTreeMap<String, Owing>);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Owing {
     pub(crate) balance: i64,
-    /// What is no longer held back.
+    /// The amount that is no longer reserved.
     pub(crate) released: i64,
     pub(crate) settled: i64,
     pub(crate) answers: i64,
@@ -310,18 +322,20 @@ impl Owed {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Page {
-    /// Up to when, in microseconds since 1970: `next` of the page before.
+    /// The exclusive upper time bound, in microseconds since the Unix epoch. This is the `next` value of the previous
+    /// page.
     before: Option<u64>,
 }
 
-/// `GET /usage`: what the account bought and sold, the latest first.
+/// Handles `GET /usage`, which lists the account's purchases and sales, newest first.
 pub(crate) async fn list(
     State(market): State<Market>,
     headers: HeaderMap,
     page: Asked<Page>,
 ) -> Result<Response, Refusal> {
     let account = market.account(&headers).await?;
-    // Answers that were settled together have one time: a page ends behind all of them, since the next one begins before that time.
+    // Responses that were settled together share a timestamp. A page must include all of them, because the next page
+    // starts before that timestamp.
     let text = "SELECT * FROM trades WHERE (buyer_id = $1 OR supplier_id = $1) AND at_us < $2 AND at_us >= coalesce((\
                 SELECT at_us FROM trades WHERE (buyer_id = $1 OR supplier_id = $1) AND at_us < $2 ORDER BY at_us DESC LIMIT 1 OFFSET $3), 0) \
                 ORDER BY at_us DESC, request_id";
@@ -341,7 +355,7 @@ pub(crate) async fn list(
     Ok(answer(StatusCode::OK, &json!({ "usage": rows, "waiting": waiting, "next": next })))
 }
 
-/// Answers that one side has reported, and the other has not yet: the latest of them.
+/// Returns the most recent responses that only one side has reported so far.
 async fn waiting(market: &Market, account: &Account) -> Result<Vec<Value>, sqlx::Error> {
     let text = "SELECT r.pass_id, r.request_id, r.side, r.prompt_tokens, r.completion_tokens, r.at_us FROM usage_reports r \
                 JOIN passes p ON p.id = r.pass_id WHERE (p.buyer_id = $1 OR p.supplier_id = $1) \
@@ -357,7 +371,8 @@ async fn waiting(market: &Market, account: &Account) -> Result<Vec<Value>, sqlx:
     rows.collect()
 }
 
-/// `GET /usage/summary`: sums by day in UTC, model, buyer and supplier; of all accounts for the admin.
+/// Handles `GET /usage/summary`, which returns totals by UTC day, model, buyer and supplier. The admin receives the
+/// totals for all accounts.
 pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) -> Result<Response, Refusal> {
     let of = match market.caller(&headers).await? {
         Caller::Account(account) => account.id,
@@ -370,7 +385,7 @@ pub(crate) async fn summary(State(market): State<Market>, headers: HeaderMap) ->
                 FROM trades t JOIN users s ON s.id = t.supplier_id JOIN users b ON b.id = t.buyer_id \
                 WHERE $1 = '' OR t.buyer_id = $1 OR t.supplier_id = $1 GROUP BY 1, 2, 3, 4, 5, 6, 7 ORDER BY 1 DESC, 2, 3, 4, 7 LIMIT 10000";
     let rows = market.database.all(sql(text).bind(&*of)).await?;
-    // Who buys is a matter of the company where there is one; strangers know each other by what they sell.
+    // Within one company, buyers' names are visible. On a public marketplace, accounts see only the names of suppliers.
     let shows_buyers = market.config.private || of.is_empty();
     let rows = rows.iter().map(|row| {
         let mut shown = json!({

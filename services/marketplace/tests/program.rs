@@ -1,4 +1,4 @@
-//! The program as a new user starts it.
+//! Tests the binary in the way that a new user runs it.
 
 #![cfg(test)]
 
@@ -12,12 +12,12 @@ struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process might already have exited.
         let _ = (self.0.kill(), self.0.wait());
     }
 }
 
-/// Starts `dev`; gives its address.
+/// Starts the `dev` command, and returns the process and its address.
 fn dev(dir: &std::path::Path) -> (Running, String) {
     let mut program = Command::new(PROGRAM);
     let program = program.args(["dev", "--listen", "127.0.0.1:0", "--data-dir"]).arg(dir);
@@ -38,7 +38,7 @@ fn call(address: &str, method: &str, path: &str, key: &str, body: &str) -> Strin
 }
 
 #[test]
-fn dev_makes_its_keys_keeps_its_data_and_ends_in_good_order() {
+fn dev_creates_keys_keeps_data_and_shuts_down_cleanly() {
     let dir = tempfile::tempdir().unwrap();
     let (mut running, address) = dev(dir.path());
     let key = std::fs::read_to_string(dir.path().join("admin-key")).unwrap();
@@ -51,12 +51,12 @@ fn dev_makes_its_keys_keeps_its_data_and_ends_in_good_order() {
 }
 
 #[test]
-fn what_is_missing_is_one_sentence_with_what_to_do() {
+fn a_missing_setting_gives_one_message_with_the_fix() {
     let ran = Command::new(PROGRAM).arg("serve").env_clear().output().unwrap();
     let said = String::from_utf8(ran.stderr).unwrap();
     assert_eq!(ran.status.code(), Some(2));
     assert!(
-        said.contains("admin_key: must be set, 16 letters at least: `tokligence-marketplace keys` makes one"),
+        said.contains("admin_key: is required and must be at least 16 characters long; generate one with `tokligence-marketplace keys`"),
         "{said}"
     );
 }

@@ -1,6 +1,7 @@
-//! BERT and DistilBERT with a head for token classification: numbers of tokens come in, the chance of each label goes out.
+//! BERT and DistilBERT with a token classification head. The input is token IDs, and the output is the probability of
+//! each label.
 //!
-//! Source: Devlin et al. 2019, section 3; the names of weights are those of the library `transformers`.
+//! Source: Devlin et al. 2019, section 3. The weight names follow the `transformers` library.
 
 use crate::linear::{Linear, Precision};
 use crate::weights::Weights;
@@ -12,7 +13,7 @@ use rten_vecmath::{Gelu, Normalize, NormalizeOptions, Softmax, Sum, SumSquareSub
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// What `config.json` says, in the words of either kind.
+/// The contents of `config.json`, with aliases for the field names of both model types.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Config {
     model_type: String,
@@ -30,7 +31,8 @@ pub(crate) struct Config {
     pub(crate) id2label: BTreeMap<usize, String>,
 }
 
-/// Where the layers stand, and their parts: query, key, value, what joins the heads, its norm, up, down, the last norm.
+/// The name of BERT's layer stack and the names of each layer's parts: query, key, value, attention output, attention
+/// norm, up projection, down projection and output norm.
 const BERT: (&str, [&str; 8]) = (
     "encoder",
     [
@@ -58,12 +60,12 @@ const DISTILBERT: (&str, [&str; 8]) = (
     ],
 );
 
-/// A model, ready to run.
+/// A loaded model that is ready for inference.
 pub(crate) struct Encoder {
     width: usize,
     heads: usize,
     words: Vec<f32>,
-    /// With the embedding of the first segment added, where the model has those.
+    /// The position embeddings. If the model has segment embeddings, the first segment's embedding is already added.
     positions: Vec<f32>,
     first_norm: Norm,
     layers: Vec<Layer>,
@@ -88,15 +90,25 @@ struct Norm {
 
 impl Encoder {
     pub(crate) fn load(config: &Config, file: &Weights<'_>, precision: Precision) -> Result<Self> {
-        let (kind, width, inner) = (&*config.model_type, config.hidden_size, config.intermediate_size);
+        let kind = &*config.model_type;
+        let width = config.hidden_size;
+        let inner = config.intermediate_size;
         let (stack, parts) = match kind {
             "bert" => BERT,
             "distilbert" => DISTILBERT,
-            _ => bail!("it is of the kind `{kind}`: take one of `bert` or `distilbert`"),
+            _ => bail!("unsupported model type `{kind}`; use a `bert` or `distilbert` model"),
         };
-        let (heads, labels) = (config.num_attention_heads, config.id2label.len());
-        ensure!(config.hidden_act == "gelu", "its activation is `{}`, and only `gelu` is known", config.hidden_act);
-        ensure!(width * inner * labels > 0 && width.is_multiple_of(heads), "the sizes of config.json do not fit");
+        let heads = config.num_attention_heads;
+        let labels = config.id2label.len();
+        ensure!(
+            config.hidden_act == "gelu",
+            "unsupported activation function `{}`; only `gelu` is supported",
+            config.hidden_act
+        );
+        ensure!(
+            width * inner * labels > 0 && width.is_multiple_of(heads),
+            "the dimensions in config.json are inconsistent"
+        );
         let epsilon = config.layer_norm_eps.unwrap_or(1e-12);
         let norm = |name: &str| -> Result<Norm> {
             let [scale, bias] = ["weight", "bias"].map(|part| file.rows(&format!("{name}.{part}"), width));
@@ -133,12 +145,13 @@ impl Encoder {
         })
     }
 
-    /// How many tokens it knows, and how many a sequence may have.
+    /// Returns the vocabulary size and the maximum sequence length.
     pub(crate) fn sizes(&self) -> (usize, usize) {
         (self.words.len() / self.width, self.positions.len() / self.width)
     }
 
-    /// The chance of each label, for each token of these sequences in their order. They stand one below the other, without padding.
+    /// Returns the probability of each label for each token of the sequences, in order. The sequences are concatenated
+    /// without padding.
     pub(crate) fn chances(&self, sequences: &[&[u32]]) -> Vec<f32> {
         let width = self.width;
         let mut state = Vec::new();
@@ -150,7 +163,8 @@ impl Encoder {
         self.first_norm.apply(&mut state);
         for layer in &self.layers {
             let parts = layer.query_key_value.each_ref().map(|part| part.apply(&state));
-            let (mut attended, mut begin) = (vec![0.0; state.len()], 0);
+            let mut attended = vec![0.0; state.len()];
+            let mut begin = 0;
             for sequence in sequences {
                 let own = begin..begin + sequence.len() * width;
                 self.attend(parts.each_ref().map(|part| &part[own.clone()]), &mut attended[own.clone()]);
@@ -168,12 +182,14 @@ impl Encoder {
         chances
     }
 
-    /// Attention within one sequence.
+    /// Computes self-attention within one sequence.
     fn attend(&self, parts: [&[f32]; 3], out: &mut [f32]) {
         const FITS: &str = "all parts have the rows of one sequence";
-        let (rows, each) = (out.len() / self.width, self.width / self.heads);
+        let rows = out.len() / self.width;
+        let each = self.width / self.heads;
         let gemm = GemmExecutor::<f32>::new();
-        let (mut scores, mut mixed) = (vec![0.0; rows * rows], vec![0.0; rows * each]);
+        let mut scores = vec![0.0; rows * rows];
+        let mut mixed = vec![0.0; rows * each];
         for head in 0..self.heads {
             let [query, key, value] = parts.map(|part| {
                 NdTensorView::from_slice_with_strides([rows, each], &part[head * each..], [self.width, 1]).expect(FITS)

@@ -1,4 +1,5 @@
-//! Finds all kinds in the texts of one question. The model reads only passages that it has not seen, and questions take turns at it.
+//! Finds entities of all kinds in the texts of one request. The model processes only passages that are not cached, and
+//! concurrent requests take turns using it.
 
 use crate::forms;
 use crate::found::{Found, Kind, joined};
@@ -13,9 +14,10 @@ use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Passages of which the hash and the findings are kept: some 50 MB, for some 30 MB of text.
+/// The maximum number of passages whose hash and matches are cached. The cache uses about 50 MB and covers about 30 MB
+/// of text.
 const SEEN_MAX: NonZeroUsize = NonZeroUsize::new(400_000).expect("it is not zero");
-/// What one question has read for each core before the next one has its turn.
+/// The amount of text per core that one request may process before the next request gets a turn.
 ///
 /// Units: bytes.
 const TURN: usize = 1_600;
@@ -25,12 +27,12 @@ type Seen = LruCache<Hash, Arc<[Found]>>;
 
 pub(crate) struct Finder {
     tagger: Arc<Tagger>,
-    /// Those who wait get it in their order.
+    /// The lock on the model, which waiting requests acquire in arrival order.
     turn: Arc<tokio::sync::Mutex<()>>,
     seen: Arc<Mutex<Seen>>,
 }
 
-/// What is asked for.
+/// The options of a search.
 pub(crate) struct Wanted {
     pub(crate) kinds: Vec<Kind>,
     pub(crate) score_min: f32,
@@ -38,27 +40,27 @@ pub(crate) struct Wanted {
     pub(crate) beyond: Beyond,
 }
 
-/// What becomes of a question with more that is new than may be read.
+/// The policy for a request that has more uncached text than the limit allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Beyond {
-    /// The shortest texts are read as far as that goes, and the others are said to be read in part.
+    /// Processes the shortest texts up to the limit, and marks the remaining texts as partially processed.
     Pass,
     #[default]
     Refuse,
 }
 
-/// What is in a text.
+/// The matches in one text.
 pub(crate) struct Read {
     pub(crate) found: Vec<Found>,
-    /// The first passage that the model did not read.
+    /// The first passage that the model did not process.
     pub(crate) not_read: Option<Range<usize>>,
 }
 
-/// Why there is no answer.
+/// The reason why a search returned no result.
 #[derive(Debug)]
 pub(crate) enum NotRead {
-    /// So many characters are new.
+    /// The request has too much uncached text. Contains the number of uncached characters.
     TooLong(usize),
     Failed(anyhow::Error),
 }
@@ -68,7 +70,7 @@ impl Finder {
         Self { tagger: Arc::new(tagger), turn: Arc::default(), seen: Arc::new(Mutex::new(LruCache::new(SEEN_MAX))) }
     }
 
-    /// How many characters of a letter it reads in a second on this machine: the better of two tries.
+    /// Measures the throughput on this machine in characters per second, as the better of two runs on a sample letter.
     pub(crate) async fn measure(&self) -> Result<u64> {
         const LINE: &str =
             "Dear Mrs Okafor, thank you for your letter of 12 May, which our office in Leeds has passed on to me.";
@@ -82,17 +84,21 @@ impl Finder {
         Ok(best as u64)
     }
 
-    /// Finds what is wanted in texts, each with the name of the member whose value it is. What was read stays known when nobody waits any more.
+    /// Finds the requested entities in texts. Each text is paired with the name of the field that contains it.
+    /// Processed passages stay cached even if the caller stops waiting.
     pub(crate) async fn find(&self, texts: &[(&str, &str)], wanted: &Wanted) -> Result<Vec<Read>, NotRead> {
         let parts = |text: &str| -> Vec<(Range<usize>, Hash)> {
             let read = passages(text).into_iter().filter(|at| self.tagger.reads(&text[at.clone()]));
             read.map(|at| (at.clone(), Sha256::digest(&text[at]).into())).collect()
         };
         let parts: Vec<_> = texts.iter().map(|(text, _)| parts(text)).collect();
-        // What people type is short, and files are long.
+        // Process short texts first, because user input is short and files are long.
         let mut order: Vec<usize> = (0..texts.len()).collect();
         order.sort_by_key(|&number| texts[number].0.len());
-        let (mut known, mut new, mut counted, mut characters) = (HashMap::new(), Vec::new(), HashSet::new(), 0);
+        let mut known = HashMap::new();
+        let mut new = Vec::new();
+        let mut counted = HashSet::new();
+        let mut characters = 0;
         for (number, (at, hash)) in
             order.into_iter().flat_map(|number| parts[number].iter().map(move |part| (number, part)))
         {
@@ -109,7 +115,8 @@ impl Finder {
         }
         self.read(&new, &mut known).await.map_err(NotRead::Failed)?;
         let read = texts.iter().zip(parts).map(|((text, member), parts)| {
-            let (mut found, mut not_read) = (forms::find(text, member), None);
+            let mut found = forms::find(text, member);
+            let mut not_read = None;
             for (at, hash) in parts {
                 let moved = |one: &Found| Found { at: at.start + one.at.start..at.start + one.at.end, ..*one };
                 match known.get(&hash) {
@@ -127,9 +134,12 @@ impl Finder {
         let mut rest = new.iter().peekable();
         while rest.peek().is_some() {
             let turn = self.turn.clone().lock_owned().await;
-            let (mut hashes, mut passages, mut bytes) = (Vec::new(), Vec::new(), 0);
+            let mut hashes = Vec::new();
+            let mut passages = Vec::new();
+            let mut bytes = 0;
             while let Some((hash, passage)) = rest.next_if(|_| bytes < TURN * rayon::current_num_threads()) {
-                // Another question may have brought it meanwhile: agents begin with the same prompt.
+                // Another request may have cached the passage in the meantime, because agents start with the same
+                // prompt.
                 if let Some(found) = lock(&self.seen).get(hash) {
                     known.insert(*hash, found.clone());
                     continue;
@@ -138,7 +148,8 @@ impl Finder {
                 hashes.push(*hash);
                 passages.push((*passage).to_owned());
             }
-            let (tagger, seen) = (self.tagger.clone(), self.seen.clone());
+            let tagger = self.tagger.clone();
+            let seen = self.seen.clone();
             let read = tokio::task::spawn_blocking(move || -> Result<Vec<_>> {
                 let read: Vec<(Hash, Arc<[Found]>)> =
                     hashes.into_iter().zip(tagger.tag(&passages)?.into_iter().map(Arc::from)).collect();

@@ -1,5 +1,7 @@
-//! What models of news know nothing of, and forms give away: addresses by their shape; birth dates, document numbers and names by the label before
-//! them, the name of their member, or the head of their column.
+//! Pattern-based detection of entities that models trained on news text miss.
+//!
+//! Addresses are recognized by their format. Birth dates, document numbers and names are recognized by a preceding
+//! label, a field name or a column header.
 
 mod cells;
 mod words;
@@ -9,27 +11,28 @@ use regex::Regex;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// How far before a value its label is looked for.
+/// The maximum distance before a value at which its label is searched for.
 ///
 /// Units: bytes.
 const NEAR: usize = 60;
-/// Forms have no chances; this is above what filters ask for.
+/// The fixed score of a pattern match, which has no probability. The score is above the threshold that guardrails
+/// request.
 const SCORE: f32 = 0.85;
 
-/// Values of a shape, which count behind a label.
+/// A value pattern that counts as a match only after a label.
 struct Labelled {
     kind: Kind,
     value: Regex,
-    /// Matches at the end of what stands before a value, as [`plain`] writes it.
+    /// The label pattern, which matches at the end of the text before a value, as normalized by [`plain`].
     label: Regex,
 }
 
 struct Forms {
     labelled: [Labelled; 2],
     address: Regex,
-    /// A title or a label, and the name as its group.
+    /// The pattern for a title or label followed by a name. The name is a capture group.
     titled: Regex,
-    /// Members and heads of columns of which the whole value counts.
+    /// The patterns for field names and column headers whose entire value is a match.
     whole: [(Kind, Regex); 2],
 }
 
@@ -56,7 +59,7 @@ static FORMS: LazyLock<Forms> = LazyLock::new(|| {
     }
 });
 
-/// Finds them in a text that is the value of a member of this name.
+/// Finds pattern matches in a text. `member` is the name of the field that contains the text.
 pub(crate) fn find(text: &str, member: &str) -> Vec<Found> {
     let forms = &*FORMS;
     let mut found = Vec::new();
@@ -80,7 +83,7 @@ pub(crate) fn find(text: &str, member: &str) -> Vec<Found> {
     found
 }
 
-/// What a whole value is by its member or its column.
+/// Classifies an entire value by its field name or column header.
 fn kind_below(head: &str, value: &str) -> Option<Kind> {
     if value.len() > 120 || value.contains('\n') {
         return None;
@@ -108,9 +111,11 @@ fn is_value(kind: Kind, value: &str) -> bool {
     kind != Kind::DocumentNumber || value.chars().filter(char::is_ascii_digit).count() >= 4
 }
 
-/// In small letters, with one space between words, also between those of `dateOfBirth` and `date_of_birth`.
+/// Normalizes a label to lowercase words separated by single spaces. This also splits `dateOfBirth` and
+/// `date_of_birth`.
 fn plain(label: &str) -> String {
-    let (mut plain, mut last) = (String::with_capacity(label.len()), ' ');
+    let mut plain = String::with_capacity(label.len());
+    let mut last = ' ';
     for letter in label.chars() {
         let is_break = !letter.is_alphanumeric() || letter.is_uppercase() && last.is_lowercase();
         if is_break && !plain.is_empty() && !plain.ends_with(' ') {

@@ -1,9 +1,9 @@
-//! What is found in a text, and how findings of the model and of forms become one list.
+//! The entities found in a text, and the merging of model matches and pattern matches into one list.
 
 use std::collections::HashSet;
 use std::ops::Range;
 
-/// What something is. Of two that overlap, the later one here names both.
+/// The type of an entity. If two matches overlap, the merged match gets the variant that is declared later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Location,
@@ -17,7 +17,7 @@ impl Kind {
     pub(crate) const ALL: [Self; 5] =
         [Self::Person, Self::Location, Self::Address, Self::BirthDate, Self::DocumentNumber];
 
-    /// Its name in answers, and so in stand-ins.
+    /// Returns the name of the type in responses, which is also used in placeholders.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Location => "LOCATION",
@@ -28,7 +28,8 @@ impl Kind {
         }
     }
 
-    /// What a model's label is about, as `B-PER`; none for `O`, and for companies and the like.
+    /// Returns the entity type for a model label such as `B-PER`. Returns `None` for `O` and for unsupported types such
+    /// as organizations.
     pub(crate) fn of_label(label: &str) -> Option<Self> {
         let name = label.split_once('-').map_or(label, |(_, name)| name);
         match &*name.to_uppercase().replace('_', "") {
@@ -42,20 +43,23 @@ impl Kind {
     }
 }
 
-/// A place in a text.
+/// An entity match in a text.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Found {
     pub(crate) kind: Kind,
-    /// Units: bytes.
+    /// The position of the match, in bytes.
     pub(crate) at: Range<usize>,
-    /// From 0 to 1.
+    /// The confidence, from 0 to 1.
     pub(crate) score: f32,
 }
 
-/// A name is looked for in the rest of its text from this score on.
+/// The minimum score at which a name is also searched for in the rest of its text.
 const SURE: f32 = 0.85;
 
-/// Findings in the order of the text, none within another. A name that is sure in one place is found in all: models miss it where it stands alone.
+/// Sorts the matches by position and merges overlapping matches.
+///
+/// A name with a high-confidence match is also matched everywhere else in the text, because models miss names that
+/// appear without context.
 pub(crate) fn joined(text: &str, mut found: Vec<Found>) -> Vec<Found> {
     let sure = found.iter().filter(|one| one.kind == Kind::Person && one.score >= SURE);
     let is_name = |word: &&str| word.chars().count() >= 4 && word.starts_with(char::is_uppercase);
@@ -81,7 +85,7 @@ pub(crate) fn joined(text: &str, mut found: Vec<Found>) -> Vec<Found> {
     all
 }
 
-/// Words with where they begin; what programs write with `_` is one.
+/// Returns the words of a text with their byte offsets. An identifier that contains `_` counts as one word.
 fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').filter(|word| !word.is_empty());
     words.map(move |word| (word.as_ptr().addr() - text.as_ptr().addr(), word))

@@ -1,6 +1,7 @@
-//! Where a model's files are: in a folder that is named, or fetched once from the model hub.
+//! Locates a model's files, either in a given folder or by downloading them once from the model hub.
 //!
-//! Source: <https://huggingface.co/docs/huggingface_hub/package_reference/environment_variables> for `HF_ENDPOINT`, `HF_HOME` and `HF_TOKEN`.
+//! Source: <https://huggingface.co/docs/huggingface_hub/package_reference/environment_variables> for `HF_ENDPOINT`,
+//! `HF_HOME` and `HF_TOKEN`.
 
 use anyhow::{Context, Result, bail};
 use std::env::var;
@@ -9,24 +10,25 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use ureq::tls::{RootCerts, TlsConfig};
 
-/// The large one comes last, so that a model that lacks another one costs no download.
+/// The files of a model. The large weights file comes last, so that it is not downloaded if another file is missing.
 const FILES: [&str; 4] = ["config.json", "tokenizer_config.json", "vocab.txt", "model.safetensors"];
 
-/// The folder with the files of a model.
+/// Returns the folder that contains a model's files, and downloads any missing files.
 pub(crate) fn folder_of(model: &str) -> Result<PathBuf> {
     if Path::new(model).is_dir() {
         return Ok(model.into());
     }
     if !is_name(model) {
-        bail!("`{model}` is no folder, and no name of a model such as dslim/distilbert-NER");
+        bail!("\"{model}\" is neither a directory nor a Hugging Face model name such as dslim/distilbert-NER");
     }
     let home =
         var("HF_HOME").map(PathBuf::from).ok().or_else(|| Some(std::env::home_dir()?.join(".cache/huggingface")));
-    let folder = home.context("set HF_HOME to where models are kept")?.join("tokligence-names").join(model);
+    let folder = home.context("no model cache directory was found; set HF_HOME")?.join("tokligence-names").join(model);
     for file in FILES.into_iter().filter(|file| !folder.join(file).exists()) {
         fetch(model, file, &folder).with_context(|| {
             format!(
-                "the model hub does not give {file} of {model}: check the name, or give --model a folder with {FILES:?}"
+                "failed to download {file} of {model} from the model hub; check the model name, or pass --model a \
+                 directory that contains {FILES:?}"
             )
         })?;
     }
@@ -41,7 +43,7 @@ fn is_name(model: &str) -> bool {
 
 fn fetch(model: &str, file: &str, folder: &Path) -> Result<()> {
     let hub = var("HF_ENDPOINT").unwrap_or_else(|_| "https://huggingface.co".to_owned());
-    // The machine's own roots, since companies put proxies before the hub.
+    // Use the system's root certificates, because companies put proxies in front of the hub.
     let tls = TlsConfig::builder().root_certs(RootCerts::PlatformVerifier).build();
     let config = ureq::Agent::config_builder().tls_config(tls).timeout_connect(Some(Duration::from_secs(20)));
     let url = format!("{}/{model}/resolve/main/{file}", hub.trim_end_matches('/'));
@@ -50,9 +52,9 @@ fn fetch(model: &str, file: &str, folder: &Path) -> Result<()> {
         request = request.header("authorization", format!("Bearer {token}"));
     }
     let mut body = request.call()?.into_body().into_reader();
-    eprintln!("fetching {file} into {}", folder.display());
+    eprintln!("Downloading {file} to {}", folder.display());
     fs::create_dir_all(folder)?;
-    // A file that has its name is whole.
+    // Download under a temporary name, so that a file with the final name is always complete.
     let part = folder.join(format!("{file}.{}.part", std::process::id()));
     let copied = std::io::copy(&mut body, &mut File::create(&part)?);
     copied.inspect_err(|_| drop(fs::remove_file(&part)))?;

@@ -1,4 +1,5 @@
-//! A linear layer, where nearly all the time goes: with the weights as they were published, or with whole numbers in their place.
+//! A linear layer, which accounts for nearly all inference time. The weights are either the published floats or
+//! quantized integers.
 
 use crate::weights::Weights;
 use anyhow::Result;
@@ -7,7 +8,7 @@ use rten_simd::SimdOp;
 use rten_tensor::NdTensorView;
 use rten_vecmath::MinMax;
 
-/// How weights are kept.
+/// The storage format of the weights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Precision {
@@ -15,7 +16,7 @@ pub(crate) enum Precision {
     Float32,
 }
 
-/// `input * weights + bias`, for rows of inputs.
+/// A layer that computes `input * weights + bias` for each input row.
 pub(crate) struct Linear {
     inputs: usize,
     bias: Vec<f32>,
@@ -24,7 +25,7 @@ pub(crate) struct Linear {
 
 enum Packed {
     Float(PackedBMatrix<f32>),
-    /// With what a step is worth, for each output.
+    /// Quantized weights, with the quantization step of each output.
     Whole(PackedBMatrix<i8>, Vec<f32>),
 }
 
@@ -38,13 +39,17 @@ impl Linear {
         precision: Precision,
     ) -> Result<Self> {
         let weights = file.rows(&format!("{name}.weight"), inputs)?;
-        anyhow::ensure!(weights.len() == inputs * outputs, "{name} has not the {outputs} outputs of config.json");
+        anyhow::ensure!(
+            weights.len() == inputs * outputs,
+            "tensor {name} does not have the {outputs} outputs that config.json specifies"
+        );
         Ok(Self::new(&weights, file.rows(&format!("{name}.bias"), outputs)?, precision))
     }
 
-    /// The weights have a row for each output.
+    /// Creates a layer from weights that have one row per output.
     fn new(weights: &[f32], bias: Vec<f32>, precision: Precision) -> Self {
-        let (outputs, inputs) = (bias.len(), weights.len() / bias.len());
+        let outputs = bias.len();
+        let inputs = weights.len() / bias.len();
         let weights = match precision {
             Precision::Float32 => {
                 let matrix = NdTensorView::from_data([outputs, inputs], weights);
@@ -52,7 +57,7 @@ impl Linear {
             }
             Precision::Int8 => {
                 let gemm = GemmExecutor::<u8, i8, i32>::new();
-                // Without VNNI two products are added within 16 bits, which have room for weights of 7.
+                // Without VNNI, two products are summed in 16 bits, which leaves room for only 7-bit weights.
                 let most = if gemm.may_saturate() { 63.0 } else { 127.0 };
                 let step = |row: &[f32]| row.iter().fold(f32::EPSILON, |top, one| top.max(one.abs())) / most;
                 let steps: Vec<f32> = weights.chunks(inputs).map(step).collect();
@@ -80,15 +85,20 @@ impl Linear {
         }
     }
 
-    /// Each row has a scale of its own, so that what is found in a text does not depend on those that are read with it.
+    /// Applies the quantized layer. Each row has its own scale, so that the matches in a text do not depend on the
+    /// other texts in the batch.
     fn apply_whole(&self, input: &[f32], weights: &PackedBMatrix<i8>, steps: &[f32]) -> Vec<f32> {
-        let (rows, outputs) = (input.len() / self.inputs, self.bias.len());
-        let (mut whole, mut scales, mut zeros) = (Vec::with_capacity(input.len()), Vec::new(), Vec::new());
+        let rows = input.len() / self.inputs;
+        let outputs = self.bias.len();
+        let mut whole = Vec::with_capacity(input.len());
+        let mut scales = Vec::new();
+        let mut zeros = Vec::new();
         for row in input.chunks(self.inputs) {
             let (least, most) = MinMax::new(row).dispatch();
             let scale = (most.max(0.0) - least.min(0.0)).max(f32::EPSILON) / 255.0;
             let zero = (-least / scale).round() as u8;
-            let (by, from) = (scale.recip(), f32::from(zero));
+            let by = scale.recip();
+            let from = f32::from(zero);
             whole.extend(row.iter().map(|one| rounded((one * by + from).clamp(0.0, 255.0))));
             scales.push(scale);
             zeros.push(zero);
@@ -107,7 +117,8 @@ impl Linear {
     }
 }
 
-/// Behind 2^23 a float has no fraction, and its last bits are the whole number. Unlike a cast, this is done for many at once.
+/// Rounds a number to a byte by adding 2^23. A float of that size has no fraction, so its low bits are the integer.
+/// Unlike a cast, this can be vectorized.
 fn rounded(number: f32) -> u8 {
     (number + 8_388_608.0).to_bits() as u8
 }
@@ -119,12 +130,15 @@ mod tests {
     #[test]
     fn both_precisions_give_the_product() {
         let wave = |count: usize, by: f32| (0..count).map(|at| (at as f32 * by).sin()).collect::<Vec<_>>();
-        let (weights, bias, input) = (wave(20 * 70, 0.37), wave(20, 1.3), wave(3 * 70, 0.91));
+        let weights = wave(20 * 70, 0.37);
+        let bias = wave(20, 1.3);
+        let input = wave(3 * 70, 0.91);
         for (precision, within) in [(Precision::Float32, 1e-4), (Precision::Int8, 0.15)] {
             let out = Linear::new(&weights, bias.clone(), precision).apply(&input);
             assert_eq!(out.len(), 3 * 20);
             for (at, got) in out.iter().enumerate() {
-                let (row, column) = (&input[at / 20 * 70..][..70], &weights[at % 20 * 70..][..70]);
+                let row = &input[at / 20 * 70..][..70];
+                let column = &weights[at % 20 * 70..][..70];
                 let expected = row.iter().zip(column).map(|(one, two)| one * two).sum::<f32>() + bias[at % 20];
                 assert!((got - expected).abs() < within, "{precision:?} {at}: {got} {expected}");
             }

@@ -1,5 +1,8 @@
-//! `tokligence-names`: finds names, places, addresses, birth dates and document numbers for the gateway's firewall, which asks it over HTTP as
-//! it asks Presidio's analyzer. It keeps no text and logs none.
+//! `tokligence-names` detects names, locations, addresses, birth dates and document numbers for the gateway's
+//! guardrails.
+//!
+//! The gateway calls this service over HTTP in the same way as Presidio's analyzer. The service neither stores nor logs
+//! any text.
 
 mod encoder;
 mod finder;
@@ -20,21 +23,21 @@ use linear::Precision;
 use std::net::SocketAddr;
 use tagger::Tagger;
 
-/// Finds names, places, addresses, birth dates and document numbers for the firewall of Tokligence Gateway.
+/// Detect names, locations, addresses, birth dates and document numbers for Tokligence Gateway guardrails.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Args {
-    /// A model of the hub by its name, or a folder: BERT or DistilBERT for token classification, with `config.json`, `vocab.txt` and
-    /// `model.safetensors`.
+    /// Hugging Face model name or local directory. It must be a BERT or DistilBERT token classification model with
+    /// `config.json`, `vocab.txt` and `model.safetensors`.
     #[arg(long, env = "TOKLIGENCE_NAMES_MODEL", default_value = "dslim/distilbert-NER")]
     model: String,
-    /// How its weights are kept: `int8` is quicker and smaller, `float32` is the model as it was published.
+    /// Precision of the model weights: `int8` is faster and uses less memory, `float32` keeps the original weights.
     #[arg(long, value_enum, default_value = "int8")]
     precision: Precision,
-    /// Where it listens. It has neither keys nor TLS: keep it on the gateway's machine.
+    /// Address and port to listen on. There is no authentication or TLS, so run this on the gateway's machine.
     #[arg(long, env = "TOKLIGENCE_NAMES_LISTEN", default_value = "127.0.0.1:5002")]
     listen: SocketAddr,
-    /// How many cores it uses; 0 is all.
+    /// Number of CPU cores to use. 0 uses all cores.
     #[arg(long, default_value_t = 0)]
     threads: usize,
 }
@@ -43,16 +46,17 @@ struct Args {
 async fn main() -> Result<()> {
     let Args { model, precision, listen, threads } = Args::parse();
     let listener = tokio::net::TcpListener::bind(listen).await;
-    let listener = listener.with_context(|| format!("cannot listen at {listen}: name another place with --listen"))?;
+    let listener =
+        listener.with_context(|| format!("failed to listen on {listen}; choose another address with --listen"))?;
     rayon::ThreadPoolBuilder::new().num_threads(threads).build_global()?;
-    let tagger = Tagger::load(&hub::folder_of(&model)?, precision).with_context(|| format!("cannot use {model}"))?;
+    let tagger =
+        Tagger::load(&hub::folder_of(&model)?, precision).with_context(|| format!("failed to load model {model}"))?;
     let finder = Finder::new(tagger);
     let characters_per_second = finder.measure().await?;
     let address = listener.local_addr()?;
-    // In one piece: whoever reads the first line alone may close the pipe then.
+    // Write both lines in one call, because a reader that needs only the first line may close the pipe after it.
     let started = format!(
-        "listening at http://{address} with {model}, which reads {characters_per_second} characters a second here\n\
-         next: gateway firewall set names redact --team TEAM --names http://{address}\n"
+        "listening at http://{address} with model {model} ({characters_per_second} characters per second on this machine)\nNext, run: gateway guardrail set names redact --team TEAM --names http://{address}\n"
     );
     print!("{started}");
     server::serve(listener, finder, server::About { model, precision, characters_per_second }).await

@@ -1,16 +1,19 @@
-//! Parts a text into passages, which the model reads one by one. Where one ends depends on its own lines alone, so that an edit leaves the others
-//! as they were read.
+//! Splits a text into passages that the model processes independently. A passage's boundaries depend only on its own
+//! lines, so an edit does not change the other passages.
 
 use std::ops::Range;
 
-/// Units: bytes.
+/// The maximum length of a passage, in bytes.
 const PASSAGE_MAX: usize = 400;
-/// A line so long that ends within a sentence was wrapped.
+/// The minimum length at which a line that ends mid-sentence is treated as wrapped.
 const WRAPPED_MIN: usize = 50;
 
-/// Lines, those of a wrapped sentence together, and long ones in sentences; without the numbers and signs that they begin with.
+/// Splits a text into passages by line. Wrapped lines are joined, long lines are split at sentences, and leading digits
+/// and punctuation are dropped.
 pub(crate) fn passages(text: &str) -> Vec<Range<usize>> {
-    let (mut all, mut begin, mut end) = (Vec::new(), 0, 0);
+    let mut all = Vec::new();
+    let mut begin = 0;
+    let mut end = 0;
     for line in text.split_inclusive('\n') {
         end += line.len();
         let line = line.trim_end();
@@ -37,9 +40,10 @@ fn part(text: &str, mut rest: Range<usize>, all: &mut Vec<Range<usize>>) {
     }
 }
 
-/// Behind the last sentence, or else where no name is torn.
+/// Returns the offset at which to split a long line: after the last sentence, or otherwise at a point that does not
+/// split a name.
 fn cut(text: &str) -> usize {
-    // A point behind a capital or a short word is that of an initial or a title.
+    // A period after an uppercase letter or a short word belongs to an initial or a title.
     let ends_sentence = |at: &usize| text[..*at].chars().rev().take(4).all(char::is_lowercase);
     let sentence = text.rmatch_indices(". ").map(|(at, _)| at).find(ends_sentence).map(|at| at + 1);
     let other = || text.rmatch_indices(['。', '\n', ';', ',']).next().map(|(at, sign)| at + sign.len());

@@ -1,4 +1,5 @@
-//! The routes. `/analyze` is that of Presidio's analyzer, with three members more: `members`, `new_characters_max` and `beyond`.
+//! The HTTP routes. `/analyze` is compatible with Presidio's analyzer and accepts three more fields: `members`,
+//! `new_characters_max` and `beyond`.
 //!
 //! Source: <https://github.com/microsoft/presidio/blob/main/presidio-analyzer/app.py>.
 
@@ -15,12 +16,12 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 
 const BODY_MAX: usize = 16 << 20;
-/// What is read for a question that names no limit.
+/// The default limit on uncached characters per request.
 const NEW_CHARACTERS_MAX: usize = 1_000_000;
-/// Stands in an answer where a text was read in part.
+/// The entity type that marks a partially processed text in a response.
 const NOT_READ: &str = "NOT_READ";
 
-/// What the gateway tells whoever switches it on.
+/// The service details that the gateway shows to the operator who enables the guardrail.
 #[derive(Clone, Serialize)]
 pub(crate) struct About {
     pub(crate) model: String,
@@ -31,7 +32,7 @@ pub(crate) struct About {
 #[derive(Deserialize)]
 struct Question {
     text: Texts,
-    /// For each text the name of the member whose value it is, as `dateOfBirth`.
+    /// The name of the field that contains each text, e.g. `dateOfBirth`.
     #[serde(default)]
     members: Vec<String>,
     entities: Option<Vec<String>>,
@@ -50,7 +51,7 @@ enum Texts {
 
 type Refusal = (StatusCode, Json<Value>);
 
-/// Serves until the process is told to end.
+/// Serves requests until the process receives SIGTERM.
 pub(crate) async fn serve(listener: TcpListener, finder: Finder, about: About) -> anyhow::Result<()> {
     let routes = Router::new()
         .route("/analyze", post(analyze))
@@ -79,7 +80,7 @@ async fn analyze(State(finder): State<Arc<Finder>>, Json(question): Json<Questio
     let read = finder.find(&asked, &wanted).await.map_err(|why| match why {
         NotRead::TooLong(new) => {
             let most = wanted.new_characters_max;
-            refusal(StatusCode::PAYLOAD_TOO_LARGE, format!("{new} characters are new, and {most} are the most"))
+            refusal(StatusCode::PAYLOAD_TOO_LARGE, format!("The request contains {new} characters that are not cached, and the limit is {most}. Send less text."))
         }
         NotRead::Failed(cause) => refusal(StatusCode::INTERNAL_SERVER_ERROR, cause.to_string()),
     })?;
@@ -89,7 +90,12 @@ async fn analyze(State(finder): State<Arc<Finder>>, Json(question): Json<Questio
 
 fn kinds(names: Vec<String>) -> Result<Vec<Kind>, Refusal> {
     let kind = |name: &String| {
-        let unknown = || refusal(StatusCode::BAD_REQUEST, format!("{name} is none of {:?}", Kind::ALL.map(Kind::name)));
+        let unknown = || {
+            refusal(
+                StatusCode::BAD_REQUEST,
+                format!("Unknown entity type {name}. Supported types: {:?}.", Kind::ALL.map(Kind::name)),
+            )
+        };
         Kind::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(unknown)
     };
     if names.is_empty() { Ok(Kind::ALL.to_vec()) } else { names.iter().map(kind).collect() }
@@ -99,9 +105,10 @@ fn refusal(status: StatusCode, error: String) -> Refusal {
     (status, Json(json!({ "error": error })))
 }
 
-/// With places in characters, as Python counts them.
+/// Formats the matches as JSON, with offsets in characters as Python counts them.
 fn shown(text: &str, read: &Read) -> Value {
-    let (mut bytes, mut characters) = (0, 0);
+    let mut bytes = 0;
+    let mut characters = 0;
     let mut count = |at: usize| {
         if at < bytes {
             (bytes, characters) = (0, 0);

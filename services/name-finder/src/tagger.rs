@@ -1,4 +1,4 @@
-//! A model with its tokenizer: passages come in, what it finds in each goes out.
+//! A model and its tokenizer, which together find entities in passages.
 
 use crate::encoder::{Config, Encoder};
 use crate::found::{Found, Kind};
@@ -14,39 +14,40 @@ use tokenizers::models::wordpiece::WordPiece;
 use tokenizers::normalizers::BertNormalizer;
 use tokenizers::pre_tokenizers::bert::BertPreTokenizer;
 
-/// Tokens that go through the model together: enough to be worth a pass over its weights, few enough for a core's cache.
+/// The target number of tokens per batch. This is enough to justify a pass over the weights, and small enough for a
+/// core's cache.
 const BATCH: usize = 192;
-/// Below this a word is of no finding, whatever score is asked for.
+/// The score below which a word is never part of a match, regardless of the requested threshold.
 const SCORE_MIN: f32 = 0.3;
 
 pub(crate) struct Tagger {
     tokenizer: Tokenizer,
     encoder: Encoder,
-    /// What each label is about.
+    /// The entity type of each label.
     kinds: Vec<Option<Kind>>,
-    /// The tokens before and behind a sequence.
+    /// The special tokens that start and end a sequence.
     ends: [u32; 2],
     unknown: u32,
     is_cased: bool,
-    /// It knows capitals, and only labels of what is written with them.
+    /// Whether the model is case-sensitive and only has labels for entities that are capitalized.
     needs_capitals: bool,
 }
 
 impl Tagger {
     pub(crate) fn load(folder: &Path, precision: Precision) -> Result<Self> {
-        let read = |file: &str| fs::read(folder.join(file)).with_context(|| format!("{file} cannot be read"));
+        let read = |file: &str| fs::read(folder.join(file)).with_context(|| format!("failed to read {file}"));
         let config: Config = serde_json::from_slice(&read("config.json")?)
-            .context("config.json is not that of a BERT or DistilBERT for token classification")?;
+            .context("config.json does not describe a BERT or DistilBERT token classification model")?;
         let kinds: Vec<_> = config.id2label.values().map(|label| Kind::of_label(label)).collect();
         ensure!(
             kinds.iter().any(Option::is_some),
-            "none of its labels is about people or places: {:?}",
+            "the model has no labels for people or locations: {:?}",
             config.id2label
         );
         let of_tokenizer: serde_json::Value = serde_json::from_slice(&read("tokenizer_config.json")?)?;
         let is_cased = of_tokenizer["do_lower_case"] == false;
         let words = WordPiece::from_file(&folder.join("vocab.txt").to_string_lossy()).build();
-        let mut tokenizer = Tokenizer::new(words.map_err(|cause| anyhow!("vocab.txt cannot be read: {cause}"))?);
+        let mut tokenizer = Tokenizer::new(words.map_err(|cause| anyhow!("failed to read vocab.txt: {cause}"))?);
         tokenizer.with_normalizer(Some(BertNormalizer::new(
             true,
             true,
@@ -54,25 +55,28 @@ impl Tagger {
             !is_cased,
         )));
         tokenizer.with_pre_tokenizer(Some(BertPreTokenizer));
-        let token = |name| tokenizer.token_to_id(name).with_context(|| format!("vocab.txt lacks {name}"));
-        let (ends, unknown) = ([token("[CLS]")?, token("[SEP]")?], token("[UNK]")?);
+        let token =
+            |name| tokenizer.token_to_id(name).with_context(|| format!("vocab.txt does not contain the token {name}"));
+        let ends = [token("[CLS]")?, token("[SEP]")?];
+        let unknown = token("[UNK]")?;
         let needs_capitals = is_cased && kinds.iter().flatten().all(|kind| *kind <= Kind::Person);
         let encoder = Encoder::load(&config, &Weights::new(&read("model.safetensors")?)?, precision)?;
         let (known, longest) = encoder.sizes();
         let highest = tokenizer.get_vocab(false).into_values().max().unwrap_or(0);
-        ensure!((highest as usize) < known && longest > 2, "vocab.txt is that of another model");
+        ensure!((highest as usize) < known && longest > 2, "vocab.txt belongs to a different model");
         Ok(Self { tokenizer, encoder, kinds, ends, unknown, is_cased, needs_capitals })
     }
 
-    /// Whether a passage is worth reading.
+    /// Returns whether a passage is worth passing to the model.
     pub(crate) fn reads(&self, passage: &str) -> bool {
         !self.needs_capitals || passage.chars().any(words::is_capital)
     }
 
-    /// What it finds in each passage; on all cores.
+    /// Returns the matches in each passage, using all cores.
     pub(crate) fn tag(&self, passages: &[String]) -> Result<Vec<Vec<Found>>> {
         let words: Vec<Vec<Word>> = passages.par_iter().map(|passage| self.words(passage)).collect::<Result<_>>()?;
-        let ([before, behind], mut sequences) = (self.ends, Vec::new());
+        let [before, behind] = self.ends;
+        let mut sequences = Vec::new();
         for words in &words {
             let tokens: Vec<u32> = words.iter().flat_map(|word| &word.tokens).copied().collect();
             let pieces = tokens.chunks(self.encoder.sizes().1 - 2);
@@ -84,16 +88,19 @@ impl Tagger {
         Ok(passages.iter().zip(&words).map(|(passage, words)| self.found(passage, words, &mut rest)).collect())
     }
 
-    /// The words that the model is given.
+    /// Returns the words of a passage that are passed to the model.
     fn words(&self, passage: &str) -> Result<Vec<Word>> {
-        let tokens = self.tokenizer.encode(passage, false).map_err(|_| anyhow!("vocab.txt has no token for a text"))?;
+        let tokens =
+            self.tokenizer.encode(passage, false).map_err(|_| anyhow!("failed to tokenize the text with vocab.txt"))?;
         let all = words::of(&tokens);
         Ok(if self.needs_capitals { words::around_capitals(passage, all, self.unknown) } else { all })
     }
 
     fn without_ends(&self, batch: &[&[u32]]) -> Vec<f32> {
-        let (chances, labels) = (self.encoder.chances(batch), self.kinds.len());
-        let (mut own, mut begin) = (Vec::with_capacity(chances.len()), 0);
+        let chances = self.encoder.chances(batch);
+        let labels = self.kinds.len();
+        let mut own = Vec::with_capacity(chances.len());
+        let mut begin = 0;
         for sequence in batch {
             own.extend(&chances[(begin + 1) * labels..(begin + sequence.len() - 1) * labels]);
             begin += sequence.len();
@@ -101,13 +108,14 @@ impl Tagger {
         own
     }
 
-    /// Whole words, each by its first token; those of a kind that follow each other are one finding. Takes their chances from the rest.
+    /// Builds the matches of a passage, consuming its probabilities from `rest`. Each word is classified by its first
+    /// token, and consecutive words of the same type form one match.
     fn found(&self, passage: &str, words: &[Word], rest: &mut &[f32]) -> Vec<Found> {
         let mut all = Vec::<Found>::new();
         for Word { at, tokens } in words {
             let chances;
             (chances, *rest) = rest.split_at(tokens.len() * self.kinds.len());
-            // To begin something and to go on with it are two labels.
+            // The start and the continuation of an entity have separate labels, so their probabilities are summed.
             let of =
                 |kind| chances.iter().zip(&self.kinds).filter(move |(_, of)| **of == Some(kind)).map(|(one, _)| one);
             let scores = Kind::ALL.map(|kind| (kind, of(kind).sum::<f32>()));
@@ -130,12 +138,13 @@ impl Tagger {
     }
 }
 
-/// As many for each core, of about one size.
+/// Groups sequences into batches of similar size, with the same number of batches for each core.
 fn batches(sequences: &[Vec<u32>]) -> Vec<Vec<&[u32]>> {
     let tokens: usize = sequences.iter().map(Vec::len).sum();
     let count = tokens.div_ceil(BATCH);
     let count = if count > 1 { count.next_multiple_of(rayon::current_num_threads()) } else { 1 };
-    let (mut all, mut before) = (vec![Vec::new(); count], 0);
+    let mut all = vec![Vec::new(); count];
+    let mut before = 0;
     for sequence in sequences {
         all[(before + sequence.len() / 2) * count / tokens].push(sequence.as_slice());
         before += sequence.len();
@@ -144,7 +153,7 @@ fn batches(sequences: &[Vec<u32>]) -> Vec<Vec<&[u32]>> {
     all
 }
 
-/// Whether a name goes on over what stands behind it.
+/// Returns whether a name can continue across the separator that follows it.
 fn joins(name: &str, between: &str) -> bool {
     let is_initial = name.chars().next_back().is_some_and(char::is_uppercase);
     matches!(between, "" | " " | "\u{a0}" | "\n" | "\r\n" | "-" | "'" | "’")

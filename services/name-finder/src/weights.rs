@@ -1,28 +1,30 @@
-//! The numbers of a model, by the names that they have in its file.
+//! Reads a model's weight tensors by name.
 
 use anyhow::{Context, Result, bail, ensure};
 use safetensors::{Dtype, SafeTensors};
 
-/// A file of weights.
+/// A parsed weights file.
 pub(crate) struct Weights<'a>(SafeTensors<'a>);
 
 impl<'a> Weights<'a> {
     pub(crate) fn new(file: &'a [u8]) -> Result<Self> {
-        Ok(Self(SafeTensors::deserialize(file).context("model.safetensors cannot be read: fetch it again")?))
+        Ok(Self(SafeTensors::deserialize(file).context("failed to read model.safetensors; download it again")?))
     }
 
-    /// Rows of so many numbers each.
+    /// Returns the values of a tensor whose rows must have `width` elements.
     pub(crate) fn rows(&self, name: &str, width: usize) -> Result<Vec<f32>> {
-        let tensor =
-            self.0.tensor(name).with_context(|| format!("it has no {name}: is it for token classification?"))?;
+        let tensor = self
+            .0
+            .tensor(name)
+            .with_context(|| format!("tensor {name} is missing; check that this is a token classification model"))?;
         ensure!(
             tensor.shape().last() == Some(&width),
-            "{name} has the shape {:?}, not rows of {width}",
+            "tensor {name} has shape {:?}, but its last dimension must be {width}",
             tensor.shape()
         );
         match tensor.dtype() {
             Dtype::F32 => Ok(tensor.data().as_chunks().0.iter().map(|bytes| f32::from_le_bytes(*bytes)).collect()),
-            other => bail!("{name} is of {other:?}: save the model as float32"),
+            other => bail!("tensor {name} has the unsupported type {other:?}; save the model as float32"),
         }
     }
 }

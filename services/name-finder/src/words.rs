@@ -1,5 +1,7 @@
-//! Which words of a passage the model is given. Its time grows with their tokens, and one that knows capitals finds next to nothing without them:
-//! it reads what may be a name, and the words around that.
+//! Selects the words of a passage that are passed to the model.
+//!
+//! Inference time grows with the number of tokens, and a case-sensitive model finds almost nothing in lowercase words.
+//! The model therefore receives only possible names and the words around them.
 
 use crate::found::Kind;
 use std::collections::HashSet;
@@ -7,24 +9,27 @@ use std::ops::Range;
 use std::sync::LazyLock;
 use tokenizers::Encoding;
 
-/// So many words and signs are read on each side of what may be a name.
+/// The number of words and punctuation marks that are kept on each side of a possible name.
 const AROUND: usize = 4;
-/// Tokens of what may be a name, and of other words: numbers and foreign words have many, which say little.
+/// The maximum number of tokens for a possible name and for any other word. Numbers and foreign words have many tokens
+/// that carry little information.
 const TOKENS_MAX: [usize; 2] = [4, 2];
 
-/// Greetings, titles and small words with which sentences begin, in small letters. A model of English news takes foreign ones for people.
+/// Lowercase greetings, titles and function words that can start a sentence. A model trained on English news mistakes
+/// such foreign words for people.
 static NO_NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| include_str!("no_names.txt").split_whitespace().collect());
 
-/// A word, or a sign.
+/// A word or punctuation mark.
 pub(crate) struct Word {
-    /// Units: bytes.
+    /// The position of the word, in bytes.
     pub(crate) at: Range<usize>,
     pub(crate) tokens: Vec<u32>,
 }
 
-/// The words of a passage.
+/// Groups the tokens of a passage into words.
 pub(crate) fn of(tokens: &Encoding) -> Vec<Word> {
-    let (mut all, mut last) = (Vec::<Word>::new(), None);
+    let mut all = Vec::<Word>::new();
+    let mut last = None;
     for ((number, &(begin, end)), &token) in
         tokens.get_word_ids().iter().zip(tokens.get_offsets()).zip(tokens.get_ids())
     {
@@ -40,7 +45,8 @@ pub(crate) fn of(tokens: &Encoding) -> Vec<Word> {
     all
 }
 
-/// Those that may be a name, and those around them. A word for which the model has only the token `unknown` tells it nothing.
+/// Keeps only possible names and the words around them. A word that maps to the `unknown` token gives the model no
+/// information, so it is not a possible name.
 pub(crate) fn around_capitals(passage: &str, all: Vec<Word>, unknown: u32) -> Vec<Word> {
     let may: Vec<bool> = all.iter().map(|word| word.tokens != [unknown] && may_be_name(passage, &word.at)).collect();
     let kept = all.into_iter().enumerate().filter_map(|(at, mut word)| {
@@ -50,16 +56,18 @@ pub(crate) fn around_capitals(passage: &str, all: Vec<Word>, unknown: u32) -> Ve
     kept.collect()
 }
 
-/// Letters of scripts that have no capitals count as such.
+/// Returns whether a character is an uppercase letter. Letters of scripts without case count as uppercase.
 pub(crate) fn is_capital(letter: char) -> bool {
     letter.is_alphabetic() && !letter.is_lowercase()
 }
 
-/// Whether a word is written as names begin, and not as a part of a program.
+/// Returns whether a word is capitalized like a name and does not look like source code.
 pub(crate) fn may_be_name(passage: &str, at: &Range<usize>) -> bool {
-    let (before, word, behind) = (&passage[..at.start], &passage[at.clone()], &passage[at.end..]);
+    let before = &passage[..at.start];
+    let word = &passage[at.clone()];
+    let behind = &passage[at.end..];
     let has_member = behind.strip_prefix('.').is_some_and(|rest| rest.starts_with(char::is_lowercase));
-    // `McKay` and `DeWitt` have their second capital early.
+    // Skip the first letters, because names such as `McKay` and `DeWitt` have an early second capital.
     let has_hump =
         word.chars().skip(3).zip(word.chars().skip(4)).any(|(one, next)| one.is_lowercase() && next.is_uppercase());
     let is_code = before.ends_with(['_', '@', '$', '\\'])
@@ -74,13 +82,15 @@ pub(crate) fn may_be_name(passage: &str, at: &Range<usize>) -> bool {
         && !NO_NAMES.contains(&*word.to_lowercase())
 }
 
-/// Whether a finding of one word is rather none: a letter, an abbreviation, the label of a field, a noun behind its article.
+/// Returns whether a single-word match is probably a false positive: a letter, an abbreviation, a field label, or a
+/// noun after its article.
 pub(crate) fn is_common(passage: &str, at: &Range<usize>, kind: Kind) -> bool {
     const ARTICLES: [&str; 16] = [
         "die", "das", "dem", "des", "ein", "eine", "einen", "einem", "einer", "ihr", "ihre", "ihren", "ihrer", "meine",
         "zum", "zur",
     ];
-    let (word, letters) = (&passage[at.clone()], passage[at.clone()].chars().count());
+    let word = &passage[at.clone()];
+    let letters = passage[at.clone()].chars().count();
     let before = passage[..at.start].strip_suffix(' ').and_then(|before| before.rsplit(' ').next()).unwrap_or_default();
     let is_short = letters <= 5 && word.chars().all(char::is_uppercase);
     let is_label = passage[at.end..].trim_start().starts_with(':');

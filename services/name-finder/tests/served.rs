@@ -1,4 +1,4 @@
-//! The program with its default model, asked over HTTP.
+//! Tests the program with its default model over HTTP.
 #![cfg(test)]
 
 use serde_json::{Value, json};
@@ -14,22 +14,23 @@ struct Served {
 }
 
 impl Served {
-    /// None where the model hub cannot be reached.
+    /// Starts the server. Returns `None` if the model hub is unreachable.
     fn start(arguments: &[&str]) -> Option<Self> {
-        // The first one fetches the model for all.
+        // Start one server at a time, so that the first downloads the model for all tests.
         static STARTING: Mutex<()> = Mutex::new(());
         let _alone = STARTING.lock();
         let mut command = Command::new(PROGRAM);
         let command = command.args(["--listen", "127.0.0.1:0"]).args(arguments);
         let process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it is built");
-        let (mut served, mut line) = (Self { process, url: String::new() }, String::new());
+        let mut served = Self { process, url: String::new() };
+        let mut line = String::new();
         BufReader::new(served.process.stdout.as_mut()?).read_line(&mut line).expect("it writes text");
         if let Some(url) = line.split(' ').nth(2) {
             served.url = url.to_owned();
             return Some(served);
         }
         served.process.stderr.as_mut()?.read_to_string(&mut line).expect("it writes text");
-        assert!(line.contains("the model hub does not give"), "{line}");
+        assert!(line.contains("from the model hub; check the model name"), "{line}");
         eprintln!("skipped: {line}");
         None
     }
@@ -55,7 +56,7 @@ fn shown(text: &str, found: &Value) -> Vec<String> {
     found.as_array().into_iter().flatten().filter_map(part).collect()
 }
 
-/// The chances are those that the library `transformers` 5.27 gives for this sentence.
+/// The expected probabilities come from `transformers` 5.27 for the same sentence.
 #[test]
 fn the_model_says_what_it_says_in_the_library_of_its_makers() {
     for (precision, within) in [("float32", 0.001), ("int8", 0.12)] {
@@ -88,7 +89,13 @@ fn all_kinds_are_found_in_their_places_and_what_was_seen_is_not_new() {
     let ask = |most: u64, beyond| {
         served.ask(&json!({ "text": longer, "entities": ["PERSON"], "new_characters_max": most, "beyond": beyond }))
     };
-    assert_eq!(ask(16, "refuse"), (413, json!({ "error": "17 characters are new, and 16 are the most" })));
+    assert_eq!(
+        ask(16, "refuse"),
+        (
+            413,
+            json!({ "error": "The request contains 17 characters that are not cached, and the limit is 16. Send less text." })
+        )
+    );
     assert_eq!(shown(&longer, &ask(16, "pass").1), ["PERSON:Priya Raghunathan", "NOT_READ:Ask Harold Finch."]);
     assert_eq!(shown(&longer, &ask(17, "refuse").1), ["PERSON:Harold Finch", "PERSON:Priya Raghunathan"]);
     assert_eq!(served.ask(&json!({ "text": "x", "entities": ["PEOPLE"] })).0, 400);
@@ -98,5 +105,5 @@ fn all_kinds_are_found_in_their_places_and_what_was_seen_is_not_new() {
 fn a_folder_without_a_model_is_said_to_be_none() {
     let ended = Command::new(PROGRAM).args(["--listen", "127.0.0.1:0", "--model", env!("CARGO_MANIFEST_DIR")]).output();
     let said = ended.map(|ended| String::from_utf8_lossy(&ended.stderr).into_owned()).unwrap_or_default();
-    assert!(said.contains("config.json cannot be read"), "{said}");
+    assert!(said.contains("failed to read config.json"), "{said}");
 }

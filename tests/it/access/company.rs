@@ -1,4 +1,4 @@
-//! A gateway with the teams red and blue, an identity provider, and short forms for requests.
+//! Test setup: a gateway with the teams red and blue, an identity provider, and shorthand functions for requests.
 
 use super::issuer::Issuer;
 use crate::rig::{app, sized};

@@ -19,8 +19,9 @@ async fn a_lead_does_not_reach_another_team_through_a_shared_user() {
     let blue_prod = root.key("POST ~/keys", json!({ "name": "blue-prod", "user": "tom", "team": "blue" })).await;
     lea.rejected("POST ~/keys", json!({ "name": "k", "user": "tom", "scopes": ["own"] }), 403, "scope `own`").await;
     let own = root.key("POST ~/keys", json!({ "name": "own", "user": "tom", "scopes": ["own"] })).await;
-    own.rejected("POST /api/v1/me/keys/blue-prod/rotate", json!({}), 404, "not found").await;
-    own.rejected("POST /api/v1/me/devices", json!({ "code": "BCDFGHJKLMNP" }), 403, "needs a sign-in").await;
+    own.rejected("POST /api/v1/me/keys/blue-prod/rotate", json!({}), 404, "You do not have an API key with this name")
+        .await;
+    own.rejected("POST /api/v1/me/devices", json!({ "code": "BCDFGHJKLMNP" }), 403, "requires an SSO session").await;
 
     let for_tom = lea.key("POST ~/keys", json!({ "name": "for-tom", "user": "tom" })).await;
     tom.must("POST /api/v1/me/keys", json!({ "name": "laptop" })).await;
@@ -47,7 +48,7 @@ async fn a_lead_does_not_reach_another_team_through_a_shared_user() {
     assert_eq!(blue_prod.chat("large", &[]).await, 200);
 
     usage_rows(&company.app.client, 4).await;
-    let today = &store::written::moment(base::clock::wall_us() - 86_400_000_000)[..10];
+    let today = &store::format::moment(base::clock::wall_us() - 86_400_000_000)[..10];
     let logs = format!("/spend/logs?start_date={today}&end_date=2999-01-01");
     let models = async |caller: &Caller| {
         let shown = caller.get(&logs).await.to_string();

@@ -19,7 +19,7 @@ async fn google_users_of_the_companys_workspace_sign_in() {
     let personal = json!({ "azp": CLIENT_ID, "sub": "2", "email": "bob@example.com", "email_verified": true });
     assert_rejected(&company.try_sign_in(&personal).await, 403, "required_claims");
     let other_client = merged(ann, &json!({ "aud": [CLIENT_ID, "other"], "azp": "other" }));
-    assert_rejected(&company.try_sign_in(&other_client).await, 403, "for another client");
+    assert_rejected(&company.try_sign_in(&other_client).await, 403, "for a different client");
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn an_okta_access_token_belongs_to_its_user() {
     let me = service.get("/me").await;
     assert_eq!((&me["user"], &me["team"]), (&Value::Null, &json!("red")));
     company.root.must("DELETE ~/users/Ann", Value::Null).await;
-    access_token("AT.2").rejected("GET /v1/models", Value::Null, 401, "was removed").await;
+    access_token("AT.2").rejected("GET /v1/models", Value::Null, 401, "was deleted").await;
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn keycloak_group_paths_name_teams_and_roles() {
     let me = company.sign_in_with(&user(&["/red", "/eng/search", "/platform"])).await.get("/me").await;
     assert_eq!((&me["teams"], &me["role"]), (&json!(["red", "blue"]), &json!("gateway_admin")));
     // A subgroup is not the top-level group of the same name.
-    assert_rejected(&company.try_sign_in(&user(&["/guests/red", "/guests/platform"])).await, 403, "is in no team");
+    assert_rejected(&company.try_sign_in(&user(&["/guests/red", "/guests/platform"])).await, 403, "has no team");
 }
 
 #[tokio::test]

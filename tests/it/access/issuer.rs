@@ -63,7 +63,7 @@ impl Issuer {
         json!({ "issuer": name, "code": code, "verifier": "v", "redirect_uri": "http://127.0.0.1/", "nonce": "n" })
     }
 
-    /// Returns the issuer's configuration table, with these additional settings.
+    /// Returns the issuer's configuration table, extended with `settings`.
     pub(super) fn table(&self, settings: &str) -> toml::Value {
         let url = &self.url;
         let common = format!(

@@ -1,4 +1,5 @@
-//! A user's identity is its issuer and subject. An email address links it once, and gives nothing to existing keys.
+//! A user is identified by issuer and subject. An email address links the user to an identity only once, and linking
+//! grants no rights to existing keys.
 
 use super::company::{Company, GROUPS, assert_rejected, employee};
 use super::issuer::{Issuer, merged, now_s};
@@ -36,7 +37,7 @@ async fn a_link_gives_no_role_or_team_to_keys_that_others_created() {
     assert_eq!(company.sign_in("rita", &["blue", "red"]).await.get("/me").await["user"], "rita");
     assert_eq!([for_rita.chat("small", &[]).await, for_rita.chat("small", &BLUE).await], [200, 403]);
 
-    // A user's name never stands in for another user's address.
+    // A user's name is never matched in place of another user's email address.
     lea.must("PATCH ~/users/lea", json!({ "name": "Olga Berg" })).await;
     let rows = json!({ "users": [{ "name": "Olga Berg", "email": "berg@example.com", "role": "root_admin" }] });
     assert_eq!(company.root.must("PUT ~/people", rows).await["refused"], 1);
@@ -87,7 +88,7 @@ async fn an_address_links_once_and_only_a_root_admin_can_unlink() {
     let lea = company.sign_in("lea", &["red", "leads"]).await;
     lea.must("DELETE ~/users/ann", Value::Null).await;
     lea.must("POST ~/users", json!({ "name": "ann", "email": "ann@example.com" })).await;
-    assert_rejected(&company.try_sign_in(&successor).await, 403, "was removed");
+    assert_rejected(&company.try_sign_in(&successor).await, 403, "was deleted");
     company.root.must("PATCH ~/users/ann", json!({ "email": "ann@example.com" })).await;
     assert_eq!(company.token(&merged(successor, &json!({ "jti": "new" }))).chat("small", &[]).await, 200);
 }
@@ -114,12 +115,12 @@ async fn an_older_token_does_not_undo_a_newer_change() {
     // A sign-in that is rejected for lack of a team still removes the role.
     let signed_in = company.sign_in("adam", &["red", "platform"]).await;
     assert_eq!(signed_in.status("GET ~/audit").await, 200);
-    assert_rejected(&company.try_sign_in(&employee("adam", &[])).await, 403, "is in no team");
+    assert_rejected(&company.try_sign_in(&employee("adam", &[])).await, 403, "has no team");
     until(async || signed_in.status("GET ~/audit").await == 403).await;
 }
 
 #[tokio::test]
-async fn an_import_does_not_bring_back_a_removed_or_forgotten_user() {
+async fn an_import_does_not_restore_a_removed_or_erased_user() {
     let company = Company::start().await;
     let hash = |secret: &str| hex::encode(store::identity::KeyHash::of(secret).0);
     let import = |secrets: &[&str]| {
@@ -149,10 +150,10 @@ async fn keys_expire_on_new_installs_and_doctor_reports_what_an_upgraded_install
     let mut company =
         Company::start_with(GROUPS, |app| app.set("identity.database_url", stores.postgres.url("gateway"))).await;
     company.sign_in("ann", &["red"]).await;
-    let in_30_days = store::written::moment(base::clock::wall_us() + 30 * 86_400_000_000);
+    let in_30_days = store::format::moment(base::clock::wall_us() + 30 * 86_400_000_000);
     let until_shown = company.root.get("~/users/ann").await["signed_in_until"].as_str().unwrap().to_owned();
     assert!(
-        until_shown <= in_30_days && until_shown > store::written::moment(base::clock::wall_us() + 29 * 86_400_000_000)
+        until_shown <= in_30_days && until_shown > store::format::moment(base::clock::wall_us() + 29 * 86_400_000_000)
     );
     let old_key =
         company.app.client.create_key(&json!({ "name": "old", "user": "ann", "models": ["large"] })).await.unwrap();
@@ -169,7 +170,10 @@ async fn keys_expire_on_new_installs_and_doctor_reports_what_an_upgraded_install
     assert!(company.root.get("~/users/ann").await["signed_in_until"].is_null());
     assert_eq!(company.root.with_secret(&old_key).chat("large", &[]).await, 200);
     let findings = company.root.get("~/doctor").await["findings"].to_string();
-    assert!(findings.contains("personal_keys_never_expire") && findings.contains("old (team red)"), "{findings}");
+    assert!(
+        findings.contains("personal_keys_never_expire") && findings.contains(r#"\"old\" (team \"red\")"#),
+        "{findings}"
+    );
     company.root.must("PATCH ~/keys/old", json!({ "models": ["large"] })).await;
     assert!(!company.root.get("~/doctor").await.to_string().contains("keys_exceed_team"));
 }

@@ -29,7 +29,7 @@ fn admin_clients(clients: &[GatewayClient]) -> Vec<Caller> {
 }
 
 #[tokio::test]
-async fn random_actions_give_nobody_access_they_were_not_given() {
+async fn random_actions_never_escalate_access() {
     let issuer = Issuer::start().await;
     let app = world::MODELS.into_iter().fold(app(), |app, model| app.pool(model, |pool| pool));
     let app = app.set("issuers.company", issuer.table(GROUPS)).start().await.unwrap();

@@ -53,7 +53,9 @@ async fn signing_out_revokes_on_all_nodes() {
     for (caller, status) in [(&laptop, 401), (&laptop_program, 401), (&desktop, 200), (&desktop_program, 200)] {
         everywhere(&cluster.clients, caller, status).await;
     }
-    Caller(cluster.clients[0].clone()).rejected("DELETE /api/v1/sign-in", Value::Null, 400, "is not a sign-in").await;
+    Caller(cluster.clients[0].clone())
+        .rejected("DELETE /api/v1/sign-in", Value::Null, 400, "is not an SSO session")
+        .await;
 
     // A console session that holds the admin key is revoked, and the key is not.
     let browser = reqwest::Client::builder().redirect(Policy::none()).no_proxy().build().unwrap();

@@ -1,14 +1,15 @@
-//! Batches and money: the estimate, a refusal with what it would cost, and a pause until there is more.
+//! Tests budgets for batches: the cost estimate, a rejection that reports the expected cost, and pausing until more
+//! budget is available.
 
 use super::{address, create, create_with, ended, lines, results, when};
-use crate::people::done;
 use crate::rig::{app, client_with};
+use crate::user_management::done;
 use serde_json::{Value, json};
 use support::{Reply, TestApp};
 
 pub(super) const CENT: u64 = 10_000_000;
 
-/// A gateway at which a line costs a dollar at worst, and ten cents as it is answered.
+/// Starts a gateway on which a batch line has a worst-case cost of $1 and an actual cost of $0.10.
 pub(super) async fn priced() -> TestApp {
     let app =
         app().pool("m", |pool| pool.concurrent(50)).script(Reply::tokens(5).prompt_tokens(5)).start().await.unwrap();
@@ -21,17 +22,17 @@ fn is_paused(batch: &Value) -> bool {
 }
 
 #[tokio::test]
-async fn one_that_cannot_fit_at_its_estimate_is_refused_with_what_it_would_cost_and_one_that_can_runs() {
+async fn a_batch_estimated_over_budget_is_rejected_with_its_cost_and_one_that_fits_runs() {
     let app = priced().await;
     let client = client_with(&app, json!({ "name": "evals", "budget_usd": 25 })).await;
     let batch = ended(&client, &create(&client, &lines(400)).await).await;
     let message = batch["errors"]["data"][0]["message"].as_str().unwrap();
-    assert!(message.contains("would cost about $40.") && message.contains("your API key has $15."), "{message}");
+    assert!(message.contains("would cost about $40.") && message.contains("your API key has only $15."), "{message}");
     assert_eq!((&batch["status"], app.upstream.stats().requests), (&json!("failed"), 100));
     let [answers, errors] = results(&client, &batch).await;
     assert_eq!((answers.len(), &errors[0]["error"]["code"]), (100, &json!("insufficient_quota")));
 
-    // At worst it would need $130.
+    // The worst-case cost of this batch is $130.
     let batch = ended(&client, &create(&client, &lines(130)).await).await;
     let own = &batch["tokligence"];
     assert_eq!(
@@ -41,11 +42,12 @@ async fn one_that_cannot_fit_at_its_estimate_is_refused_with_what_it_would_cost_
 }
 
 #[tokio::test]
-async fn a_spent_budget_of_its_own_pauses_it_with_whole_answers_until_there_is_more() {
+async fn an_exhausted_batch_budget_pauses_it_with_complete_responses_until_raised() {
     let app = priced().await;
     let made = create_with(&app.client, &lines(60), "24h", &[("x-tokligence-session-budget-usd", "3")]).await;
-    let (batch, name) = (address(&made), made.json()["id"].as_str().unwrap().to_owned());
-    // What is left then does not cover the longest answer of another line.
+    let batch = address(&made);
+    let name = made.json()["id"].as_str().unwrap().to_owned();
+    // The batch pauses when the remaining budget cannot cover the maximum output of another line.
     let paused = when(&app.client, &batch, |batch| {
         is_paused(batch) && batch["request_counts"]["completed"].as_u64() >= Some(21)
     })
@@ -60,15 +62,12 @@ async fn a_spent_budget_of_its_own_pauses_it_with_whole_answers_until_there_is_m
 }
 
 #[tokio::test]
-async fn it_waits_for_the_budget_of_its_key_and_for_the_key_itself_also_under_a_new_secret() {
+async fn a_batch_waits_for_its_key_and_the_keys_budget_even_after_rotation() {
     let app = priced().await;
     let client = client_with(&app, json!({ "name": "evals", "budget_usd": 2 })).await;
     let batch = create(&client, &lines(30)).await;
     let paused = when(&client, &batch, is_paused).await;
-    assert!(
-        paused["tokligence"]["paused"].as_str().unwrap().contains("you exceeded your current quota of $2"),
-        "{paused}"
-    );
+    assert!(paused["tokligence"]["paused"].as_str().unwrap().contains("monthly budget of $2.00"), "{paused}");
     done(&app, &["key", "suspend", "evals"]).await;
     done(&app, &["quota", "set", "key:evals", "--budget-usd", "10"]).await;
     let says_so = async || {
@@ -83,7 +82,7 @@ async fn it_waits_for_the_budget_of_its_key_and_for_the_key_itself_also_under_a_
 }
 
 #[tokio::test]
-async fn an_agent_gets_around_neither_the_budget_of_its_run_nor_the_number_of_its_sessions() {
+async fn an_agent_cannot_bypass_its_session_budget_or_session_count_limit() {
     let app = priced().await;
     let client = client_with(&app, json!({ "name": "agents", "session_budget_usd": 2, "sessions_per_day": 1 })).await;
     let of_run =

@@ -1,4 +1,5 @@
-//! Batches over three nodes that die, and over a database that does. `make batches` runs the first test at its whole length.
+//! Tests batches on a three-node cluster while nodes or the database crash. `make batches` runs the first test at full
+//! length.
 
 use super::{address, call, create, create_with, ended, has_ended, lines, results, upload, when};
 use crate::rig::{GATEWAYD, app, report, served, sized, until};
@@ -10,26 +11,31 @@ use std::time::Duration;
 use support::{Cluster, ClusterBuilder, GatewayClient, PostgresServer, Reply, clock};
 use tokio::time::{Instant, sleep};
 
-/// The model's limit, and what people ask in turn of it, each for so long. Units: requests a second.
+/// The model's rate limit, in requests per second. Interactive traffic cycles through the rates in `PEOPLE` (same
+/// unit), and stays at each rate for `PHASE`.
 const LIMIT: u32 = 80;
 const PEOPLE: [u32; 4] = [4, 24, 56, 12];
 const PHASE: Duration = Duration::from_secs(3);
 
-/// How long the model takes for an answer.
+/// The model's response time.
 const ANSWER: Duration = Duration::from_millis(200);
 
-/// People's requests, until it is dropped.
+/// A generator of interactive requests that runs until it is dropped.
 struct People {
     clients: Arc<Mutex<Vec<GatewayClient>>>,
-    /// How long each waited for capacity, and how much longer than the model it took in all, in milliseconds.
+    /// Two measurements per request, in milliseconds: the time spent waiting for capacity, and the total latency beyond
+    /// the model's response time.
     waits: Arc<Mutex<Vec<[f64; 2]>>>,
     asking: tokio::task::JoinHandle<()>,
 }
 
 impl People {
     fn begin(cluster: &Cluster, key: &str) -> Self {
-        let (clients, waits) = (Arc::new(Mutex::new(cluster.clients.clone())), Arc::<Mutex<Vec<[f64; 2]>>>::default());
-        let (known, noted, key) = (clients.clone(), waits.clone(), key.to_owned());
+        let clients = Arc::new(Mutex::new(cluster.clients.clone()));
+        let waits = Arc::<Mutex<Vec<[f64; 2]>>>::default();
+        let known = clients.clone();
+        let noted = waits.clone();
+        let key = key.to_owned();
         let asking = tokio::spawn(async move {
             let mut next = Instant::now();
             let gaps = PEOPLE
@@ -39,9 +45,11 @@ impl People {
             for (count, gap) in gaps.enumerate() {
                 next += gap;
                 tokio::time::sleep_until(next).await;
-                let (clients, noted, key) = (known.lock().unwrap().clone(), noted.clone(), key.clone());
+                let clients = known.lock().unwrap().clone();
+                let noted = noted.clone();
+                let key = key.clone();
                 tokio::spawn(async move {
-                    // As a balancer does, where a node is dead.
+                    // Try the next node if a node is down, as a load balancer would.
                     for node in 0..3 {
                         if let Ok(reply) =
                             clients[(count + node) % 3].with_key(&key).chat(&sized("m", "person", 100)).await
@@ -60,7 +68,7 @@ impl People {
         Self { clients, waits, asking }
     }
 
-    /// The median and the 90th, 95th and 99th percentile since it was last asked.
+    /// Returns the median and the 90th, 95th and 99th percentiles of both measurements since the previous call.
     fn take_waits(&self) -> [[f64; 4]; 2] {
         let mut waits = std::mem::take(&mut *self.waits.lock().unwrap());
         [0, 1].map(|which| {
@@ -76,7 +84,7 @@ impl Drop for People {
     }
 }
 
-/// Kills the next node, which is the leader every other time, and starts it again.
+/// Kills and restarts a node. Every other call picks the leader.
 async fn kill(cluster: &mut Cluster, people: &People, count: usize) {
     let leader = cluster.leader().await.unwrap();
     let victim = if count.is_multiple_of(2) { leader } else { leader % 3 + 1 };
@@ -93,9 +101,10 @@ async fn booked(client: &GatewayClient, key: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_in_turn() {
+async fn each_line_has_one_result_under_interactive_load_and_rolling_node_kills() {
     let whole: Option<usize> = std::env::var("BATCH_LINES").ok().map(|lines| lines.parse().unwrap());
-    let (count, between_kills) = (whole.unwrap_or(800), Duration::from_secs(if whole.is_some() { 25 } else { 4 }));
+    let count = whole.unwrap_or(800);
+    let between_kills = Duration::from_secs(if whole.is_some() { 25 } else { 4 });
     let server = PostgresServer::start().unwrap();
     let cluster =
         ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.rps(LIMIT)).script(Reply::tokens(5).head_delay(ANSWER));
@@ -111,7 +120,10 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
     }
 
     let batch = create(&cluster.clients[0], &lines(count)).await;
-    let (began_us, mut last_kill, mut kills, mut forecasts) = (clock::boot_us(), Instant::now(), 0, Vec::new());
+    let began_us = clock::boot_us();
+    let mut last_kill = Instant::now();
+    let mut kills = 0;
+    let mut forecasts = Vec::new();
     let shown = loop {
         let shown = call(&cluster.clients[kills % 3], Method::GET, &batch).await.json();
         if has_ended(&shown) {
@@ -137,12 +149,13 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
         .for_each(|text| *calls.entry(text).or_default() += 1);
     let made: u64 = calls.values().sum();
     assert!(calls.values().all(|calls| *calls <= 2), "{:?}", calls.iter().max_by_key(|(_, calls)| **calls));
-    // A node may be killed while it calls for the lines of the one before; and between a line's commit and its call.
+    // A node can be killed while it retries the lines of the previously killed node, or after it commits a line but
+    // before it sends the upstream request.
     let lost_unsent = errors.len().saturating_sub(calls.values().filter(|calls| **calls == 2).count());
     assert!(lost_unsent <= 2 && errors.len() <= LIMIT as usize / 2, "{} were lost twice", errors.len());
     until(async || booked(&cluster.clients[0], "test").await >= made).await;
 
-    // From its first line to the last one that waited for capacity.
+    // Measure utilization from the batch's first line to the last line that waited for capacity.
     let all = cluster.upstream.calls();
     let of_lines: Vec<u64> = all
         .iter()
@@ -171,7 +184,7 @@ async fn each_line_has_one_result_while_people_come_and_go_and_nodes_are_killed_
 }
 
 #[tokio::test]
-async fn a_node_that_stays_dead_loses_no_file_and_its_calls_are_made_again_once() {
+async fn a_permanently_dead_node_loses_no_file_and_its_requests_are_retried_once() {
     let cluster =
         ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool).set("batches.max_concurrent_without_limits", 2);
     let mut cluster = cluster.script(Reply::tokens(1).held()).start().await.unwrap();
@@ -197,7 +210,7 @@ async fn a_node_that_stays_dead_loses_no_file_and_its_calls_are_made_again_once(
             "kept"
         );
     }
-    // It gets its second place again.
+    // The file is replicated to a second live node again.
     let mended = async {
         while holders(&cluster) < 3 {
             sleep(Duration::from_millis(200)).await;
@@ -209,7 +222,7 @@ async fn a_node_that_stays_dead_loses_no_file_and_its_calls_are_made_again_once(
 }
 
 #[tokio::test]
-async fn a_line_that_is_lost_twice_has_an_error_and_a_node_that_stops_loses_none() {
+async fn a_line_lost_twice_fails_and_a_graceful_stop_loses_none() {
     let mut app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let batch = create(&app.client, &lines(1)).await;
     for calls in 1..=2 {
@@ -236,10 +249,10 @@ async fn a_line_that_is_lost_twice_has_an_error_and_a_node_that_stops_loses_none
 }
 
 #[tokio::test]
-async fn a_line_that_only_waited_at_a_dead_node_has_both_of_its_calls() {
+async fn a_line_only_queued_on_a_dead_node_keeps_both_attempts() {
     let mut app = app().pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held()).start().await.unwrap();
     let batch = create(&app.client, &lines(8)).await;
-    // Each process has all lines, and calls for one.
+    // Each process owns all the lines and sends an upstream request for one line.
     for calls in 1..=4 {
         app.upstream.arrived(calls).await;
         app.gateway.kill9().await.unwrap();
@@ -247,17 +260,17 @@ async fn a_line_that_only_waited_at_a_dead_node_has_both_of_its_calls() {
     }
     app.upstream.open();
     let [answers, errors] = results(&app.client, &ended(&app.client, &batch).await).await;
-    // Four calls were lost: two of each line that has an error.
+    // Four upstream requests were lost. Each line that ended in an error accounts for two of them.
     assert!(errors.len() <= 2 && answers.len() + errors.len() == 8, "{errors:?}");
     assert_eq!(app.upstream.stats().requests as usize, 4 + answers.len());
 }
 
 #[tokio::test]
-async fn past_weeks_make_the_forecast_and_a_database_that_fails_costs_no_call() {
+async fn the_forecast_uses_past_weeks_and_a_database_failure_costs_no_attempt() {
     let mut server = PostgresServer::start().unwrap();
     let app = app().pool("m", |pool| pool.rps(20)).set("identity.database_url", server.create("batches").unwrap());
     let app = app.script(Reply::tokens(1).held()).start().await.unwrap();
-    // A week ago people asked 19 times a second, all day long.
+    // Record 19 interactive requests per second for the whole day one week ago.
     let last_week = "INSERT INTO usage_groups (key_id, user_id, team_id, model, provider, tag, last_day) VALUES ('k', '', '', 'm', 'm', '', 0); \
         INSERT INTO usage_quarters SELECT extract(epoch FROM now())::bigint / 900 - 7 * 96 + later, id, 0, 19 * 900, 0, 0, 0, 0, 0, 0, 0 \
         FROM usage_groups, generate_series(-8, 104) AS later";
@@ -281,7 +294,7 @@ async fn past_weeks_make_the_forecast_and_a_database_that_fails_costs_no_call() 
 }
 
 #[tokio::test]
-async fn with_a_database_of_its_own_the_node_that_knows_the_key_runs_the_batch() {
+async fn with_per_node_databases_the_node_that_knows_the_key_runs_the_batch() {
     let mut cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(4)).start().await.unwrap();
     let node = &mut cluster.nodes[2];
     node.kill9().await.unwrap();

@@ -2,8 +2,8 @@
 
 use super::services::{batches_at, before, provider};
 use super::{create, ended, lines, results};
-use crate::people::done;
 use crate::rig::{PATIENCE, app, client_with, until};
+use crate::user_management::done;
 use serde_json::json;
 use std::time::Duration;
 use support::Reply;

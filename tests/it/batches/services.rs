@@ -1,15 +1,16 @@
-//! Lines at a provider's batch service. The provider is another gateway, whose routes the official SDKs are run against (`make sdk`).
+//! Tests batch lines that are sent to a provider's batch service. The provider is a second gateway, whose routes are
+//! tested against the official SDKs (`make sdk`).
 
 use super::budgets::CENT;
 use super::{address, call, create, create_with, ended, lines, results, when};
 use crate::command::said;
-use crate::people::{done, gateway};
 use crate::rig::{app, client_with, sized, until, usage_rows};
+use crate::user_management::{done, gateway};
 use reqwest::Method;
 use serde_json::{Value, json};
 use support::{Reply, Script, TestApp};
 
-/// A line costs ten cents, and five at the batch service.
+/// The command that sets the price: ten cents per line, or five cents through the batch service.
 const PRICE: [&str; 9] = [
     "price",
     "set",
@@ -23,7 +24,8 @@ const PRICE: [&str; 9] = [
 ];
 
 pub(super) async fn before(provider: &TestApp, dialect: &'static str) -> TestApp {
-    let (url, key) = (format!("{}/v1", provider.gateway.base_url()), provider.client.key().to_owned());
+    let url = format!("{}/v1", provider.gateway.base_url());
+    let key = provider.client.key().to_owned();
     let app = app()
         .pool("m", move |pool| pool.concurrent(1).set("base_url", url).set("api_key", key).set("dialect", dialect));
     let app = app.start().await.unwrap();
@@ -44,7 +46,7 @@ pub(super) async fn batches_at(provider: &TestApp) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn lines_go_there_at_half_the_price_in_either_dialect_unless_the_time_is_short() {
+async fn lines_use_the_batch_service_at_half_price_in_both_dialects_unless_time_is_short() {
     for dialect in ["openai", "anthropic"] {
         let provider = provider(Script::from(answer()).on_body("l110", Reply::status(400))).await;
         let app = before(&provider, dialect).await;
@@ -56,7 +58,7 @@ async fn lines_go_there_at_half_the_price_in_either_dialect_unless_the_time_is_s
             "{errors:?}"
         );
         assert_eq!(batch["tokligence"]["provider_service"]["answered"], 39, "{batch}");
-        // The first hundred run at once, for the estimate.
+        // The first 100 lines run immediately, to produce the cost estimate.
         let cost = (100 * 10 + 39 * 5) * CENT;
         assert_eq!((&batch["tokligence"]["cost_nano_usd"], provider.upstream.stats().requests), (&json!(cost), 140));
         let rows = usage_rows(&app.client, 140).await;
@@ -64,7 +66,7 @@ async fn lines_go_there_at_half_the_price_in_either_dialect_unless_the_time_is_s
         let why = ["why", answers[120]["response"]["request_id"].as_str().unwrap()];
         until(async || gateway(&app, &why).await.status.success()).await;
         let told = said(&gateway(&app, &[&why[..], &["--output", "table"]].concat()).await);
-        assert!(told.contains("the batch service of m answered") && told.contains("$5000.00 in"), "{told}");
+        assert!(told.contains("The batch API of target \"m\" responded") && told.contains("$5000 input"), "{told}");
         let preview = async || {
             done(&app, &["preview", "pool set m --concurrent 2"]).await["all"]["happened"]["cost_nano_usd"].clone()
         };
@@ -79,7 +81,7 @@ async fn lines_go_there_at_half_the_price_in_either_dialect_unless_the_time_is_s
 }
 
 #[tokio::test]
-async fn they_hold_their_money_and_no_capacity_and_are_paid_once_though_their_node_dies() {
+async fn submitted_lines_reserve_budget_not_capacity_and_are_billed_once_despite_a_crash() {
     let provider = provider(Script::from(answer().held()).on_body("person", answer())).await;
     let mut app = before(&provider, "openai").await;
     let key = client_with(&app, json!({ "name": "evals", "budget_usd": 100 })).await.key().to_owned();
@@ -89,7 +91,7 @@ async fn they_hold_their_money_and_no_capacity_and_are_paid_once_though_their_no
         async |app: &TestApp, what: &str| done(app, &["quota", "show", "key:evals"]).await["quotas"][0][what].clone();
     assert_eq!(quota(&app, "pending").await, 300 * CENT);
     assert_eq!(app.client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
-    // The database hears of the provider's batch right after the provider.
+    // The provider's batch is recorded in the database just after the provider receives it.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     app.gateway.kill9().await.unwrap();
     app.restart().await.unwrap();
@@ -103,7 +105,7 @@ async fn they_hold_their_money_and_no_capacity_and_are_paid_once_though_their_no
 }
 
 #[tokio::test]
-async fn what_the_provider_has_answered_of_a_cancelled_batch_is_booked_and_given() {
+async fn provider_results_of_a_cancelled_batch_are_charged_and_returned() {
     let provider = provider(answer().held()).await;
     let app = before(&provider, "openai").await;
     let batch = create(&app.client, &lines(10)).await;
@@ -119,7 +121,7 @@ async fn what_the_provider_has_answered_of_a_cancelled_batch_is_booked_and_given
 }
 
 #[tokio::test]
-async fn where_the_provider_has_no_such_service_the_lines_run_here_and_the_batch_says_so() {
+async fn without_a_provider_batch_service_lines_run_locally_and_the_batch_reports_it() {
     let app = super::budgets::priced().await;
     done(&app, &PRICE).await;
     let batch = when(&app.client, &create(&app.client, &lines(5)).await, super::has_ended).await;

@@ -1,4 +1,5 @@
-//! `gateway batch run`: from a table as people save it to its answers, whatever becomes of the terminal.
+//! Tests `gateway batch run`, from a table file as users save it to the responses, regardless of what happens to the
+//! terminal.
 
 use crate::command::{command, said};
 use crate::rig::{PATIENCE, app, served};
@@ -30,7 +31,7 @@ fn answers(folder: &Path) -> String {
 }
 
 #[tokio::test]
-async fn a_table_gets_its_answers_however_it_was_saved_and_is_paid_for_once() {
+async fn a_table_in_any_saved_format_gets_its_responses_and_is_charged_once() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(1).text("=yes")).start().await.unwrap();
     let expected = "prompt,answer,error\n\"Größe, bitte\",'=yes,\nb,'=yes,\n";
     for content in
@@ -38,7 +39,7 @@ async fn a_table_gets_its_answers_however_it_was_saved_and_is_paid_for_once() {
     {
         let folder = with_prompts(content);
         let ran = run(&app, folder.path(), &[]).await;
-        assert!(ran.status.success() && said(&ran).contains("2 of 2 prompts have their answers"), "{}", said(&ran));
+        assert!(ran.status.success() && said(&ran).contains("Wrote responses for 2 of 2 prompts"), "{}", said(&ran));
         assert_eq!((answers(folder.path()).as_str(), app.upstream.stats().requests), (expected, 2));
     }
     let folder = with_prompts(b"id;Review Text\n7;a\n8;\n");
@@ -50,7 +51,7 @@ async fn a_table_gets_its_answers_however_it_was_saved_and_is_paid_for_once() {
 }
 
 #[tokio::test]
-async fn it_goes_on_when_its_terminal_is_closed_and_after_it_was_killed() {
+async fn a_run_continues_after_its_terminal_closes_and_after_a_kill() {
     let app = app().pool("m", |pool| pool).script(Reply::tokens(1).text("yes").held()).start().await.unwrap();
     let folder = with_prompts(b"prompt\na\nb\n");
     let mut first = running(&app, folder.path(), &[]).spawn().unwrap();
@@ -71,12 +72,16 @@ async fn it_goes_on_when_its_terminal_is_closed_and_after_it_was_killed() {
 }
 
 #[tokio::test]
-async fn after_a_refusal_the_same_command_with_more_money_asks_for_the_rest_alone() {
+async fn rerunning_with_a_higher_budget_after_a_rejection_sends_only_the_remaining_rows() {
     let app = super::budgets::priced().await;
     let folder = with_prompts((0..200).fold("prompt\n".to_owned(), |all, at| format!("{all}p{at}\n")).as_bytes());
     let ran = run(&app, folder.path(), &["--max-tokens", "10", "--budget-usd", "15"]).await;
     assert!(ran.status.code() == Some(1) && said(&ran).contains("would cost about $20."), "{}", said(&ran));
     let ran = run(&app, folder.path(), &["--max-tokens", "10", "--budget-usd", "15"]).await;
-    assert!(said(&ran).contains("200 of 200 prompts have their answers in answers.csv, for $20.00"), "{}", said(&ran));
+    assert!(
+        said(&ran).contains("Wrote responses for 200 of 200 prompts to answers.csv. Total cost: $20.00."),
+        "{}",
+        said(&ran)
+    );
     assert_eq!(app.upstream.stats().requests, 200);
 }

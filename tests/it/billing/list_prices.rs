@@ -1,8 +1,8 @@
 //! The built-in list prices apply at a provider's own host, and an upgraded installation keeps its behavior until an admin enables them.
 
 use super::{charged, post};
-use crate::people::{done, gateway};
 use crate::rig::{app, client_with};
+use crate::user_management::{done, gateway};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -28,7 +28,8 @@ async fn stand_in_for_openai(dir: &Path, upstream: &Upstream) -> (String, String
         tls.with_single_cert(chain, PrivateKeyDer::from_pem_file(&files.key).unwrap()).unwrap(),
     ));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, behind) = (format!("http://{}", listener.local_addr().unwrap()), upstream.addr());
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let behind = upstream.addr();
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
             let tls = tls.clone();
@@ -58,7 +59,8 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
     let choice = json!({"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": "ok"}});
     let body = json!({"choices": [choice], "usage": {"prompt_tokens": 8_000, "completion_tokens": 1_000}});
     let reply = || Reply::raw_body("application/json", &body.to_string());
-    let (dir, upstream) = (tempfile::tempdir().unwrap(), Upstream::start().await);
+    let dir = tempfile::tempdir().unwrap();
+    let upstream = Upstream::start().await;
     upstream.set(reply());
     let postgres = PostgresServer::start().unwrap();
     let (proxy, authority) = stand_in_for_openai(dir.path(), &upstream).await;
@@ -67,7 +69,7 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
     let app = app.set("identity.database_url", postgres.create("gateway").unwrap());
     let app =
         app.pool("chat", move |pool| at_openai(pool).set("upstream_model", "gpt-4.1")).pool("openai/*", at_openai);
-    // This one is self-hosted, and only shares its name with a model of OpenAI.
+    // This model is self-hosted, and only shares its name with an OpenAI model.
     let mut app = app.pool("gpt-4o", |pool| pool).set("aliases.best", "chat").start().await.unwrap();
     let cost = async |app: &TestApp, model| charged(&app.client, CHAT, &chat_body(model, "hi", 100)).await;
 
@@ -87,7 +89,10 @@ async fn list_prices_apply_at_the_provider_unless_overridden_or_not_yet_accepted
     // Only a key that can reach the self-hosted model causes warnings.
     assert_eq!(findings(&app).await, [""; 0]);
     let note = done(&app, &["key", "create", "--name", "open", "--budget-usd", "5"]).await["notes"][0].clone();
-    assert!(note.as_str().unwrap().contains("no price: gpt-4o. Set a price with `gateway price set gpt-4o "), "{note}");
+    assert!(
+        note.as_str().unwrap().contains("no price: gpt-4o. Set a price with `gateway model price set gpt-4o "),
+        "{note}"
+    );
     assert_eq!(done(&app, &["quota", "show", "key:open"]).await["notes"], json!([note]));
     assert_eq!(
         findings(&app).await,

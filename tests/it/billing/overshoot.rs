@@ -81,7 +81,8 @@ fn request(chance: &mut Chance, mix: Mix) -> (&'static str, Value) {
 async fn run(nodes: &[GatewayClient], provider: &Provider, seed: u64) -> (usize, u64) {
     let mut chance = Chance::new(seed);
     let mix = Mix { exceeds_reservations: seed % 2 == 1, lacks_prices: seed % 3 == 2 };
-    let (name, budget) = (format!("seed-{seed}"), chance.between(100, 800) * CENT);
+    let name = format!("seed-{seed}");
+    let budget = chance.between(100, 800) * CENT;
     let key = nodes[0].create_key(&json!({"name": name, "budget_nano_usd": budget})).await.unwrap();
     let clients = nodes.iter().cycle().take(CLIENTS).map(|node| {
         let requests: Vec<_> = (0..REQUESTS_PER_CLIENT).map(|_| request(&mut chance, mix)).collect();
@@ -117,7 +118,9 @@ async fn run(nodes: &[GatewayClient], provider: &Provider, seed: u64) -> (usize,
 }
 
 async fn run_all(nodes: &[GatewayClient], provider: &Provider, seeds: impl Iterator<Item = u64>) {
-    let (mut runs, mut served, mut largest) = (0, 0, 0);
+    let mut runs = 0;
+    let mut served = 0;
+    let mut largest = 0;
     for seed in seeds {
         let (requests, overshoot) = run(nodes, provider, seed).await;
         (runs, served, largest) = (runs + 1, served + requests, largest.max(overshoot));
@@ -136,7 +139,8 @@ async fn spend_stays_within_the_documented_bound_on_one_node() {
 
 #[tokio::test]
 async fn spend_stays_within_the_documented_bound_on_three_nodes() {
-    let (provider, postgres) = (Provider::start().await, PostgresServer::start().unwrap());
+    let provider = Provider::start().await;
+    let postgres = PostgresServer::start().unwrap();
     let cluster = ClusterBuilder::new(GATEWAYD, 3).set("identity.database_url", postgres.create("gateway").unwrap());
     let cluster =
         cluster.set("provider.local", provider.models()).set("prices", PRICES.parse::<toml::Table>().unwrap());

@@ -25,7 +25,7 @@ text-only = { input_nano_usd_per_1k = 2000000, output_nano_usd_per_1k = 10000000
 text-only-chat = { input_nano_usd_per_1k = 2000000, output_nano_usd_per_1k = 10000000 }
 "#;
 
-/// Nano-USD per token.
+/// The price of an input token, in nano-USD. `OUTPUT` uses the same unit.
 const INPUT: u64 = 2_000;
 const OUTPUT: u64 = 10_000;
 const IMAGE_TOKENS: u64 = 6_000;
@@ -52,7 +52,7 @@ impl Script {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Bill {
     pub(super) total: u64,
-    /// The part that docs/prices.md says a budget does not reserve.
+    /// The part that docs/limits/budgets.md says a budget does not reserve.
     pub(super) unreserved: u64,
 }
 
@@ -80,7 +80,7 @@ impl Provider {
         provider
     }
 
-    /// Returns the `provider.local` section of a gateway in front of it.
+    /// Returns the `provider.local` section for a gateway in front of this provider.
     pub(super) fn models(&self) -> toml::Table {
         let responses = r#"api = "responses""#;
         let models = [
@@ -151,7 +151,10 @@ fn tools(request: &Value) -> &[Value] {
 
 fn responses(request: &Value, script: Script, bill: &mut Bill) -> Value {
     let calls = script.calls.min(request["max_tool_calls"].as_u64().unwrap_or(u64::MAX));
-    let (mut output, mut images, mut results, mut has_container) = (Vec::new(), 0, 0, false);
+    let mut output = Vec::new();
+    let mut images = 0;
+    let mut results = 0;
+    let mut has_container = false;
     for (id, tool) in (0..calls).zip(tools(request).iter().cycle()) {
         let kind = tool["type"].as_str().unwrap();
         output.push(
@@ -174,7 +177,8 @@ fn responses(request: &Value, script: Script, bill: &mut Bill) -> Value {
 }
 
 fn messages(request: &Value, script: Script, bill: &mut Bill) -> Value {
-    let (mut searches, mut iterations) = (0, Vec::new());
+    let mut searches = 0;
+    let mut iterations = Vec::new();
     for tool in tools(request) {
         let calls = script.calls.min(tool["max_uses"].as_u64().unwrap_or(u64::MAX));
         if tool["name"] == "advisor" {
@@ -193,7 +197,8 @@ fn messages(request: &Value, script: Script, bill: &mut Bill) -> Value {
             "server_tool_use": {"web_search_requests": searches}}})
 }
 
-/// Writes images, and searches as often as it likes. The manual promises a reservation of $0.10 for that.
+/// Generates images and runs an uncapped number of searches. The manual promises a reservation of $0.10 for the
+/// searches.
 fn gemini(request: &Value, script: Script, bill: &mut Bill) -> Value {
     let searches = if tools(request).is_empty() { 0 } else { script.calls };
     bill.total = searches * CENT + script.output * 60_000;
@@ -204,7 +209,7 @@ fn gemini(request: &Value, script: Script, bill: &mut Bill) -> Value {
             "candidatesTokensDetails": [{"modality": "IMAGE", "tokenCount": script.output}]}})
 }
 
-/// Hears a recording of 8 kbit/s at 32 tokens per second, and responds with audio.
+/// Bills an 8 kbit/s input recording at 32 tokens per second, and responds with audio.
 fn speech(request: &Value, script: Script, bill: &mut Bill) -> Value {
     let recording =
         request.pointer("/messages/1/content/0/input_audio/data").and_then(Value::as_str).unwrap_or_default();

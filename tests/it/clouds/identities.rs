@@ -1,6 +1,6 @@
-//! How the gateway finds who it is, keeps its tokens fresh, and keeps them to itself.
+//! Tests how the gateway discovers its cloud identity, refreshes its tokens, and keeps the tokens secret.
 
-use super::stand_in::Clouds;
+use super::mock_server::Clouds;
 use super::token_services::POOL;
 use super::{ONE_OF_EACH, ask, text};
 use crate::command::{done, gateway, said};
@@ -11,7 +11,8 @@ use support::TestApp;
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/models";
 
-/// An environment, more keys of the model's table, and the way by which the token is to be got.
+/// A test case: the environment variables, additional settings for the model's table, and the expected method of
+/// obtaining the token.
 type Case<'a> = (&'a [(&'a str, &'a str)], &'a str, &'a str);
 
 async fn ways(clouds: &Clouds, table: &str, cases: &[Case<'_>]) {
@@ -31,7 +32,7 @@ async fn findings(app: &TestApp) -> Vec<Value> {
     all["findings"].as_array().unwrap().iter().filter(|finding| finding["kind"] == "cloud_token").cloned().collect()
 }
 
-/// A new RSA key with its certificate, as PEM, which the clouds know from now on.
+/// Generates an RSA key, registers it with the mock clouds, and returns the key and its certificate as PEM.
 fn stored_key(clouds: &Clouds) -> String {
     let path = clouds.file("key.pem", "");
     let openssl = |args: &str| std::process::Command::new("openssl").args(args.split(' ')).output().unwrap().stdout;
@@ -41,7 +42,7 @@ fn stored_key(clouds: &Clouds) -> String {
 }
 
 #[tokio::test]
-async fn google_is_asked_in_the_order_of_its_own_library() {
+async fn google_credentials_are_resolved_in_sdk_order() {
     let clouds = Clouds::start().await;
     let account = json!({
         "type": "service_account", "project_id": "of-key", "client_email": "gw@of-key.iam.gserviceaccount.com",
@@ -51,7 +52,8 @@ async fn google_is_asked_in_the_order_of_its_own_library() {
         "type": "external_account", "audience": POOL, "token_url": clouds.url() + "/v1/token",
         "subject_token_type": "urn:ietf:params:oauth:token-type:jwt", "credential_source": { "file": clouds.file("pod", "secret-of-pod\n") },
     });
-    let (of_key, of_pod) = (clouds.file("key.json", account), clouds.file("pod.json", &pod));
+    let of_key = clouds.file("key.json", account);
+    let of_pod = clouds.file("pod.json", &pod);
     let other = "gw@of-account.iam.gserviceaccount.com";
     pod["service_account_impersonation_url"] =
         format!("{}/v1/projects/-/serviceAccounts/{other}:generateAccessToken", clouds.url()).into();
@@ -60,7 +62,8 @@ async fn google_is_asked_in_the_order_of_its_own_library() {
         "type": "authorized_user", "client_id": "1", "client_secret": "secret-2", "refresh_token": "secret-refresh", "quota_project_id": "of-person",
     });
     let of_gcloud = clouds.file("application_default_credentials.json", person);
-    let (gcloud, file) = (("CLOUDSDK_CONFIG", of_gcloud.rsplit_once('/').unwrap().0), "GOOGLE_APPLICATION_CREDENTIALS");
+    let gcloud = ("CLOUDSDK_CONFIG", of_gcloud.rsplit_once('/').unwrap().0);
+    let file = "GOOGLE_APPLICATION_CREDENTIALS";
     let cases: [(&[_], _, _); _] = [
         (&[], "", "metadata of-machine"),
         (&[("GOOGLE_CLOUD_PROJECT", "said")], &*format!("role = '{other}'"), "metadata>account said"),
@@ -75,11 +78,14 @@ async fn google_is_asked_in_the_order_of_its_own_library() {
 }
 
 #[tokio::test]
-async fn azure_is_asked_in_the_order_of_its_own_library() {
+async fn azure_credentials_are_resolved_in_sdk_order() {
     let clouds = Clouds::start().await;
-    let (tenant, id) = (("AZURE_TENANT_ID", "tenant"), ("AZURE_CLIENT_ID", "app"));
-    let (pod, certificate) = (clouds.file("pod", "secret-of-pod"), clouds.file("both.pem", stored_key(&clouds)));
-    let (pod, service) = (("AZURE_FEDERATED_TOKEN_FILE", &*pod), clouds.url() + "/msi/token");
+    let tenant = ("AZURE_TENANT_ID", "tenant");
+    let id = ("AZURE_CLIENT_ID", "app");
+    let pod = clouds.file("pod", "secret-of-pod");
+    let certificate = clouds.file("both.pem", stored_key(&clouds));
+    let pod = ("AZURE_FEDERATED_TOKEN_FILE", &*pod);
+    let service = clouds.url() + "/msi/token";
     let cases: [(&[_], _, _); _] = [
         (&[], "", "metadata"),
         (&[id], "role = '-assigned'", "metadata-assigned"),
@@ -93,9 +99,10 @@ async fn azure_is_asked_in_the_order_of_its_own_library() {
 }
 
 #[tokio::test]
-async fn aws_is_asked_in_the_order_of_its_own_library() {
+async fn aws_credentials_are_resolved_in_sdk_order() {
     let clouds = Clouds::start().await;
-    let (token, agent) = (clouds.file("pod", "secret-of-pod"), clouds.url() + "/v1/credentials");
+    let token = clouds.file("pod", "secret-of-pod");
+    let agent = clouds.url() + "/v1/credentials";
     let container =
         [("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*agent), ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &*token)];
     let stored = clouds.file("credentials", "[default]\naws_access_key_id = file\naws_secret_access_key = secret-file");
@@ -120,7 +127,7 @@ async fn aws_is_asked_in_the_order_of_its_own_library() {
 }
 
 #[tokio::test]
-async fn requests_and_models_share_one_token_and_one_renewal_when_it_is_refused() {
+async fn requests_and_models_share_one_token_and_one_renewal_when_it_is_rejected() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(&format!("{ONE_OF_EACH}\n'gemini-2' = {{ auth = 'google' }}"), &[]).await;
     for _ in 0..2 {
@@ -133,7 +140,7 @@ async fn requests_and_models_share_one_token_and_one_renewal_when_it_is_refused(
 }
 
 #[tokio::test]
-async fn a_renewal_that_fails_is_told_while_the_old_token_serves_and_mends_itself() {
+async fn a_failed_renewal_is_reported_while_the_old_token_works_and_then_recovers() {
     let clouds = Clouds::start().await;
     clouds.state().life_s = 12;
     let token = clouds.file("pod", "secret-of-pod");
@@ -169,9 +176,9 @@ async fn a_renewal_that_fails_is_told_while_the_old_token_serves_and_mends_itsel
         "another serves, without a token"
     );
     let tried = said(&gateway(&app.gateway, &["model", "test", "azure"]).await);
-    assert!(tried.contains("no token"), "{tried}");
+    assert!(tried.contains("cannot get a cloud access token"), "{tried}");
 
-    // The platform has replaced the pod's file meanwhile.
+    // In the meantime, the platform has replaced the pod's token file.
     clouds.file("pod", "secret-of-pod-2");
     clouds.state().pod_token = "secret-of-pod-2".into();
     clouds.state().refuses_tokens = false;
@@ -181,14 +188,14 @@ async fn a_renewal_that_fails_is_told_while_the_old_token_serves_and_mends_itsel
 }
 
 #[tokio::test]
-async fn a_refusal_that_repeats_the_token_reaches_nobody_with_it() {
+async fn a_rejection_that_echoes_the_token_does_not_leak_it() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ONE_OF_EACH, &[]).await;
     until(async || clouds.state().given.len() == 3).await;
     let given = clouds.state().given.clone();
     for (model, audience) in [("google", "googleapis"), ("azure", "azure"), ("aws", "aws")] {
         let (token, _) = given.iter().find(|(_, given)| given.audience.contains(audience)).unwrap();
-        let refusal = super::stand_in::Said::of(403, json!({ "message": format!("{token} may not") }));
+        let refusal = super::mock_server::Said::of(403, json!({ "message": format!("{token} may not") }));
         clouds.state().script = std::iter::repeat_n(refusal, 20).collect();
         let both =
             [text(&ask(&app.client, model).await), said(&gateway(&app.gateway, &["model", "test", model]).await)];
@@ -197,7 +204,7 @@ async fn a_refusal_that_repeats_the_token_reaches_nobody_with_it() {
 }
 
 #[tokio::test]
-async fn a_token_for_another_audience_is_refused_and_the_scope_is_a_setting() {
+async fn a_token_for_another_audience_is_rejected_and_the_scope_is_configurable() {
     let clouds = Clouds::start().await;
     let other = ("TOKLIGENCE_UPSTREAM__AZURE_SCOPE", "https://cognitiveservices.azure.com/.default");
     let app = clouds.gateway(ONE_OF_EACH, &[other]).await;
@@ -207,7 +214,8 @@ async fn a_token_for_another_audience_is_refused_and_the_scope_is_a_setting() {
 
 #[tokio::test]
 async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
-    let (clouds, stranger) = (Clouds::start().await, Clouds::start().await);
+    let clouds = Clouds::start().await;
+    let stranger = Clouds::start().await;
     let app = clouds.gateway("echo = { dialect = 'loopback' }", &[]).await;
     let add = [
         "model",
@@ -223,7 +231,8 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
     assert_eq!(done(&app.gateway, &add).await["tried"][0]["calls"][1]["works"], true);
     done(&app.gateway, &["target", "add", "claude", "vertex", "--auth", "google", "--upstream-model", "claude-opus-5"])
         .await;
-    let (one, other) = (ask(&app.client, "claude").await, ask(&app.client, "claude").await);
+    let one = ask(&app.client, "claude").await;
+    let other = ask(&app.client, "claude").await;
     assert_eq!((one.status, other.status), (200, 200));
 
     let url = stranger.url();
@@ -233,26 +242,30 @@ async fn a_model_is_added_by_command_and_its_token_goes_to_no_other_address() {
         &["target", "set", "claude", "vertex", "--url", &url, "--untested"],
     ] {
         let ran = gateway(&app.gateway, args).await;
-        assert!(ran.status.code() == Some(1) && said(&ran).contains("would get the machine's token"), "{}", said(&ran));
+        assert!(
+            ran.status.code() == Some(1) && said(&ran).contains("the machine's credentials cannot be sent to it"),
+            "{}",
+            said(&ran)
+        );
     }
     assert_eq!(stranger.state().unauthorized, 0);
 }
 
 #[tokio::test]
-async fn a_call_to_any_other_address_is_noticed() {
+async fn a_request_to_any_other_address_is_detected() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ONE_OF_EACH, &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", "https://127.0.0.1:1")]).await;
     assert_eq!(ask(&app.client, "aws").await.status, 502);
     drop(app);
     assert_eq!(clouds.strays().first().map(String::as_str), Some("CONNECT 127.0.0.1:1"));
 
-    // What is called without TLS passes no proxy: such addresses stand in one file, whose test replaces each.
+    // Requests without TLS bypass the proxy. Such addresses must all be in one file, whose test overrides each address.
     let names = |text: &str| ["//169.254.", "\"169.254.169", "google.internal"].iter().any(|part| text.contains(part));
-    let own = crate::tidy::files(&[".rs"])
-        .into_iter()
-        .filter(|(path, _)| ["engine/src/cloud", "store/src/config"].iter().any(|of| path.starts_with(of)));
+    let own = crate::tidy::files(&[".rs"]).into_iter().filter(|(path, _)| {
+        ["crates/serving/engine/src/cloud", "crates/platform/store/src/config"].iter().any(|of| path.starts_with(of))
+    });
     assert_eq!(
         own.filter(|(_, text)| names(text)).map(|(path, _)| path).collect::<Vec<_>>(),
-        ["store/src/config/cloud_variables.rs"]
+        ["crates/platform/store/src/config/cloud_variables.rs"]
     );
 }

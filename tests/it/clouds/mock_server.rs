@@ -1,5 +1,7 @@
-//! One server on loopback that stands for the three clouds, and a gateway that can reach no other: every address of theirs is this server's, and
-//! so is the proxy of all that is behind TLS. A test fails when it gets anything that no cloud would.
+//! A loopback server that mocks all three clouds, and a gateway that cannot reach any other server.
+//!
+//! Every cloud address points to the mock, which is also the proxy for all TLS traffic. A test fails if the mock
+//! receives a request that no real cloud would receive.
 
 use super::{model_services, token_services};
 use crate::rig::app;
@@ -10,11 +12,11 @@ use support::TestApp;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A request that it got.
+/// A request that the mock server received.
 #[derive(Clone, Debug)]
 pub(super) struct Got {
     pub(super) method: String,
-    /// With the query.
+    /// The request path, including the query string.
     pub(super) path: String,
     pub(super) headers: BTreeMap<String, String>,
     pub(super) body: String,
@@ -29,7 +31,7 @@ impl Got {
         serde_json::from_str(&self.body).unwrap_or_default()
     }
 
-    /// A field of its query, or of its form.
+    /// Returns a field of the request's query string or form body.
     pub(super) fn field(&self, name: &str) -> String {
         let fields = self.path.split_once('?').map_or(&*self.body, |(_, query)| query).split('&');
         let value = fields.filter_map(|field| field.split_once('=')).find(|(known, _)| *known == name);
@@ -37,7 +39,7 @@ impl Got {
     }
 }
 
-/// An answer: status, headers, body.
+/// A response: status, headers and body.
 #[derive(Clone, Debug)]
 pub(super) struct Said(pub(super) u16, pub(super) Vec<(&'static str, String)>, pub(super) Vec<u8>);
 
@@ -53,10 +55,10 @@ impl Said {
     }
 }
 
-/// A token that was given.
+/// A token that the mock server issued.
 #[derive(Clone, Debug)]
 pub(super) struct Given {
-    /// How it was got: `metadata`, `metadata>role`.
+    /// The method by which the token was obtained, e.g. `metadata` or `metadata>role`.
     pub(super) way: String,
     pub(super) audience: String,
     pub(super) ends_us: u64,
@@ -64,21 +66,21 @@ pub(super) struct Given {
 
 #[derive(Debug, Default)]
 pub(super) struct State {
-    /// How long tokens live.
+    /// The lifetime of issued tokens, in seconds.
     pub(super) life_s: u64,
-    /// Whether every request for one is refused.
+    /// Whether every token request is rejected.
     pub(super) refuses_tokens: bool,
-    /// What a pod's platform vouches with at the moment.
+    /// The identity token that the platform currently provides to a pod.
     pub(super) pod_token: String,
-    /// Of stored keys, as DER.
+    /// The DER-encoded public key that verifies signatures by stored keys.
     pub(super) public_key: Vec<u8>,
-    /// By the token; at AWS by that of the session.
+    /// The issued tokens, indexed by token value. AWS credentials are indexed by session token.
     pub(super) given: BTreeMap<String, Given>,
-    /// Requests that models took, each with the way of its token.
+    /// The requests that models accepted, each with the method by which its token was obtained.
     pub(super) served: Vec<(String, Got)>,
-    /// Those that they refused for their token.
+    /// The number of requests that models rejected because of their token.
     pub(super) unauthorized: usize,
-    /// What models answer next, instead of their word.
+    /// The responses that models return next, instead of the default response.
     pub(super) script: VecDeque<Said>,
     strays: Vec<String>,
 }
@@ -94,7 +96,8 @@ impl Clouds {
         let state =
             Arc::new(Mutex::new(State { life_s: 3_600, pod_token: "secret-of-pod".into(), ..State::default() }));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, shared) = (listener.local_addr().unwrap().to_string(), state.clone());
+        let address = listener.local_addr().unwrap().to_string();
+        let shared = state.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(serve(stream, shared.clone()));
@@ -111,20 +114,20 @@ impl Clouds {
         format!("http://{}", self.address)
     }
 
-    /// Writes a file, and gives its path.
+    /// Writes a file and returns its path.
     pub(super) fn file(&self, name: &str, text: impl ToString) -> String {
         let path = self.folder.path().join(name);
         std::fs::write(&path, text.to_string()).unwrap();
         path.display().to_string()
     }
 
-    /// The last request that a model took, and the way of its token.
+    /// Returns the last request that a model accepted, and the method by which its token was obtained.
     pub(super) fn last(&self) -> (String, Got) {
         let last = self.state().served.last().cloned();
         last.expect("a model was asked")
     }
 
-    /// A gateway with these tables of `provider.local`, in which `URL` stands for this server.
+    /// Starts a gateway with `models` as its `provider.local` tables. `URL` is replaced with the mock server's URL.
     pub(super) async fn gateway(&self, models: &str, environment: &[(&str, &str)]) -> TestApp {
         let models: toml::Table = models.replace("URL", &self.url()).parse().unwrap();
         let app = app().set("provider.local", models).set("upstream.proxy", self.url()).set("log.level", "debug");
@@ -133,7 +136,7 @@ impl Clouds {
         environment.iter().fold(app, |app, (name, value)| app.env(name, value)).start().await.unwrap()
     }
 
-    /// Takes what it got that no cloud would.
+    /// Removes and returns the received requests that no real cloud would receive.
     pub(super) fn strays(&self) -> Vec<String> {
         std::mem::take(&mut self.state().strays)
     }
@@ -148,12 +151,13 @@ impl Drop for Clouds {
 }
 
 async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) -> Option<()> {
-    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         stream.read_line(&mut head).await.ok().filter(|read| *read > 0)?;
     }
-    let (mut words, lines) =
-        (head.split(' ').map(str::to_owned), head.lines().filter_map(|line| line.split_once(": ")));
+    let mut words = head.split(' ').map(str::to_owned);
+    let lines = head.lines().filter_map(|line| line.split_once(": "));
     let headers: BTreeMap<_, _> = lines.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
     let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body).await.ok()?;

@@ -1,6 +1,7 @@
-//! The models of the three clouds, at the paths that their own clients call. Each says `hi`, for 3 tokens read and 1 written.
+//! Mock model endpoints of the three clouds, at the paths that the official clients call. Each model responds with `hi`
+//! and reports 3 input tokens and 1 output token.
 
-use super::stand_in::{Got, Said, State};
+use super::mock_server::{Got, Said, State};
 use super::token_services::{OF_AZURE, OF_GOOGLE, bearer, signer};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
     let path = got.path.split('?').next()?;
     let key = |header: &str, value: &str| (got.header(header) == value).then(|| Ok("api_key".to_owned()));
-    // Azure and Bedrock have the same paths; the former's begin with `/azure` here.
+    // Azure and Bedrock use the same paths, so Azure's paths have the prefix `/azure` here.
     let way = if path.contains("/projects/") {
         key("x-goog-api-key", "secret-key").unwrap_or_else(|| bearer(state, got, OF_GOOGLE))
     } else if path.starts_with("/azure/") {
@@ -47,9 +48,11 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
     state.script.pop_front().or_else(|| hi(got, path))
 }
 
-/// What the cloud does not take of what its vendor would.
+/// Returns the reason that the cloud rejects a request that the model vendor's own API would accept, if there is a
+/// reason.
 fn refusal(got: &Got, path: &str) -> Option<&'static str> {
-    let (body, is_invoked) = (got.json(), path.starts_with("/model/"));
+    let body = got.json();
+    let is_invoked = path.starts_with("/model/");
     let version = if is_invoked { "bedrock-2023-05-31" } else { "vertex-2023-10-16" };
     let is_mistral = path.contains("/mistralai/");
     let is_in_path = is_invoked || path.ends_with("awPredict") && !is_mistral;
@@ -155,7 +158,8 @@ pub(super) fn message(headers: [(&str, &str); 2], payload: &Value) -> Vec<u8> {
     let header = |(name, value): (&str, &str)| {
         [&[name.len() as u8], name.as_bytes(), &[7, 0, value.len() as u8], value.as_bytes()].concat()
     };
-    let (headers, payload) = (headers.map(header).concat(), payload.to_string().into_bytes());
+    let headers = headers.map(header).concat();
+    let payload = payload.to_string().into_bytes();
     let summed = |bytes: Vec<u8>| [&bytes[..], &crc32fast::hash(&bytes).to_be_bytes()].concat();
     let lengths = [16 + headers.len() + payload.len(), headers.len()].map(|length| (length as u32).to_be_bytes());
     summed([summed(lengths.concat()), headers, payload].concat())

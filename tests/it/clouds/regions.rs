@@ -1,6 +1,6 @@
-//! Teams that are bound to regions, and what calls cost there.
+//! Tests teams that are restricted to regions, and the cost of requests in each region.
 
-use super::stand_in::{Clouds, Said};
+use super::mock_server::{Clouds, Said};
 use super::{ask, text};
 use crate::command::{done, gateway, said};
 use crate::market::{Seller, asks, market, served};
@@ -26,7 +26,7 @@ const MODELS: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_team_is_served_where_its_regions_compute_and_no_fallback_leads_out() {
+async fn a_team_is_served_only_in_its_regions_even_by_fallbacks() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(MODELS, &[]).await;
     done(&app.gateway, &["team", "create", "--name", "legal"]).await;
@@ -38,7 +38,11 @@ async fn a_team_is_served_where_its_regions_compute_and_no_fallback_leads_out() 
     clouds.state().served.clear();
     for model in ["global", "london", "standard", "unsaid", "global.anthropic.claude-opus-5"] {
         let refused = ask(&bound, model).await;
-        assert!(refused.error_code() == "region_not_allowed" && text(&refused).contains("bound to eu"), "{model}");
+        assert!(
+            refused.error_code() == "region_not_allowed"
+                && text(&refused).contains("restricted to specific regions (eu)"),
+            "{model}"
+        );
     }
     assert_eq!(clouds.state().served.len(), 0);
     for model in ["zone", "ours", "eu.anthropic.claude-opus-5"] {
@@ -70,7 +74,7 @@ async fn a_team_is_served_where_its_regions_compute_and_no_fallback_leads_out() 
 }
 
 #[tokio::test]
-async fn the_marketplace_leads_a_team_to_no_supplier_outside_its_regions() {
+async fn the_marketplace_never_routes_a_team_to_a_supplier_outside_its_regions() {
     let market = market().await;
     let mut seller = Seller::start(&market, "seller", 1.0, 4).await;
     let [_, key] = market.account("buyer", 10.0).await.unwrap();
@@ -103,7 +107,7 @@ async fn the_marketplace_leads_a_team_to_no_supplier_outside_its_regions() {
 }
 
 #[tokio::test]
-async fn a_call_costs_what_its_region_and_its_profile_cost() {
+async fn a_request_is_priced_by_its_region_and_profile() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(MODELS, &[]).await;
     let price = |input: f64| json!({ "input_cost_per_token": input / 1e6, "output_cost_per_token": 0.0 });
@@ -118,7 +122,7 @@ async fn a_call_costs_what_its_region_and_its_profile_cost() {
     let mut costs = async || {
         for model in ["claude", "claude", "claude", "claude", "global", "zone", "standard"] {
             calls += 1;
-            // Conversations that begin alike take turns, after the first one.
+            // After the first conversation, conversations with the same start rotate among the targets.
             assert_eq!(ask(&app.client, model).await.status, 200);
         }
         let rows = usage_rows(&app.client, calls).await;
@@ -150,7 +154,7 @@ async fn a_session_with_a_budget_needs_a_price_at_every_target() {
 }
 
 #[tokio::test]
-async fn a_catalogue_gives_no_target_a_price_over_one_that_people_set_for_its_model() {
+async fn a_catalog_target_price_does_not_override_a_manually_set_model_price() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(MODELS, &[]).await;
     done(&app.gateway, &["price", "set", "claude", "--input-usd-per-million", "1", "--output-usd-per-million", "0"])

@@ -1,7 +1,7 @@
-//! Every kind of model of each cloud, as its own clients call it, and what goes wrong there.
+//! Tests every model type of each cloud, called as the official clients call it, and the errors that can occur.
 
+use super::mock_server::{Clouds, Said};
 use super::model_services::{chunk, event_stream, message as frame, of_claude};
-use super::stand_in::{Clouds, Said};
 use super::{ONE_OF_EACH, ask, message, post, text};
 use crate::rig::usage_rows;
 use serde_json::json;
@@ -25,7 +25,7 @@ const ALL: &str = r#"
 const REGION: [(&str, &str); 1] = [("AWS_REGION", "us-east-1")];
 
 #[tokio::test]
-async fn every_model_answers_every_client_plain_and_streamed() {
+async fn every_model_serves_every_client_with_and_without_streaming() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ALL, &REGION).await;
     let at = "projects/of-machine/locations";
@@ -64,10 +64,10 @@ async fn every_model_answers_every_client_plain_and_streamed() {
 }
 
 #[tokio::test]
-async fn tools_thoughts_pictures_and_cache_marks_arrive_as_they_were_sent() {
+async fn tools_reasoning_images_and_cache_markers_arrive_unchanged() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ALL, &REGION).await;
-    // Large enough to be written before it asks for capacity.
+    // The request is large enough to be serialized before it requests capacity.
     let picture = json!({ "type": "image", "source": { "type": "base64", "media_type": "image/png", "data": "AAAA".repeat(100_000) } });
     let turns = json!([
         { "role": "user", "content": [picture, { "type": "text", "text": "what is it", "cache_control": { "type": "ephemeral" } }] },
@@ -77,7 +77,8 @@ async fn tools_thoughts_pictures_and_cache_marks_arrive_as_they_were_sent() {
         { "role": "user", "content": [{ "type": "tool_result", "tool_use_id": "toolu_1", "content": "a cat" }] },
     ]);
     let tools = json!([{ "name": "look", "input_schema": { "type": "object", "properties": {} } }]);
-    let (known, betas) = ("interleaved-thinking-2025-05-14", "unknown-2030-01-01, interleaved-thinking-2025-05-14");
+    let known = "interleaved-thinking-2025-05-14";
+    let betas = "unknown-2030-01-01, interleaved-thinking-2025-05-14";
     for model in ["vertex-claude", "azure-claude", "bedrock-claude", "bedrock-older", "vertex-gemini"] {
         let body = message(model, json!({ "messages": turns, "tools": tools }));
         let reply = post(&app.client, "/v1/messages", &body, &[("anthropic-beta", betas)]).await;
@@ -97,7 +98,7 @@ async fn tools_thoughts_pictures_and_cache_marks_arrive_as_they_were_sent() {
 }
 
 #[tokio::test]
-async fn what_a_cloud_lacks_goes_to_a_target_that_has_it_or_is_refused_by_name() {
+async fn a_feature_a_cloud_lacks_is_routed_to_another_target_or_rejected_by_name() {
     let clouds = Clouds::start().await;
     let both = "[[both.targets]]\nname = 'cloud'\nauth = 'google'\nupstream_model = 'claude-opus-5'\nweight = 1000\n\
                 [[both.targets]]\nname = 'vendor'\ndialect = 'anthropic'\nbase_url = 'URL/vendor/v1'";
@@ -108,9 +109,9 @@ async fn what_a_cloud_lacks_goes_to_a_target_that_has_it_or_is_refused_by_name()
 
     let by_url = json!([{ "role": "user", "content": [{ "type": "image_url", "image_url": { "url": "https://a.example/b.png" } }] }]);
     for (path, body, words) in [
-        ("/v1/messages", message("aws", fetches), "Bedrock, which does not take the tool `web_fetch`"),
+        ("/v1/messages", message("aws", fetches), "Bedrock, which does not support the `web_fetch` tool"),
         ("/v1/chat/completions", json!({ "model": "aws", "messages": by_url }), "by URL"),
-        ("/v1/embeddings", json!({ "model": "google", "input": "hello" }), "no embeddings"),
+        ("/v1/embeddings", json!({ "model": "google", "input": "hello" }), "does not support embeddings"),
     ] {
         let refused = post(&app.client, path, &body, &[]).await;
         assert!(refused.status == 400 && text(&refused).contains(words), "{}", text(&refused));
@@ -119,7 +120,7 @@ async fn what_a_cloud_lacks_goes_to_a_target_that_has_it_or_is_refused_by_name()
 }
 
 #[tokio::test]
-async fn the_clouds_errors_reach_clients_as_the_vendors_would() {
+async fn cloud_errors_reach_clients_in_the_vendor_format() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ALL, &REGION).await;
     let unknown =
@@ -172,7 +173,7 @@ async fn a_binary_stream_that_fails_or_breaks_after_text_ends_with_an_error() {
 }
 
 #[tokio::test]
-async fn the_console_adds_a_model_of_a_cloud_without_address_and_key() {
+async fn the_console_adds_a_cloud_model_without_a_url_or_key() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ONE_OF_EACH, &[]).await;
     let Some((browser, console)) = crate::console_overview::signed_in(&app.gateway).await else { return };
@@ -180,8 +181,8 @@ async fn the_console_adds_a_model_of_a_cloud_without_address_and_key() {
     browser.fill("Name", "claude-opus-5").await;
     browser.run("document.querySelector('[name=\"set.auth\"]').value = 'google'").await;
     browser.fill("Region", "eu").await;
-    browser.press("Try it and add it").await;
-    browser.read("plain works").await;
+    browser.press("Test and add").await;
+    browser.read("plain request succeeded").await;
     browser.close().await;
     assert_eq!(ask(&app.client, "claude-opus-5").await.text(), "hi");
     assert!(clouds.last().1.path.ends_with("/locations/eu/publishers/anthropic/models/claude-opus-5:rawPredict"));

@@ -1,7 +1,9 @@
-//! The services that give tokens. They take what google-auth 2.63, azure-identity 1.27 and botocore 1.45 send, and answer as those take it.
-//! Every secret here begins with `secret-`.
+//! Mock token services. They accept the requests that google-auth 2.63, azure-identity 1.27 and botocore 1.45 send, and
+//! respond in the formats that those libraries expect.
+//!
+//! Every secret here starts with `secret-`.
 
-use super::stand_in::{Given, Got, Said, State};
+use super::mock_server::{Given, Got, Said, State};
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -14,7 +16,7 @@ pub(super) const OF_AZURE: &str = "https://ai.azure.com";
 pub(super) const POOL: &str =
     "//iam.googleapis.com/projects/1/locations/global/workloadIdentityPools/pool/providers/prov";
 
-/// What comes of a request: how the token is got, and for whom; or why there is none.
+/// The outcome of a token request: the method and the audience of the token, or the reason for the rejection.
 type Verdict = Result<(String, String), String>;
 
 pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
@@ -63,7 +65,7 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
         .and_then(|good| if state.refuses_tokens { Err("the trust was taken back".to_owned()) } else { Ok(good) });
     Some(match verdict {
         Ok((way, audience)) => give(state, path, way, audience),
-        // Some repeat what they got.
+        // Some services echo the request in their error response.
         Err(why) if path == "/" => {
             Said::of(403, format!("<Error><Code>AccessDenied</Code><Message>{why}: {}</Message></Error>", got.body))
         }
@@ -77,9 +79,11 @@ pub(super) fn answer(state: &mut State, got: &Got) -> Option<Said> {
 }
 
 fn give(state: &mut State, path: &str, way: String, audience: String) -> Said {
-    let (token, life) = (format!("secret-token-{}-{}", state.given.len(), wall_us()), state.life_s);
-    let (is_aws, end_s) = (audience == "aws", wall_us().div_ceil(1_000_000) + life);
-    // Those who say the life in seconds count it from their answer.
+    let token = format!("secret-token-{}-{}", state.given.len(), wall_us());
+    let life = state.life_s;
+    let is_aws = audience == "aws";
+    let end_s = wall_us().div_ceil(1_000_000) + life;
+    // Services that report the lifetime in seconds count it from the time of their response.
     state.given.insert(token.clone(), Given { way, audience, ends_us: end_s * 1_000_000 });
     let end = jiff::Timestamp::from_second(end_s.try_into().unwrap()).unwrap().to_string();
     let body = match path {
@@ -116,7 +120,8 @@ fn of_google(state: &State, got: &Got) -> Verdict {
 }
 
 fn of_entra(state: &State, got: &Got) -> Verdict {
-    let (assertion, here) = (got.field("client_assertion"), format!("http://{}{}", got.header("host"), got.path));
+    let assertion = got.field("client_assertion");
+    let here = format!("http://{}{}", got.header("host"), got.path);
     let is_asserted = got.field("client_assertion_type") == "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
     let way = match () {
         () if got.field("grant_type") != "client_credentials" || got.field("client_id") != "app" => {
@@ -130,7 +135,7 @@ fn of_entra(state: &State, got: &Got) -> Verdict {
     Ok((way.to_owned(), got.field("scope").strip_suffix("/.default").ok_or("no scope")?.to_owned()))
 }
 
-/// The claims of a token that the stored key has signed for this audience.
+/// Returns the claims of a token after verifying that the stored key signed it for `audience`.
 fn verified(state: &State, token: &str, audience: &str) -> Result<Value, String> {
     let parts: Vec<_> = token.split('.').map(|part| URL_SAFE_NO_PAD.decode(part).unwrap_or_default()).collect();
     let ([header, claims, signature], Some((text, _))) = (&parts[..], token.rsplit_once('.')) else {
@@ -153,12 +158,13 @@ fn given(state: &State, token: &str, audience: &str) -> Result<String, String> {
         .ok_or_else(|| format!("`{token}` is unknown, has ended, or is not for {audience}"))
 }
 
-/// The way of the token that a request bears.
+/// Returns the method by which the request's bearer token was obtained.
 pub(super) fn bearer(state: &State, got: &Got, audience: &str) -> Result<String, String> {
     given(state, got.header("authorization").trim_start_matches("Bearer "), audience)
 }
 
-/// The way of the keys that have signed a request. Stored ones are their own way: `environment`, with the secret `secret-environment`.
+/// Returns the method by which the request's signing keys were obtained. For stored keys, the key's name is the method,
+/// e.g. `environment` with the secret `secret-environment`.
 pub(super) fn signer(state: &State, got: &Got, service: &str) -> Result<String, String> {
     let part = |name: &str| got.header("authorization").split([' ', ',']).find_map(|part| part.strip_prefix(name));
     let (Some((id, scope)), Some(names)) =

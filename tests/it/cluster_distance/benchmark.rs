@@ -1,5 +1,5 @@
 //! Measures what distance between nodes costs. `make bench-distance` sets `DISTANCE_AIMS` to run all distances and check the targets in
-//! `docs/networks.md`. Without it, one short run checks only that every request is served within the limit.
+//! `docs/internals/benchmarks.md`. Without it, one short run checks only that every request is served within the limit.
 
 use super::{clients_that_need_the_leader, fail_over, has_measured, three_nodes};
 use crate::rig::{begin, replies, report, sized};
@@ -44,7 +44,7 @@ async fn distant_nodes_serve_a_saturated_model_within_its_limit() {
     let round_trips_ms: &[u64] = if has_aims { &[0, 30, 80, 150] } else { &[30] };
     let rounds = if has_aims { 8 } else { 1 };
     let mut missed = Vec::new();
-    // What the disk sync and processing take on this machine, measured without distance.
+    // The time that disk syncs and processing take on this machine, measured without network delay.
     let mut overhead_ms = 0.0;
     for &round_trip_ms in round_trips_ms {
         let script = Script::default().on_model("narrow", Reply::tokens(1).head_delay(RESPONSE_TIME));

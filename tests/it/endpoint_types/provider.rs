@@ -1,4 +1,5 @@
-//! A provider that has every kind of call, answers as the vendors document it, and notes what it got.
+//! A mock provider that supports every endpoint type, responds as the real providers document, and records the requests
+//! that it receives.
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::{Arc, Mutex};
 
-/// A request: its path, and its JSON or the fields of its form, where a file is its name, size and hash.
+/// A received request: its path, and its JSON body or form fields. A file is represented by its name, size and hash.
 pub(crate) type Got = (String, Value);
 
 #[derive(Clone, Default)]
@@ -44,9 +45,11 @@ async fn read(request: Request) -> Value {
     let Ok(boundary) = multer::parse_boundary(media_type) else {
         return serde_json::from_slice(&axum::body::to_bytes(request.into_body(), usize::MAX).await.unwrap()).unwrap();
     };
-    let (mut form, mut fields) = (multer::Multipart::new(request.into_body().into_data_stream(), boundary), json!({}));
+    let mut form = multer::Multipart::new(request.into_body().into_data_stream(), boundary);
+    let mut fields = json!({});
     while let Some(field) = form.next_field().await.unwrap() {
-        let (name, file) = (field.name().unwrap().to_owned(), field.file_name().map(str::to_owned));
+        let name = field.name().unwrap().to_owned();
+        let file = field.file_name().map(str::to_owned);
         let bytes = field.bytes().await.unwrap();
         fields[name] = file
             .map_or_else(|| json!(String::from_utf8_lossy(&bytes)), |file| json!([file, bytes.len(), hash(&bytes)]));

@@ -1,4 +1,4 @@
-//! What a coding agent gets of a model, beside another key of the same gateway.
+//! Tests what a coding agent receives from a model, compared with another key on the same gateway.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{app, client_with};
@@ -7,13 +7,13 @@ use support::Reply;
 use support::client::chat_body;
 
 #[tokio::test]
-async fn what_a_model_makes_up_stays_for_a_coding_agent_and_for_nobody_else() {
+async fn model_generated_values_are_preserved_only_for_a_coding_agent() {
     let answer = "assert valid('made.up@example.com')";
     let app = app().script(Reply::tokens(9).text(answer.to_owned())).pool("m", |pool| pool).start().await.unwrap();
     let agent = client_with(&app, json!({ "name": "agent" })).await;
     done(&app.gateway, &["firewall", "set", "all", "redact"]).await;
     done(&app.gateway, &["firewall", "coding-agent", "--key", "agent"]).await;
-    assert!(said(&gateway(&app.gateway, &["firewall", "list"]).await).contains("coding agents: key agent."));
+    assert!(said(&gateway(&app.gateway, &["firewall", "list"]).await).contains("Coding agents: key agent."));
     let body = chat_body("m", "write a test like that for ann@example.com", 20);
     assert!(super::said(&agent.chat(&body).await.unwrap()).contains(answer));
     assert!(!super::sent(&app).contains("ann@"), "its requests are looked at as before");
@@ -21,14 +21,14 @@ async fn what_a_model_makes_up_stays_for_a_coding_agent_and_for_nobody_else() {
 
     done(&app.gateway, &["firewall", "coding-agent", "--key", "agent", "--off"]).await;
     assert!(super::said(&agent.chat(&body).await.unwrap()).contains("valid('<EMAIL_"));
-    for (args, words) in [(&["--key", "agent", "--off"][..], "is not set as a coding agent"), (&[], "--key NAME")] {
+    for (args, words) in [(&["--key", "agent", "--off"][..], "is not marked as a coding agent"), (&[], "--key NAME")] {
         let ran = gateway(&app.gateway, &[&["firewall", "coding-agent"], args].concat()).await;
         assert!(!ran.status.success() && said(&ran).contains(words), "{}", said(&ran));
     }
 }
 
 #[tokio::test]
-async fn a_number_of_the_request_is_replaced_in_the_answer_only_by_a_rule_for_answers_alone() {
+async fn a_number_from_the_request_is_replaced_in_the_response_only_by_a_response_only_rule() {
     let answer = "Her NHS number is 943 476 5919.";
     let app = app().script(Reply::tokens(9).text(answer.to_owned())).pool("m", |pool| pool).start().await.unwrap();
     let ask = async || super::said(&app.client.chat(&chat_body("m", "whose is 9434765919?", 20)).await.unwrap());

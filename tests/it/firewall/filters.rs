@@ -1,4 +1,4 @@
-//! Filters outside as operators set them. `tokligence-names` itself is tried by `names/Makefile`.
+//! Tests external guardrails as operators configure them. `services/name-finder/Makefile` tests `tokligence-names` itself.
 
 use crate::command::{done, gateway, said};
 use crate::rig::{app, client_with};
@@ -13,15 +13,15 @@ async fn rule(app: &TestApp, name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn names_are_looked_for_only_where_they_were_asked_for() {
+async fn name_detection_runs_only_where_it_is_enabled() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
-    // It answers, and not as the program does.
+    // This server responds, but not in the format of the real program.
     let other = Hook::start(&[]).await.unwrap();
     done(&app.gateway, &["team", "create", "--name", "clinic"]).await;
     let clinic = client_with(&app, json!({ "name": "ward", "team": "clinic" })).await;
     let set = gateway(&app.gateway, &["firewall", "set", "names", "--team", "clinic", "--names", other.url()]).await;
     for words in
-        ["names: disabled, monitor for team clinic", "start `tokligence-names`", "beyond 150000 new characters"]
+        ["names: disabled, monitor for team clinic", "Start `tokligence-names`", "more than 150,000 new characters"]
     {
         assert!(said(&set).contains(words), "{}", said(&set));
     }
@@ -32,19 +32,22 @@ async fn names_are_looked_for_only_where_they_were_asked_for() {
 }
 
 #[tokio::test]
-async fn the_guards_of_clouds_are_set_by_name_and_what_is_wrong_is_said() {
+async fn cloud_guardrails_are_configured_by_name_and_errors_are_reported() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let arn = "arn:aws:bedrock:eu-central-1:123456789012:guardrail/abc123";
-    // They are disabled, and nothing is asked.
+    // The rules are disabled, so no external service is called.
     let set =
         async |args: &[&str]| gateway(&app.gateway, &[&["firewall", "set", "guard", "disabled"], args].concat()).await;
     for (args, words) in [
         (&["--bedrock-guardrail", "abc123"][..], "by its ARN"),
-        (&["--bedrock-guardrail", arn, "--guardrail-version", "../1"], "a number, or DRAFT"),
+        (&["--bedrock-guardrail", arn, "--guardrail-version", "../1"], "a number or DRAFT"),
         (&["--openai-moderation"], "env:OPENAI_API_KEY"),
-        (&["--prompt-shields", "https://a.example", "--beyond", "pass"], "is said of `names` only"),
-        (&["--prompt-shields", "https://a.example", "--names"], "have a rule for each"),
-        (&["--names", "--entity", "PERSONS"], "some of PERSON, LOCATION"),
+        (
+            &["--prompt-shields", "https://a.example", "--beyond", "pass"],
+            "applies only to guardrails of the type `names`",
+        ),
+        (&["--prompt-shields", "https://a.example", "--names"], "Create a separate guardrail for each"),
+        (&["--names", "--entity", "PERSONS"], "chosen from PERSON, LOCATION"),
     ] {
         let ran = set(args).await;
         assert!(!ran.status.success() && said(&ran).contains(words), "{args:?}: {}", said(&ran));

@@ -1,4 +1,4 @@
-//! Bad requests: bodies, framing, heads, credentials and routes.
+//! Test cases for bad requests: bodies, framing, request heads, credentials and routes.
 
 use super::Expect::{Admin, Anthropic, Bare, Closed, Gemini, Openai, Served, ServedOrClosed};
 use super::{Case, Send, case};
@@ -6,13 +6,13 @@ use super::{Case, Send, case};
 const CHAT: &str = "POST /v1/chat/completions HTTP/1.1";
 const MESSAGES: &str = r#""messages":[{"role":"user","content":"hello"}]"#;
 
-/// Puts requests together as bytes, with a key that is in force.
+/// A builder of raw request bytes that uses a valid API key.
 pub(crate) struct Wire {
     pub(crate) key: String,
 }
 
 impl Wire {
-    /// A request of these header lines and this body, with a key.
+    /// Builds an authenticated request with the given request line, header lines and body.
     pub(crate) fn raw(&self, line: &str, headers: &[&str], body: &[u8]) -> Vec<u8> {
         let mut text = format!("{line}\r\nHost: gateway\r\nAuthorization: Bearer {}\r\n", self.key);
         for header in headers {
@@ -23,19 +23,19 @@ impl Wire {
         [text.as_bytes(), body].concat()
     }
 
-    /// A chat request with this body and its length.
+    /// Builds a chat request with `body` and a matching content length.
     pub(crate) fn post(&self, body: &[u8]) -> Vec<u8> {
         self.post_with(&[], body)
     }
 
-    /// The same with more header lines.
+    /// Builds a chat request with `body`, a matching content length, and additional header lines.
     pub(crate) fn post_with(&self, headers: &[&str], body: &[u8]) -> Vec<u8> {
         let length = format!("Content-Length: {}", body.len());
         let headers = [&["Content-Type: application/json", length.as_str()], headers].concat();
         self.raw(CHAT, &headers, body)
     }
 
-    /// A chat request for `m` with these members beside it.
+    /// Builds a chat request for the model `m` with the additional JSON fields in `members`.
     pub(crate) fn chat(&self, members: &str) -> Vec<u8> {
         self.post(good(members).as_bytes())
     }
@@ -45,7 +45,8 @@ impl Wire {
     }
 }
 
-/// A proper body with these members beside model and messages; the first is a comma or nothing.
+/// Returns a valid body with a model, messages and the fields in `members`. `members` must be empty or start with a
+/// comma.
 pub(crate) fn good(members: &str) -> String {
     format!(r#"{{"model":"m",{MESSAGES}{members}}}"#)
 }
@@ -54,7 +55,7 @@ fn invalid(param: &'static str) -> super::Expect {
     Openai(400, "", param)
 }
 
-/// What a body says.
+/// Returns the cases that test the content of the body.
 pub(crate) fn bodies(wire: &Wire) -> Vec<Case> {
     let post = |name, body: &[u8], expect| case(name, wire.post(body), expect);
     let chat = |name, members: &str, expect| case(name, wire.chat(members), expect);
@@ -96,7 +97,7 @@ pub(crate) fn bodies(wire: &Wire) -> Vec<Case> {
         chat("max_tokens of 10^30", &format!(r#","max_tokens":1{}"#, "0".repeat(30)), invalid("max_tokens")),
         chat("max_tokens with an exponent", r#","max_tokens":1e3"#, invalid("max_tokens")),
         chat("max_completion_tokens below zero", r#","max_completion_tokens":-9"#, invalid("max_completion_tokens")),
-        // Rates reserve what answers usually take.
+        // Rate limits reserve only the typical response length.
         chat("max_tokens over the burst", r#","max_tokens":20000000"#, Served),
         chat("n times max_tokens over the burst", r#","n":128,"max_tokens":1000000"#, Served),
         chat("both caps", r#","max_tokens":3,"max_completion_tokens":4"#, Served),
@@ -130,7 +131,7 @@ pub(crate) fn bodies(wire: &Wire) -> Vec<Case> {
     ]
 }
 
-/// How a body is framed, and how slowly it comes.
+/// Returns the cases that test the body's framing and transfer speed.
 pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
     let framed = |name, headers: &[&str], body: &[u8], expect| case(name, wire.raw(CHAT, headers, body), expect);
     let too_large = || Openai(413, "request_too_large", "");
@@ -192,7 +193,7 @@ pub(crate) fn framing(wire: &Wire) -> Vec<Case> {
     ]
 }
 
-/// What stands before the body.
+/// Returns the cases that test the request line and headers.
 pub(crate) fn heads(wire: &Wire) -> Vec<Case> {
     let bytes = |name, bytes: &[u8], expect| case(name, bytes.to_vec(), expect);
     let with = |name, header: &str, expect| case(name, wire.post_with(&[header], good("").as_bytes()), expect);
@@ -308,7 +309,7 @@ fn keyed_address(wire: &Wire) -> Vec<u8> {
     format!("{line}\r\nHost: gateway\r\nContent-Length: {}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
-/// Where a request goes.
+/// Returns the cases that test routing.
 pub(crate) fn routes(wire: &Wire) -> Vec<Case> {
     let get = |name, path: &str, headers: &[&str], expect| case(name, wire.get(path, headers), expect);
     let unknown = || Openai(404, "unknown_url", "");

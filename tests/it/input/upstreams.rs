@@ -1,11 +1,11 @@
-//! Bad upstreams: what they do is chosen by the text of the message.
+//! Misbehaving upstreams. The text of the request's message selects the behavior.
 
 use super::Expect::{BrokenStream, Openai, Passed, Served};
 use super::cases::Wire;
 use super::{Case, case};
 use support::{Act, Reply, Script};
 
-/// An answer that each case of bad input would get.
+/// Returns the response that each bad-input case would get if it reached the upstream.
 fn fine() -> Reply {
     Reply::tokens(2)
 }
@@ -54,7 +54,7 @@ fn misdeeds() -> Vec<(&'static str, Reply)> {
     ]
 }
 
-/// What the upstream does to `bad: NAME`, and to all else.
+/// Returns the upstream's script, which defines the response to each `bad: NAME` message and a default response.
 pub(crate) fn script() -> Script {
     let start = Script::from(fine());
     misdeeds().into_iter().fold(start, |script, (name, reply)| script.on_body(&format!("bad: {name}\""), reply))
@@ -91,7 +91,7 @@ pub(crate) fn cases(wire: &Wire) -> Vec<Case> {
         plain("an upstream that points elsewhere", "elsewhere", broken()),
         plain("an upstream of 500", "five hundred", Passed(500, &[("content-type", "application/json")])),
         plain("an upstream of 503", "unavailable", Passed(503, &[("retry-after", "7")])),
-        // Who may wait for longer does, and is not refused.
+        // A request with a longer timeout would wait instead of being rejected.
         case(
             "an upstream of 429",
             wire.post_with(&["X-Tokligence-Timeout-Ms: 500"], body("too many", false).as_bytes()),

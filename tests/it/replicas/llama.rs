@@ -1,5 +1,6 @@
-//! Three nodes in front of real engines: llama.cpp with a tiny model. `make replicas` gets both, and names them in `LLAMA_SERVER` and
-//! `LLAMA_MODEL`.
+//! Tests three nodes in front of real inference engines: llama.cpp with a tiny model.
+//!
+//! `make replicas` fetches both and sets `LLAMA_SERVER` and `LLAMA_MODEL`.
 
 use super::{ready, shown, table};
 use crate::rig::{GATEWAYD, begin, replies, report};
@@ -11,7 +12,7 @@ use support::client::chat_body;
 use tokio::process::Command;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn real_engines_get_no_more_than_their_slots_and_keep_their_conversations() {
+async fn real_engines_stay_within_their_slots_and_keep_conversation_affinity() {
     let (Ok(server), Ok(model)) = (std::env::var("LLAMA_SERVER"), std::env::var("LLAMA_MODEL")) else {
         return report("skipped: `make replicas` runs this with llama.cpp");
     };
@@ -37,11 +38,14 @@ async fn real_engines_get_no_more_than_their_slots_and_keep_their_conversations(
     let found = ready(&cluster.clients[0], 2).await;
     assert_eq!([&found["replicas"][0]["slots"], &found["replicas"][0]["kv_tokens"]], [2, 8_192]);
 
-    // Four conversations, each turn at another node, and a leader that dies in between.
+    // Run four conversations, with each turn on a different node. The leader is killed partway through.
     let turn = |role: &str, text: &str| json!({"role": role, "content": text});
     let mut talks: Vec<Vec<Value>> =
         ["a", "b", "c", "d"].iter().map(|word| vec![turn("user", &word.repeat(1_000))]).collect();
-    let (mut homes, mut clients, mut cached, mut prompts) = (BTreeSet::new(), cluster.clients.clone(), 0, 0);
+    let mut homes = BTreeSet::new();
+    let mut clients = cluster.clients.clone();
+    let mut cached = 0;
+    let mut prompts = 0;
     for round in 0..5 {
         if round == 3 {
             let leader = cluster.leader().await.unwrap();
@@ -65,10 +69,11 @@ async fn real_engines_get_no_more_than_their_slots_and_keep_their_conversations(
     assert!(homes.len() == 4 && homes.iter().filter(|(home, _)| home == "m#1").count() == 2, "{homes:?}");
     assert!(cached * 10 >= prompts * 9);
 
-    // Six times what fits: by the engines' own count, none ever stands in their queues.
+    // Send six times as many requests as fit. The engines' own metrics must never show a queued request.
     let burst: Vec<_> =
         (0..24).map(|number| begin(&clients[number % 2], chat_body("m", &number.to_string(), 600), &[])).collect();
-    let (http, mut most) = (reqwest::Client::builder().no_proxy().build().unwrap(), [0.0_f64; 2]);
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    let mut most = [0.0_f64; 2];
     while burst.iter().any(|request| !request.is_finished()) {
         for address in &addresses {
             let answer =
@@ -83,7 +88,7 @@ async fn real_engines_get_no_more_than_their_slots_and_keep_their_conversations(
     assert!(replies(burst).await.iter().all(|reply| reply.status == 200));
     assert_eq!(most, [2.0, 0.0]);
 
-    // One dies: nobody notices but the operator.
+    // When one engine crashes, only the operator notices.
     engines[0].kill().await.unwrap();
     let after = (0..12)
         .map(|number| begin(&clients[number % 2], chat_body("m", &format!("after {number}"), 16), &[]))

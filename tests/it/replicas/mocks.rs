@@ -1,4 +1,4 @@
-//! Stands in for an engine whose answers a test holds back, with the metrics of vLLM; and for the API of Kubernetes.
+//! Fakes for replica tests: an engine with vLLM's metrics whose responses a test can hold back, and the Kubernetes API.
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-/// An engine with KV memory for 16,000 tokens.
+/// A fake engine with a KV cache of 16,000 tokens.
 pub(super) struct Engine {
     pub(super) address: String,
     pub(super) shared: Arc<Shared>,
@@ -20,17 +20,17 @@ pub(super) struct Engine {
 
 pub(super) struct Shared {
     pub(super) is_well: AtomicBool,
-    /// It passes its checks, and fails every request.
+    /// Whether the engine fails every request while still passing its health checks.
     pub(super) fails: AtomicBool,
-    /// An answer takes one.
+    /// The permits to respond. Each response consumes one permit.
     pub(super) answers: Semaphore,
-    /// The last message of each request, in the order in which they came.
+    /// The last message of each request, in order of arrival.
     pub(super) asked: Mutex<Vec<String>>,
     pub(super) running: AtomicU64,
     pub(super) most_running: AtomicU64,
 }
 
-/// A request that runs, until it is answered or its connection closes.
+/// A guard that counts a request as running until it gets a response or its connection closes.
 struct Running(Arc<Shared>);
 
 impl Drop for Running {
@@ -40,7 +40,7 @@ impl Drop for Running {
 }
 
 impl Engine {
-    /// One that holds every answer back.
+    /// Starts an engine that holds back every response.
     pub(super) async fn start() -> Self {
         let (fails, asked, running, most_running) = Default::default();
         let shared =
@@ -53,7 +53,7 @@ impl Engine {
         Self { address, shared, server }
     }
 
-    /// It answers at once from now on.
+    /// Makes the engine respond immediately from now on.
     pub(super) fn open(&self) {
         self.shared.answers.add_permits(1_000_000);
     }
@@ -98,8 +98,8 @@ async fn chat(State(shared): State<Arc<Shared>>, Json(body): Json<Value>) -> Res
     shared.most_running.fetch_max(shared.running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
     let _running = Running(shared.clone());
     shared.answers.acquire().await.unwrap().forget();
-    let (said, usage) =
-        (json!({"role": "assistant", "content": "word"}), json!({"prompt_tokens": 5, "completion_tokens": 1}));
+    let said = json!({"role": "assistant", "content": "word"});
+    let usage = json!({"prompt_tokens": 5, "completion_tokens": 1});
     if body["stream"] == true {
         let chunk = json!({"choices": [{"index": 0, "delta": said, "finish_reason": "stop"}], "usage": usage});
         return ([("content-type", "text/event-stream")], format!("data: {chunk}\n\ndata: [DONE]\n\n")).into_response();
@@ -107,7 +107,7 @@ async fn chat(State(shared): State<Arc<Shared>>, Json(body): Json<Value>) -> Res
     Json(json!({"choices": [{"index": 0, "message": said, "finish_reason": "stop"}], "usage": usage})).into_response()
 }
 
-/// Gives these items to whoever asks with this token for the EndpointSlices of `models/llama`.
+/// Starts a fake Kubernetes API that returns `items` as the `EndpointSlices` of `models/llama` to callers with `token`.
 pub(super) async fn kubernetes(token: &'static str, items: Arc<Mutex<Value>>) -> (String, JoinHandle<()>) {
     let list = move |uri: Uri, headers: HeaderMap| async move {
         assert_eq!(uri.query(), Some("labelSelector=kubernetes.io%2Fservice-name%3Dllama"));

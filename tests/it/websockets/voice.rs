@@ -1,8 +1,8 @@
-//! Conversations by voice, in front of a provider that keeps to the events of OpenAI's SDK.
+//! Tests voice conversations against a fake provider that follows the events of OpenAI's SDK.
 
 use super::Socket;
-use crate::people::done;
 use crate::rig::{app, client_with, idle, usage_rows};
+use crate::user_management::done;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -13,13 +13,15 @@ use tokio_tungstenite::tungstenite::Message;
 
 type Got = Arc<Mutex<Vec<Value>>>;
 
-/// A second of sound.
+/// Returns one second of audio.
 fn second() -> String {
     "A".repeat(64_000)
 }
 
-/// Each answer reads 30 tokens, 10 of them sound, and speaks 1,000, or as many as it may; one that is told `endless` speaks until it is
-/// stopped, whatever it may. Each piece of sound is a whole utterance.
+/// Acts as a realtime provider that treats each audio chunk as a complete utterance.
+///
+/// Each response has 30 input tokens, 10 of them audio, and 1,000 output tokens, or fewer if its output limit is lower.
+/// A response with the instructions `endless` ignores its limit and continues until it is canceled.
 async fn converse(stream: TcpStream, got: Got) {
     let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
     let turns = json!({"type": "server_vad", "threshold": 0.7, "create_response": true});
@@ -29,7 +31,8 @@ async fn converse(stream: TcpStream, got: Got) {
         json!({"type": "response.done", "response": {"id": format!("resp_{id}"), "usage": usage}})
     };
     let created = |id: usize| json!({"type": "response.created", "response": {"id": format!("resp_{id}")}});
-    let (mut out, mut id) = (vec![json!({"type": "session.created", "session": session})], 0);
+    let mut out = vec![json!({"type": "session.created", "session": session})];
+    let mut id = 0;
     loop {
         for event in out.drain(..) {
             let _ = socket.send(Message::text(event.to_string())).await;
@@ -54,7 +57,7 @@ async fn converse(stream: TcpStream, got: Got) {
                 }
                 assert_eq!(session["audio"]["input"]["turn_detection"]["create_response"], false);
             }
-            // As after a long silence.
+            // The provider responds unprompted, as it would after a long silence.
             "speak_unasked" => {
                 id += 1;
                 out.extend([created(id), done(id, 7)]);
@@ -73,14 +76,16 @@ async fn converse(stream: TcpStream, got: Got) {
     }
 }
 
-/// Text costs a millionth of a dollar a token, sound ten times as much.
+/// Starts a gateway on which a text token costs a millionth of a dollar, and an audio token ten times as much.
 pub(super) async fn start() -> (TestApp, Got) {
     start_opening_after(Duration::ZERO).await
 }
 
 async fn start_opening_after(delay: Duration) -> (TestApp, Got) {
-    let (listener, got) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Got::default());
-    let (url, noted) = (format!("http://{}/v1", listener.local_addr().unwrap()), got.clone());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let got = Got::default();
+    let url = format!("http://{}/v1", listener.local_addr().unwrap());
+    let noted = got.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             tokio::time::sleep(delay).await;
@@ -110,7 +115,7 @@ async fn costs(app: &TestApp, count: usize) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn each_answer_and_each_transcription_is_charged_as_its_provider_says() {
+async fn each_response_and_transcription_is_charged_as_the_provider_reports() {
     let (app, got) = start().await;
     done(&app, &["firewall", "set", "email", "redact"]).await;
     assert_eq!(Socket::open(&app.client, "/v1/realtime?model=nobody").await.err(), Some(404));
@@ -128,7 +133,7 @@ async fn each_answer_and_each_transcription_is_charged_as_its_provider_says() {
     socket.until("response.done").await;
     socket.send(json!({"type": "speak_unasked"})).await;
     socket.until("response.done").await;
-    // It speaks two seconds, which are 40 tokens, and is stopped for that.
+    // The provider sends two seconds of audio, or 40 tokens, which exceeds the limit, so the response is canceled.
     socket
         .send(json!({"type": "response.create", "response": {"instructions": "endless", "max_output_tokens": 30}}))
         .await;
@@ -141,8 +146,8 @@ async fn each_answer_and_each_transcription_is_charged_as_its_provider_says() {
 }
 
 #[tokio::test]
-async fn a_socket_may_take_longer_to_open_than_an_admission_holds() {
-    let (app, _) = start_opening_after(crate::far_away::FAR).await;
+async fn a_socket_may_take_longer_to_open_than_an_admission_is_valid() {
+    let (app, _) = start_opening_after(crate::distant_providers::FAR).await;
     let mut socket = Socket::open(&app.client, "/v1/realtime?model=voice").await.unwrap();
     socket.send(json!({"type": "response.create"})).await;
     assert_eq!(socket.until("response.done").await["type"], "response.done");
@@ -151,7 +156,7 @@ async fn a_socket_may_take_longer_to_open_than_an_admission_holds() {
 }
 
 #[tokio::test]
-async fn the_last_answer_is_as_long_as_the_budget_allows_and_then_the_conversation_ends() {
+async fn the_last_response_is_capped_to_the_budget_and_the_conversation_ends() {
     let (app, got) = start().await;
     let client = client_with(&app, json!({"name": "caller", "budget_nano_usd": 35_000_000})).await;
     let mut socket = Socket::open(&client, "/v1/realtime?model=voice").await.unwrap();
@@ -170,12 +175,12 @@ async fn the_last_answer_is_as_long_as_the_budget_allows_and_then_the_conversati
     assert_eq!((answers, socket.next().await["code"].clone()), (2, json!(1008)));
     let caps: Vec<u64> =
         got.lock().unwrap().iter().filter_map(|event| event["response"]["max_output_tokens"].as_u64()).collect();
-    // What is left, less the conversation that is read again, at the price of sound.
+    // Each output limit is the remaining budget, minus the cost of the conversation as input, at the price of audio.
     assert!(matches!(caps[..], [3_400..=3_500, 1_400..=1_460]), "{caps:?}");
 }
 
 #[tokio::test]
-async fn a_revoked_key_stops_the_answer_that_runs_which_costs_what_it_used() {
+async fn revoking_a_key_stops_the_running_response_and_charges_its_usage() {
     let (app, got) = start().await;
     let client = client_with(&app, json!({"name": "caller"})).await;
     let mut socket = Socket::open(&client, "/v1/realtime?model=voice").await.unwrap();

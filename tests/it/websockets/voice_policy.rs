@@ -1,8 +1,8 @@
 //! Policy applies to the transcription model, the transcripts and the target of an open realtime session.
 
 use super::Socket;
-use crate::people::done;
 use crate::rig::{app, client_with};
+use crate::user_management::done;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use support::GatewayClient;

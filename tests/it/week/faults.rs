@@ -1,4 +1,4 @@
-//! What can go wrong, what is to be said of it, and what mends it.
+//! Defines the faults: how each is injected, how it must be diagnosed, and how it is fixed.
 
 use super::site::{Site, well};
 use futures_util::future::BoxFuture;
@@ -10,23 +10,23 @@ type Work = for<'a> fn(&'a mut Site) -> BoxFuture<'a, ()>;
 pub(super) struct Fault {
     pub(super) name: &'static str,
     pub(super) strike: Work,
-    /// The kind that has to be found, and words that have to be said.
+    /// The kind of finding that must be reported, and text that the finding must contain.
     pub(super) named: (&'static str, &'static str),
-    /// What is true beside it.
+    /// Other kinds of findings that may correctly be reported at the same time.
     pub(super) also: &'static [&'static str],
     pub(super) mend: Mend,
-    /// Requests that may fail though they are tried again.
+    /// The number of requests that may fail despite retries.
     pub(super) may_fail: u64,
     pub(super) is_quick: bool,
 }
 
 pub(super) enum Mend {
     By(Work),
-    /// The first command that the finding names, with values for its capital letters.
+    /// Runs the first command that the finding suggests, with these values for its uppercase placeholders.
     Typed(&'static [(&'static str, &'static str)]),
 }
 
-/// What is not told of a fault.
+/// The default values for the fields that a fault does not specify.
 const PLAIN: Fault = Fault {
     name: "",
     strike: |_| Box::pin(async {}),
@@ -37,7 +37,7 @@ const PLAIN: Fault = Fault {
     is_quick: false,
 };
 
-/// A node that is gone is found by the others, and by who asks it.
+/// The findings for an unavailable node: one from the other nodes, and one from the client that queries it.
 const GONE: &[&str] = &["node_down", "node_unreachable"];
 
 fn provider(site: &mut Site, reply: Reply) {
@@ -47,7 +47,7 @@ fn provider(site: &mut Site, reply: Reply) {
 }
 
 fn provider_is_well(site: &mut Site) -> BoxFuture<'_, ()> {
-    // Its clients go on, and so find out.
+    // The clients keep sending requests, which is how the recovery is detected.
     Box::pin(async { site.cluster.upstream.set(well()) })
 }
 
@@ -101,11 +101,11 @@ pub(super) const FAULTS: &[Fault] = &[
                 kill(site, 2).await;
             })
         },
-        named: ("not_ready", "node 3 is not ready"),
+        named: ("not_ready", "Node 3 is not ready"),
         also: &["peers_unreachable", "node_down", "node_unreachable", "no_majority"],
         mend: Mend::By(|site| {
             Box::pin(async {
-                // Each waits for the other before it is ready.
+                // Restart both nodes concurrently, because each waits for the other before it becomes ready.
                 let (first, rest) = site.cluster.nodes.split_at_mut(1);
                 let (one, two) = tokio::join!(first[0].restart(), rest[0].restart());
                 one.and(two).unwrap();
@@ -128,10 +128,10 @@ pub(super) const FAULTS: &[Fault] = &[
                 site.cluster.nodes[site.struck - 1].resume().unwrap();
             })
         },
-        named: ("stood_still", "stood still for"),
+        named: ("stood_still", "stalled for"),
         also: GONE,
         mend: Mend::By(|_| Box::pin(async {})),
-        // Those that it had begun.
+        // Requests that the paused node had already started may fail.
         may_fail: 10,
         ..PLAIN
     },
@@ -151,7 +151,7 @@ pub(super) const FAULTS: &[Fault] = &[
     Fault {
         name: "PostgreSQL dies",
         strike: |site| Box::pin(async { site.postgres.kill().unwrap() }),
-        named: ("database_down", "start it"),
+        named: ("database_down", "Start the database"),
         mend: Mend::By(|site| Box::pin(async { site.postgres.restart().unwrap() })),
         is_quick: true,
         ..PLAIN
@@ -159,14 +159,14 @@ pub(super) const FAULTS: &[Fault] = &[
     Fault {
         name: "PostgreSQL hangs",
         strike: |site| Box::pin(async { site.postgres.pause().unwrap() }),
-        named: ("database_down", "does not answer"),
+        named: ("database_down", "is not responding"),
         mend: Mend::By(|site| Box::pin(async { site.postgres.resume().unwrap() })),
         ..PLAIN
     },
     Fault {
         name: "Redis dies",
         strike: |site| Box::pin(async { site.redis.kill().unwrap() }),
-        named: ("redis_down", "start it"),
+        named: ("redis_down", "Start Redis"),
         mend: Mend::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
         ..PLAIN
     },
@@ -175,7 +175,7 @@ pub(super) const FAULTS: &[Fault] = &[
         strike: |site| {
             Box::pin(async {
                 site.redis.fill().unwrap();
-                // It is noticed by the next key that is to be kept there.
+                // The fault is detected when the next key is written to Redis.
                 for name in ["one more", "and another"] {
                     let client = with_key(site, serde_json::json!({ "name": name })).await;
                     let _ = client.chat(&crate::rig::sized("m", "x", 40)).await;
@@ -197,7 +197,7 @@ pub(super) const FAULTS: &[Fault] = &[
     Fault {
         name: "a provider refuses the gateway's key",
         strike: |site| Box::pin(async { provider(site, Reply::status(401)) }),
-        named: ("provider_down", "gateway target key set sick"),
+        named: ("provider_down", "gateway model target key set sick"),
         mend: Mend::By(provider_is_well),
         ..PLAIN
     },
@@ -211,7 +211,7 @@ pub(super) const FAULTS: &[Fault] = &[
                 provider(site, Reply::hang());
             })
         },
-        named: ("provider_silent", "sick accepts requests but has not responded"),
+        named: ("provider_silent", "\"sick\" accepts requests but has not responded"),
         mend: Mend::By(provider_is_well),
         ..PLAIN
     },
@@ -225,14 +225,14 @@ pub(super) const FAULTS: &[Fault] = &[
                 provider(site, Reply::tokens(5).head_delay(Duration::from_secs(4)));
             })
         },
-        named: ("provider_slow", "sick takes"),
+        named: ("provider_slow", "\"sick\" takes"),
         mend: Mend::By(provider_is_well),
         ..PLAIN
     },
     Fault {
         name: "an operator opened a circuit, and forgot",
         strike: |site| Box::pin(async { site.gateway(&["circuit", "open", "sick"].map(str::to_owned)).await.unwrap() }),
-        named: ("provider_down", "an operator opened its circuit"),
+        named: ("provider_down", "an operator opened its circuit breaker"),
         is_quick: true,
         ..PLAIN
     },
@@ -244,7 +244,10 @@ pub(super) const FAULTS: &[Fault] = &[
                 site.ask_for(&client, "slim", 12);
             })
         },
-        named: ("capacity_full", "wait for slim: its limit on requests over time"),
+        named: (
+            "capacity_full",
+            "its request rate limit has been reached; Raise the limit with `gateway model limits update slim",
+        ),
         mend: Mend::Typed(&[("N", "1000")]),
         ..PLAIN
     },
@@ -258,7 +261,7 @@ pub(super) const FAULTS: &[Fault] = &[
                 site.ask_for(&client, "m", 1);
             })
         },
-        named: ("limit_reached", "team:core is at its limit"),
+        named: ("limit_reached", "team:core has reached a rate limit"),
         mend: Mend::By(|site| Box::pin(async { site.stop_asking() })),
         ..PLAIN
     },
@@ -270,14 +273,14 @@ pub(super) const FAULTS: &[Fault] = &[
                 site.ask_for(&client, "m", 5);
             })
         },
-        named: ("client_loops", "key:looping sends requests that cannot succeed"),
+        named: ("client_loops", "key:looping keeps sending requests that are rejected"),
         mend: Mend::By(|site| Box::pin(async { site.stop_asking() })),
         ..PLAIN
     },
     Fault {
         name: "a node's clock is an hour ahead",
         strike: |site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::from_secs(3_600)).unwrap() }),
-        named: ("clock_off", "node 3"),
+        named: ("clock_off", "Node 3"),
         mend: Mend::By(|site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::ZERO).unwrap() })),
         ..PLAIN
     },
@@ -285,11 +288,12 @@ pub(super) const FAULTS: &[Fault] = &[
         name: "a node's certificate has ended",
         strike: |site| {
             Box::pin(async {
-                let (authority, dir) = (site.cluster.authority().unwrap(), site.cluster.dir().join("tls2"));
+                let authority = site.cluster.authority().unwrap();
+                let dir = site.cluster.dir().join("tls2");
                 authority.write_ending(&dir, 2, Duration::from_secs(8)).unwrap();
             })
         },
-        named: ("certificate_expired", "node 2"),
+        named: ("certificate_expired", "Node 2"),
         also: &[
             "certificate_expires_soon",
             "node_cut_off",
@@ -300,7 +304,8 @@ pub(super) const FAULTS: &[Fault] = &[
         ],
         mend: Mend::By(|site| {
             Box::pin(async {
-                let (authority, dir) = (site.cluster.authority().unwrap(), site.cluster.dir().join("tls2"));
+                let authority = site.cluster.authority().unwrap();
+                let dir = site.cluster.dir().join("tls2");
                 authority.write(&dir, 2).unwrap();
             })
         }),

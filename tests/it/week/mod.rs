@@ -1,5 +1,7 @@
-//! A week on call: each fault strikes three nodes with PostgreSQL and Redis under traffic. `gateway doctor` must name it within two
-//! minutes and blame nobody else, and what it says to do must mend it. `make week` has all of them, the tests the quick ones.
+//! Simulates a week on call by injecting faults into three nodes with PostgreSQL and Redis under traffic.
+//!
+//! `gateway doctor` must identify each fault within two minutes and blame nothing else, and its advice must fix the
+//! fault. `make week` runs all faults, and the normal test run only the quick ones.
 
 mod faults;
 mod site;
@@ -11,12 +13,12 @@ use std::time::Duration;
 use support::clock;
 
 const NAMED_WITHIN: Duration = Duration::from_secs(120);
-/// What is said of refused requests is of the last minute.
+/// The time within which findings must clear after a fix. Findings about rejected requests cover the last minute.
 const OVER_WITHIN: Duration = Duration::from_secs(150);
-/// Who is blamed wrongly may be so only after a while.
+/// The time to keep watching for incorrect findings, which may appear only after a while.
 const WATCHED: Duration = Duration::from_secs(3);
 
-/// What became of a fault.
+/// The outcome of one fault.
 struct Line {
     said: String,
     named_after: Duration,
@@ -25,7 +27,7 @@ struct Line {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_fault_is_named_for_what_it_is_and_mended_by_what_is_said() {
+async fn each_fault_is_diagnosed_correctly_and_fixed_by_the_suggested_remedy() {
     let is_whole = std::env::var_os("WEEK").is_some();
     let only = std::env::var("ONLY").unwrap_or_default();
     let mut site = Site::start(is_whole).await;
@@ -58,7 +60,8 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<Line, String> {
     (fault.strike)(site).await;
     let (kind, words) = fault.named;
     let is_it = |finding: &Finding| finding.kind == kind && finding.text().contains(words);
-    let (mut said, mut last) = (None, Vec::new());
+    let mut said = None;
+    let mut last = Vec::new();
     while said.is_none() && clock::since(began) < NAMED_WITHIN {
         last = site.doctor().await.into_iter().filter(is_new).collect();
         said = last.iter().find(|finding| is_it(finding)).cloned();

@@ -1,4 +1,5 @@
-//! What the faults strike: three nodes behind a balancer, their stores, a provider, and clients who try again as the SDKs do.
+//! The deployment into which faults are injected: three nodes behind a load balancer, their stores, a provider, and
+//! clients that retry like the SDKs.
 
 use crate::command::{GATEWAY, said};
 use crate::rig::{GATEWAYD, sized, until};
@@ -14,14 +15,14 @@ use support::{
 };
 use tokio::task::JoinHandle;
 
-/// Requests a second for the model that all is about.
+/// The requests per second that are sent to the main model.
 const RATE: u32 = 10;
-/// The official SDKs try twice more, from half a second on.
+/// The number of attempts per request. The official SDKs retry twice, with a backoff that starts at half a second.
 const TRIES: u32 = 3;
-/// Clients of what is broken are less patient.
+/// The shorter timeout of the clients that call a broken model.
 const GIVES_UP: Duration = Duration::from_secs(8);
 
-/// As `gateway doctor --output json` says it.
+/// A finding, as `gateway doctor --output json` reports it.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Finding {
     pub(super) kind: String,
@@ -40,13 +41,13 @@ impl Finding {
         self.kind == other.kind && self.about == other.about && (!self.about.is_empty() || self.what == other.what)
     }
 
-    /// It tells for ten minutes of what is over.
+    /// Returns whether the finding describes a past event. Such findings are reported for ten minutes.
     pub(super) fn is_past(&self) -> bool {
         ["stood_still", "journal_lost"].contains(&&*self.kind)
     }
 }
 
-/// The command that a finding says to type, with these values in the place of its capital letters.
+/// Returns the command that a finding suggests, with `values` substituted for its uppercase placeholders.
 pub(super) fn command_in(next: &str, values: &[(&str, &str)]) -> Option<Vec<String>> {
     let (_, rest) = next.split_once("`gateway ")?;
     let words = rest.split('`').next()?.split(' ');
@@ -54,24 +55,27 @@ pub(super) fn command_in(next: &str, values: &[(&str, &str)]) -> Option<Vec<Stri
     Some(words.map(given).collect())
 }
 
-/// Clients of one model, and how they fared.
+/// The clients of one model, and their results.
 pub(super) struct Traffic {
     begun: Arc<AtomicU64>,
-    /// What became of each by its number, as far as it has ended.
+    /// The outcome of each completed request, by request number.
     ended: Arc<Mutex<BTreeMap<u64, Result<(), String>>>>,
     task: JoinHandle<()>,
 }
 
 impl Traffic {
     fn start(client: GatewayClient) -> Self {
-        let (begun, ended) = (Arc::new(AtomicU64::new(0)), Arc::new(Mutex::new(BTreeMap::new())));
-        let (count, outcomes) = (begun.clone(), ended.clone());
+        let begun = Arc::new(AtomicU64::new(0));
+        let ended = Arc::new(Mutex::new(BTreeMap::new()));
+        let count = begun.clone();
+        let outcomes = ended.clone();
         let task = tokio::spawn(async move {
             let mut ticks = tokio::time::interval(Duration::from_secs(1) / RATE);
             loop {
                 ticks.tick().await;
-                let (client, outcomes, number) =
-                    (client.clone(), outcomes.clone(), count.fetch_add(1, Ordering::Relaxed));
+                let client = client.clone();
+                let outcomes = outcomes.clone();
+                let number = count.fetch_add(1, Ordering::Relaxed);
                 tokio::spawn(async move {
                     let outcome = asked(&client).await;
                     outcomes.lock().unwrap().insert(number, outcome);
@@ -81,13 +85,13 @@ impl Traffic {
         Self { begun, ended, task }
     }
 
-    /// How many have begun.
+    /// Returns the number of requests that have started.
     pub(super) fn begun(&self) -> u64 {
         self.begun.load(Ordering::Relaxed)
     }
 
-    /// Waits until all those have ended that began up to now, from this one on; gives how many failed though they were tried again, and
-    /// the last reason.
+    /// Waits for all requests from number `first` that have started so far to complete. Returns how many failed despite
+    /// retries, and the last error.
     pub(super) async fn failed_since(&self, first: u64) -> (u64, Option<String>) {
         let next = self.begun();
         until_long(async || self.ended.lock().unwrap().range(first..next).count() as u64 == next - first).await;
@@ -97,7 +101,7 @@ impl Traffic {
     }
 }
 
-/// As [`crate::rig::until`], for requests that a model makes wait.
+/// Waits like [`crate::rig::until`], but long enough for requests that a model delays.
 async fn until_long(is_so: impl AsyncFn() -> bool) {
     let began = clock::boot_us();
     while !is_so().await {
@@ -131,9 +135,9 @@ pub(super) struct Site {
     pub(super) redis: RedisServer,
     pub(super) balancer: Balancer,
     pub(super) traffic: Traffic,
-    /// That of node 3, where the whole week is tried.
+    /// The wall clock of node 3. It is set only when the whole week runs.
     pub(super) clock: Option<WallClock>,
-    /// What a fault leaves to its mending.
+    /// The affected node, which a fault records for its fix.
     pub(super) struck: usize,
     pub(super) tasks: Vec<JoinHandle<()>>,
     pub(super) client: GatewayClient,
@@ -141,7 +145,8 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) async fn start(is_whole: bool) -> Self {
-        let (postgres, redis) = (PostgresServer::start().unwrap(), RedisServer::start().unwrap());
+        let postgres = PostgresServer::start().unwrap();
+        let redis = RedisServer::start().unwrap();
         let builder = ClusterBuilder::new(GATEWAYD, 3)
             .mutual_tls(Authority::new().unwrap())
             .pool("m", |pool| pool.rps(1_000))
@@ -167,7 +172,7 @@ impl Site {
         Self { cluster, postgres, redis, balancer, traffic, clock, struck: 0, tasks: Vec::new(), client }
     }
 
-    /// `gateway` with all nodes named, as an operator has it.
+    /// Runs `gateway` with the endpoints of all nodes, as an operator would.
     async fn ran(&self, words: &[String]) -> Output {
         let endpoints: Vec<String> = self.cluster.nodes.iter().map(support::GatewayProcess::base_url).collect();
         let mut command = tokio::process::Command::new(GATEWAY);
@@ -185,7 +190,7 @@ impl Site {
         serde_json::from_slice(&ran.stdout).unwrap_or_default()
     }
 
-    /// Waits until nothing is wrong but what is over; gives that.
+    /// Waits until all remaining findings describe past events, and returns those findings.
     pub(super) async fn calm(&self) -> Result<Vec<Finding>, String> {
         let began = clock::boot_us();
         loop {
@@ -200,19 +205,19 @@ impl Site {
         }
     }
 
-    /// Starts a node again, and tells the balancer where.
+    /// Restarts a node and points the load balancer at its address.
     pub(super) async fn restart(&mut self, node: usize) {
         self.cluster.restart(node).await.unwrap();
         self.balancer.point(node - 1, self.cluster.nodes[node - 1].address().parse().unwrap());
     }
 
-    /// Has a client ask for a model again and again, so often at once, until it is told to stop.
+    /// Makes a client request `model` repeatedly, with `at_once` concurrent requests, until it is stopped.
     pub(super) fn ask_for(&mut self, client: &GatewayClient, model: &'static str, at_once: usize) {
         for _ in 0..at_once {
             let client = client.clone();
             self.tasks.push(tokio::spawn(async move {
                 loop {
-                    // What becomes of it is the fault's part.
+                    // The result is ignored, because it depends on the fault.
                     let _ = tokio::time::timeout(GIVES_UP, client.chat(&sized(model, "x", 40))).await;
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
@@ -225,7 +230,7 @@ impl Site {
     }
 }
 
-/// A provider that answers in 20 ms.
+/// Returns a script for a healthy provider that responds in 20 ms.
 pub(super) fn well() -> Script {
     Script::from(Reply::tokens(5).head_delay(Duration::from_millis(20)))
 }

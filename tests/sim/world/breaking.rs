@@ -1,4 +1,4 @@
-//! What befalls simulated nodes, and its end.
+//! Injects faults into simulated nodes and recovers from them.
 
 use super::*;
 
@@ -51,13 +51,13 @@ impl World {
         self.after(next, Event::Fault);
     }
 
-    /// A process dies, and comes back within this time.
+    /// Kills a process and schedules its restart within `back_us_max`.
     pub(super) fn crash(&mut self, victim: usize, back_us_max: u64) {
         let reboot = self.chance.per_mille(400);
         let running: Vec<u64> = self.nodes[victim].running.keys().copied().collect();
         self.nodes[victim].crash();
         if !reboot {
-            // The machine lives on, and its kernel closes the connections.
+            // The machine is still running, so its kernel closes the connections.
             for id in &running {
                 self.upstream.remove(id);
                 self.tenant.upstream.remove(id);
@@ -88,7 +88,7 @@ impl World {
             self.restart(node);
         }
         if self.setup.mode == DegradedMode::FairShare {
-            // All of the pool serves those who wait yet.
+            // Remove the shares so that the whole pool can serve the requests that are still waiting.
             self.mode_ask = Some(self.share_out(0, 0));
         }
         self.after(1_500_000, Event::Elect);

@@ -1,4 +1,4 @@
-//! Consensus as the simulated nodes have it: a log that a majority keeps, and leaders that follow each other.
+//! Simulated consensus: a log that is replicated to a majority, and leader elections.
 
 use super::*;
 
@@ -20,7 +20,9 @@ impl World {
     }
 
     pub(super) fn replicate(&mut self, leader: usize) {
-        let (term, length, commit) = (self.term, self.log.len(), self.committed);
+        let term = self.term;
+        let length = self.log.len();
+        let commit = self.committed;
         for to in (0..self.nodes.len()).filter(|&to| to != leader) {
             self.send(leader, to, Event::Append { to, term, length, commit, leader });
         }
@@ -44,7 +46,8 @@ impl World {
         }
         node.receive(now, &self.log, length);
         node.commit = node.commit.max(commit.min(node.received));
-        let (upto, received) = (node.commit, node.received);
+        let upto = node.commit;
+        let received = node.received;
         let applied = node.apply(&self.log, upto);
         self.check_digests(to, &applied);
         self.learn_pools(to);
@@ -127,7 +130,7 @@ impl World {
         (up(node) && peers.len() * 2 > self.nodes.len()).then_some(peers)
     }
 
-    /// Elects a node, unless the present leader still serves and no change was asked for.
+    /// Elects a leader, unless the current leader is still serving and no leader change is injected.
     pub(super) fn elect_someone(&mut self) {
         let serving = self.nodes[self.leader].leads == Some(self.term) && self.reaches_majority(self.leader).is_some();
         if serving && (!self.setup.faults.elections || self.chance.per_mille(700)) {
@@ -163,7 +166,7 @@ impl World {
         node.inbox.clear();
         node.believes = candidate;
         node.holder.resend_unanswered();
-        // The first entry of a later term is empty, and says nothing of time.
+        // The first entry of each later term is empty and carries no timestamp.
         let first = self.term == 1;
         let stamp = if first { node.clock.stamp(now) } else { Stamp(0) };
         let set = Op::SetPool { name: "pool".into(), limits: self.limits, request_us_max: REQUEST_US_MAX };

@@ -1,9 +1,9 @@
-//! Callers that send a request now and then, so that their buckets are new or full. Their requests range from tiny to twice the size that
-//! their limit ever admits.
+//! Simulates callers that send requests so rarely that their buckets are new or full. Request sizes range from tiny to
+//! twice the largest size that the limit allows.
 
 use super::*;
 
-/// The rate of every rare caller, which is also its largest allowed request.
+/// The token rate limit of every rare caller, which is also its largest allowed request size.
 const TOKENS_PER_MIN: u64 = 300;
 const BURST: u64 = 20;
 

@@ -1,4 +1,4 @@
-//! A request at a simulated node, from its coming to what it used.
+//! The lifecycle of a request on a simulated node, from arrival to settlement.
 
 use super::*;
 
@@ -32,7 +32,7 @@ impl World {
             (true, false) => Arc::from([tenant]),
             (false, _) => Arc::from([]),
         };
-        // Some have no cap: quotas hold more of them than rates do.
+        // Some requests have no output cap, so they reserve more from quotas than from rate limits.
         let extra_tokens = if self.chance.per_mille(50) { self.chance.between(1, 4 * tokens) } else { 0 };
         let request = Request {
             pool: POOL,
@@ -46,7 +46,7 @@ impl World {
         let used = self.chance.between(least, tokens);
         let longest = match (self.setup.saturated, self.setup.plenty) {
             (true, _) => 500_000,
-            // Some requests outlive the slice of quotas that they are from.
+            // Some requests outlive the quota slice that admitted them.
             (_, true) if limited && self.chance.per_mille(50) => 3_000_000,
             (_, true) => 40_000,
             _ => 3_000_000,
@@ -83,7 +83,8 @@ impl World {
     pub(super) fn go(&mut self, node: usize, ticket: crate::holder::Ticket, job: Job) {
         self.report.admitted += u64::from(self.now >= WARM_US);
         self.report.served_from_shares += u64::from(ticket.is_without_lease());
-        let (id, life) = (job.id, self.nodes[node].life);
+        let id = job.id;
+        let life = self.nodes[node].life;
         self.nodes[node].running.insert(id, Running { ticket, job, arrival: None, of_tenant: None });
         let stall = if self.setup.faults.pauses && self.chance.per_mille(10) { 300_000 } else { 3_000 };
         let delay = self.chance.between(0, stall);
@@ -101,7 +102,7 @@ impl World {
             self.admit(node, running.job);
             return;
         }
-        // Until it settles, a request counts for what it reserved; afterwards for what it used.
+        // A request counts for its reservation until it settles, and for its actual usage afterward.
         let tokens = self.tokens.book(self.now, running.job.used);
         self.requests.book(self.now, 1);
         running.arrival = Some(tokens);
@@ -156,15 +157,15 @@ impl World {
     }
 }
 
-/// Three times what the bucket of a pool ever holds, and twelve seconds' worth.
+/// The size of the largest request: three times the largest pool bucket, or twelve seconds of the token rate.
 pub(super) const LARGE_MAX: u64 = 24_000;
 
-/// The tenant's quota of the month. Where there is plenty it is one of tokens, so that nodes hold slices of it.
+/// Returns the tenant's monthly quota. With `is_plenty`, it is a token quota, so that nodes hold slices of it.
 pub(super) fn monthly(is_plenty: bool) -> (QuotaKind, u64) {
     if is_plenty { (QuotaWindow::Month.tokens(), 150_000) } else { (QuotaWindow::Month.money(), 12_000) }
 }
 
-/// A tenant with a quota of tokens by the day, and one of the month. Both end.
+/// Returns a tenant with a daily token quota and a monthly quota. A run exhausts both quotas.
 pub(super) fn tenant(is_plenty: bool) -> TenantLimits {
     let (kind, most) = monthly(is_plenty);
     let quotas = Quotas::default()
@@ -180,7 +181,7 @@ pub(super) const TENANT_TOKENS: BucketLimit =
 pub(super) const TENANT_REQUESTS: BucketLimit = BucketLimit { rate: Rate { units: 60, per_us: 1_000_000 }, burst: 90 };
 pub(super) const TENANT_PERMITS: u64 = 24;
 
-/// What the tenant's requests took of its rates, and those that run at the upstream.
+/// The tenant's usage of its rate limits, and its requests in flight at the upstream.
 #[derive(Default)]
 pub(super) struct TenantUse {
     pub(super) tokens: Arrivals,
@@ -188,15 +189,16 @@ pub(super) struct TenantUse {
     pub(super) upstream: BTreeSet<u64>,
 }
 
-/// The tenant with limits of every kind.
+/// Adds request, token and concurrency limits to a tenant.
 pub(super) fn with_rates(limits: TenantLimits) -> TenantLimits {
-    let (requests, tokens) = (Some(TENANT_REQUESTS), Some(TENANT_TOKENS));
+    let requests = Some(TENANT_REQUESTS);
+    let tokens = Some(TENANT_TOKENS);
     TenantLimits { requests, tokens, concurrent: Some(TENANT_PERMITS), ..limits }
 }
 
 pub(super) const SESSION_BUDGET: u64 = 4_000;
 
-/// A session that ends before the quotas of its tenant do.
+/// Returns a session whose budget is exhausted before the quotas of its tenant.
 pub(super) fn session() -> TenantLimits {
     let quotas = Quotas::default().with(QuotaWindow::Total.money(), Some(QuotaLimit::hard(SESSION_BUDGET)));
     let scope = Scope::session([1; 16], [0x80; 8]);

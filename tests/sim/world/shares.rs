@@ -1,4 +1,4 @@
-//! What simulated nodes own of the pool, and how they go on by themselves.
+//! Simulates the pool shares that nodes own, and how nodes serve requests from them independently.
 
 use super::*;
 
@@ -21,7 +21,7 @@ impl World {
         }
     }
 
-    /// What the node owns by the ledger goes to its disk, and is then acknowledged.
+    /// Writes the share that the ledger assigns to the node to its disk, and then acknowledges the share.
     pub(super) fn look_at_shares(&mut self, node: usize) {
         let this = &mut self.nodes[node];
         if this.asks_first {
@@ -52,7 +52,7 @@ impl World {
         }
     }
 
-    /// Serves those who wait out of the node's own share.
+    /// Serves waiting requests from the node's own share.
     pub(super) fn serve_from_share(&mut self, node: usize) {
         let now = self.nodes[node].boot(self.now);
         for (wait, outcome) in self.nodes[node].holder.serve(now) {
@@ -63,14 +63,14 @@ impl World {
         }
     }
 
-    /// Other shares, or none.
+    /// Requests a random reassignment of the shares, which may remove them.
     pub(super) fn change_shares(&mut self) {
         let percent = [0, 30, 50, 70][self.chance.between(0, 3) as usize];
         let least = self.chance.between(0, self.setup.nodes as u64 - 1);
         self.mode_ask = Some(self.share_out(percent, least));
     }
 
-    /// Shares for the nodes from `least` on.
+    /// Returns an operation that assigns shares to the nodes with IDs from `least` upward.
     pub(super) fn share_out(&self, share_percent: u8, least: u64) -> Op {
         let owners = (least..self.setup.nodes as u64).map(NodeId).collect();
         Op::SetMode { pool: "pool".into(), mode: self.setup.mode, share_percent, owners }

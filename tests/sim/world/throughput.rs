@@ -1,28 +1,31 @@
-//! Whether enough is served: one fault at a time, and which part of the pool's tokens was used after each.
+//! Checks throughput by injecting one fault at a time and measuring the pool's token utilization after each fault.
 
 use super::*;
 
-/// Faults are so far apart.
+/// The interval between faults.
 const EVERY_US: u64 = 15_000_000;
 
-/// After so long a fault is over, whatever it was.
+/// The time within which every fault ends.
 const OVER_AFTER_US: u64 = 5_000_000;
 
-/// A fault that a majority survives may cost what comes in during so long, once: until another node leads, or a silent one has lost its lease.
+/// The traffic, expressed as time, that a fault may lose once if a majority survives.
+///
+/// This covers the time until a new leader is elected or an unresponsive node loses its lease.
 const LOST_US: u64 = 1_000_000;
 
-/// A fault of a run that counts what is served.
+/// A fault in a run that measures throughput.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Strike {
     at: u64,
-    /// A majority goes on meanwhile: then what could not be served at once is made up for soon.
+    /// Whether a majority keeps running during the fault. If so, delayed requests are served soon afterward.
     is_survived: bool,
 }
 
 impl World {
-    /// Befalls one node, or all of them, and leaves them alone until that is over.
+    /// Injects a fault into one node or all nodes, and schedules the next fault for after the recovery.
     pub(super) fn strike(&mut self) {
-        let (leader, nodes) = (self.leader, self.setup.nodes);
+        let leader = self.leader;
+        let nodes = self.setup.nodes;
         let victim = self.chance.between(0, nodes as u64 - 1) as usize;
         let kind = self.chance.between(0, 4);
         let soon = 300_000;
@@ -44,7 +47,8 @@ impl World {
         self.after(EVERY_US, Event::Fault);
     }
 
-    /// The smallest part, in percent, of what the rate allows that was served after a fault, and with the time that it lasted.
+    /// Returns the lowest percentage of the allowed rate that was served after any fault. If a majority survived, the
+    /// period that includes the fault is also measured.
     pub(super) fn least_served(&self) -> u64 {
         let whole = self.strikes.iter().filter(|strike| strike.at + EVERY_US <= self.setup.busy_us);
         let served = whole.flat_map(|&Strike { at, is_survived }| {

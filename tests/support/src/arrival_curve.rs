@@ -1,51 +1,51 @@
-//! The arrival curve: whether a limit of rate R and burst B held over *every* interval of a run.
+//! Checks an arrival curve: whether a limit with rate R and burst B held over *every* interval of a run.
 //!
-//! For events at `t_1 <= t_2 <= ..` of amounts `a_k` and a slack d the claim is, for all i <= j,
-//! `a_i + .. + a_j <= B + R (t_j - t_i + d)`. With `C_k = a_1 + .. + a_k` it reads
-//! `(C_j - R t_j) - (C_{i-1} - R t_i) <= B + R d`. The left part depends on j only, the right part on i only: so one
-//! pass that keeps the smallest `C_{i-1} - R t_i` seen so far finds the worst interval of all n (n + 1) / 2 of them.
-//! Any interval of time that holds events i..=j is at least as long as `t_j - t_i`, so none is worse.
+//! For events at `t_1 <= t_2 <= ..` with amounts `a_k` and a slack d, the limit holds if, for all i <= j,
+//! `a_i + .. + a_j <= B + R (t_j - t_i + d)`. With `C_k = a_1 + .. + a_k`, this becomes
+//! `(C_j - R t_j) - (C_{i-1} - R t_i) <= B + R d`. The first term depends only on j, and the second only on i.
+//! One pass that tracks the smallest `C_{i-1} - R t_i` therefore finds the worst of all n (n + 1) / 2 intervals.
+//! Any time interval that contains events i..=j is at least `t_j - t_i` long, so it cannot be worse.
 //!
-//! Everything is exact: both sides are multiplied by the rate's denominator and kept in 128 bits.
+//! The arithmetic is exact. Both sides are multiplied by the rate's denominator and computed in 128 bits.
 
 use std::time::Duration;
 
 /// A limit to check events against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Curve {
-    /// Units that come back in each `per_us`.
+    /// The number of units that are refilled every `per_us`.
     pub units: u64,
-    /// Microseconds.
+    /// The refill period in microseconds.
     pub per_us: u64,
-    /// Units that may be saved up.
+    /// The burst capacity in units.
     pub burst: u64,
-    /// Slack d: the largest delay between admission and what was observed, in microseconds.
+    /// The slack d, which is the longest delay between admission and observation, in microseconds.
     pub slack_us: u64,
 }
 
-/// One event: when, in microseconds of one clock, and how much.
+/// An event, as a pair of timestamp in microseconds and amount. All events must use the same clock.
 pub type Event = (u64, u64);
 
-/// The interval that used most of what it was allowed.
+/// The interval with the highest usage compared with its allowance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Worst {
-    /// Time of its first event.
+    /// The time of the interval's first event.
     pub from_us: u64,
-    /// Time of its last event.
+    /// The time of the interval's last event.
     pub to_us: u64,
-    /// Units of its events, both ends included.
+    /// The total units in the interval, including the first and last events.
     pub amount: u128,
-    /// Units above what was allowed, rounded up; zero or less means that the limit held everywhere.
+    /// The units above the allowance, rounded up. Zero or less means that the limit held in every interval.
     pub excess: i128,
 }
 
 impl Curve {
-    /// So many units each second, and a burst.
+    /// Creates a limit of `units` per second with the given burst capacity.
     pub fn per_sec(units: u64, burst: u64) -> Self {
         Self { units, per_us: 1_000_000, burst, slack_us: 0 }
     }
 
-    /// So many units each minute, and a burst.
+    /// Creates a limit of `units` per minute with the given burst capacity.
     pub fn per_min(units: u64, burst: u64) -> Self {
         Self { units, per_us: 60_000_000, burst, slack_us: 0 }
     }
@@ -57,12 +57,12 @@ impl Curve {
         self
     }
 
-    /// Finds the worst interval, in O(n log n) for events in any order (O(n) once sorted); `None` without events.
+    /// Returns the worst interval, or `None` if there are no events. Takes O(n log n) time, or O(n) for sorted events.
     pub fn worst(&self, events: &[Event]) -> Option<Worst> {
         let mut events = events.to_vec();
         events.sort_by_key(|&(at, _)| at);
         let mut best: Option<(i128, Worst)> = None;
-        // The smallest C_{i-1} - R t_i so far, with the i it came from.
+        // The smallest C_{i-1} - R t_i so far, with its t_i and C_{i-1}.
         let mut floor: Option<(i128, u64, u128)> = None;
         let mut total: u128 = 0;
         for &(at, amount) in &events {
@@ -85,7 +85,7 @@ impl Curve {
     /// Checks that the limit held over every interval.
     ///
     /// # Errors
-    /// A sentence that names the worst interval.
+    /// Returns an error if the limit was exceeded. The message describes the worst interval.
     pub fn check(&self, events: &[Event]) -> Result<(), String> {
         match self.worst(events) {
             Some(worst) if worst.excess > 0 => Err(format!(
@@ -104,7 +104,7 @@ impl Curve {
         }
     }
 
-    /// B + R d, times the rate's denominator.
+    /// Returns B + R d, multiplied by the rate's denominator.
     fn allowance(&self) -> i128 {
         i128::from(self.burst) * i128::from(self.per_us) + i128::from(self.units) * i128::from(self.slack_us)
     }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_at_once_is_allowed_and_one_more_unit_is_not() {
+    fn a_full_burst_is_allowed_and_one_more_unit_is_not() {
         let curve = Curve::per_sec(10, 100);
         assert_eq!(curve.check(&[(5, 60), (5, 40)]), Ok(()));
         let worst = curve.worst(&[(5, 60), (5, 41)]).unwrap();
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_window_edge_is_seen_although_each_window_is_within_the_limit() {
+    fn a_violation_across_a_window_boundary_is_detected() {
         let curve = Curve::per_min(60, 60);
         let edge = [(59_000_000, 60), (61_000_000, 60)];
         assert_eq!(curve.worst(&edge).unwrap().excess, 58);
@@ -157,13 +157,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_breaks_no_limit() {
+    fn an_empty_run_breaks_no_limit() {
         assert_eq!(Curve::per_sec(1, 1).worst(&[]), None);
     }
 
     proptest! {
         #[test]
-        fn one_pass_finds_what_all_intervals_show(
+        fn the_single_pass_check_matches_checking_every_interval(
             events in prop::collection::vec((0u64..2_000, 0u64..50), 0..40),
             units in 0u64..2_000, per_us in 1u64..1_000, burst in 0u64..200, slack_us in 0u64..100,
         ) {

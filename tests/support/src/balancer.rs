@@ -1,7 +1,7 @@
-//! A small TCP balancer: asks every gateway for its readiness, and gives each new connection to the next that is ready.
+//! A small TCP load balancer that probes each gateway's readiness and assigns connections round-robin to ready
+//! gateways.
 //!
-//! It looks into nothing that it carries and tries nothing again, so that whatever a gateway does to a connection reaches
-//! the client.
+//! The balancer never inspects traffic or retries, so the client sees whatever a gateway does to a connection.
 
 use crate::clock;
 use std::net::SocketAddr;
@@ -12,11 +12,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-/// How often each gateway is asked, and how long it may take to answer.
+/// The interval between readiness probes. `PROBE_WITHIN` is the timeout of each probe.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 const PROBE_WITHIN: Duration = Duration::from_secs(1);
 
-/// A running balancer; dropping it ends it.
+/// A running load balancer, which stops when dropped.
 #[derive(Debug)]
 pub struct Balancer {
     address: SocketAddr,
@@ -24,7 +24,7 @@ pub struct Balancer {
     _tasks: JoinSet<()>,
 }
 
-/// One gateway behind it.
+/// A gateway behind the load balancer.
 #[derive(Debug)]
 struct Backend {
     address: Mutex<SocketAddr>,
@@ -39,10 +39,10 @@ impl Backend {
 }
 
 impl Balancer {
-    /// Stands in front of these gateways; gives no connection to one before it said that it is ready.
+    /// Starts a load balancer for `gateways`. A gateway receives no connections until it reports that it is ready.
     ///
     /// # Errors
-    /// When no port can be bound.
+    /// Returns an error if no port can be bound.
     pub async fn start(gateways: impl IntoIterator<Item = SocketAddr>) -> std::io::Result<Self> {
         let backend = |address| Backend {
             address: Mutex::new(address),
@@ -60,27 +60,27 @@ impl Balancer {
         Ok(Self { address, backends, _tasks: tasks })
     }
 
-    /// `http://ADDR` of the balancer.
+    /// Returns the balancer's URL, `http://ADDR`.
     pub fn base_url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Says where a gateway listens now; it is asked there from now on.
+    /// Updates the address of the gateway at index `at`.
     pub fn point(&self, at: usize, address: SocketAddr) {
         *self.backends[at].address.lock().unwrap_or_else(PoisonError::into_inner) = address;
     }
 
-    /// Whether it gives connections to this gateway.
+    /// Returns whether the gateway at index `at` is receiving new connections.
     pub fn is_ready(&self, at: usize) -> bool {
         self.backends[at].ready.load(Ordering::Acquire)
     }
 
-    /// How many connections it gave to each gateway.
+    /// Returns the number of connections assigned to each gateway.
     pub fn given(&self) -> Vec<usize> {
         self.backends.iter().map(|backend| backend.given.load(Ordering::Relaxed)).collect()
     }
 
-    /// Waits until it gives connections to this gateway, or to it no more; false when that does not come to be.
+    /// Waits until a gateway's readiness equals `is_ready`. Returns `false` on timeout.
     pub async fn ready(&self, at: usize, is_ready: bool, patience: Duration) -> bool {
         let began_us = clock::boot_us();
         while self.is_ready(at) != is_ready {
@@ -111,7 +111,8 @@ async fn says_ready(address: SocketAddr) -> std::io::Result<bool> {
 }
 
 async fn accept(listener: TcpListener, backends: Arc<[Backend]>) {
-    let (mut next, mut carried) = (0, JoinSet::new());
+    let mut next = 0;
+    let mut carried = JoinSet::new();
     while let Ok((client, _)) = listener.accept().await {
         while carried.try_join_next().is_some() {}
         let order = (0..backends.len()).map(|step| (next + step) % backends.len());

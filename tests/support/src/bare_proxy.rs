@@ -1,4 +1,5 @@
-//! `bare-proxy`: hyper's server and its pooled client, with nothing between them. What a proxy in Rust costs at the least, for `make bench`.
+//! `bare-proxy`: hyper's server connected directly to its pooled client. `make bench` uses it as the baseline for the
+//! minimum cost of a Rust proxy.
 
 use clap::Parser;
 use hyper::body::Incoming;
@@ -34,7 +35,8 @@ async fn main() -> anyhow::Result<()> {
     loop {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
-        let (client, upstream) = (client.clone(), upstream.clone());
+        let client = client.clone();
+        let upstream = upstream.clone();
         let service = service_fn(move |mut request: Request<Incoming>| {
             let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
             let uri = Uri::try_from(format!("http://{upstream}{path}"));
@@ -44,7 +46,7 @@ async fn main() -> anyhow::Result<()> {
                 Ok::<_, anyhow::Error>(client.request(request).await?)
             }
         });
-        // A client that leaves ends its connection, and nothing else.
+        // A client disconnect ends only that client's connection.
         tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }

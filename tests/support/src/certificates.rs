@@ -1,30 +1,30 @@
-//! Certificates for nodes, made on the spot by an authority that lives as long as its value.
+//! Generates node certificates from a temporary, in-memory certificate authority (CA).
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use time::OffsetDateTime;
 
-/// Signs certificates of nodes.
+/// A certificate authority (CA) that signs node certificates.
 #[derive(Debug)]
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
 
-/// Where a node finds its certificate, its key, and the authority's certificate.
+/// The paths of a node's certificate, private key and CA certificate.
 #[derive(Clone, Debug)]
 pub struct CertificateFiles {
     /// The node's certificate.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The node's private key.
     pub key: PathBuf,
-    /// The authority's certificate.
+    /// The CA certificate.
     pub ca: PathBuf,
 }
 
 impl CertificateFiles {
-    /// Where they are in a directory.
+    /// Returns the paths of the certificate files in `dir`.
     pub fn within(dir: &Path) -> Self {
         Self { cert: dir.join("cert.pem"), key: dir.join("key.pem"), ca: dir.join("ca.pem") }
     }
@@ -40,12 +40,13 @@ impl CertificateFiles {
 }
 
 impl Authority {
-    /// A new authority.
+    /// Creates a certificate authority.
     ///
     /// # Errors
-    /// When no key can be made.
+    /// Returns an error if key generation fails.
     pub fn new() -> anyhow::Result<Self> {
-        let (key, params) = (KeyPair::generate()?, Self::params()?);
+        let key = KeyPair::generate()?;
+        let params = Self::params()?;
         let pem = params.self_signed(&key)?.pem();
         Ok(Self { issuer: Issuer::new(params, key), pem })
     }
@@ -57,20 +58,20 @@ impl Authority {
         Ok(params)
     }
 
-    /// The authority's certificate.
+    /// Returns the CA certificate in PEM format.
     pub fn pem(&self) -> &str {
         &self.pem
     }
 
-    /// The authority's private key.
+    /// Returns the CA's private key in PEM format.
     pub fn key(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// The certificate of a node, and its private key.
+    /// Issues a certificate for a node and returns it with its private key.
     ///
     /// # Errors
-    /// When no key can be made.
+    /// Returns an error if key generation fails.
     pub fn of_node(&self, node: usize) -> anyhow::Result<(String, String)> {
         self.sign(CertificateParams::new(vec![format!("node-{node}")])?)
     }
@@ -80,35 +81,36 @@ impl Authority {
         Ok((params.signed_by(&key, &self.issuer)?.pem(), key.serialize_pem()))
     }
 
-    /// Writes the files of a node into a directory, which is made.
+    /// Writes a node's certificate files to `dir`, creating the directory if needed.
     ///
     /// # Errors
-    /// When they cannot be made or written.
+    /// Returns an error if the files cannot be generated or written.
     pub fn write(&self, dir: &Path, node: usize) -> anyhow::Result<CertificateFiles> {
         let (cert, key) = self.of_node(node)?;
         CertificateFiles::write(dir, &cert, &key, &self.pem)
     }
 
-    /// Writes the files of a server that is called so.
+    /// Writes the certificate files for a server named `name`.
     ///
     /// # Errors
-    /// As [`Authority::write`].
+    /// Returns an error if the files cannot be generated or written.
     pub fn write_for(&self, dir: &Path, name: &str) -> anyhow::Result<CertificateFiles> {
         let mut params = CertificateParams::new(vec![name.to_owned()])?;
-        // OpenSSL takes a certificate that is called like its authority for one that signed itself.
+        // OpenSSL treats a certificate with the same name as its issuer as self-signed.
         params.distinguished_name.push(DnType::CommonName, name);
         let (cert, key) = self.sign(params)?;
         CertificateFiles::write(dir, &cert, &key, &self.pem)
     }
 
-    /// The same with certificates, the authority's own among them, that end after so long.
+    /// Writes a node's certificate files. Both the node and CA certificates expire after `within`.
     ///
     /// # Errors
-    /// As [`Authority::write`].
+    /// Returns an error if the files cannot be generated or written.
     pub fn write_ending(&self, dir: &Path, node: usize, within: Duration) -> anyhow::Result<CertificateFiles> {
         let ends = Duration::from_micros(crate::clock::wall_us()) + within;
         let ends = OffsetDateTime::from_unix_timestamp(i64::try_from(ends.as_secs())?)?;
-        let (mut own, mut of_node) = (Self::params()?, CertificateParams::new(vec![format!("node-{node}")])?);
+        let mut own = Self::params()?;
+        let mut of_node = CertificateParams::new(vec![format!("node-{node}")])?;
         (own.not_after, of_node.not_after) = (ends, ends);
         let (cert, key) = self.sign(of_node)?;
         CertificateFiles::write(dir, &cert, &key, &own.self_signed(self.issuer.key())?.pem())

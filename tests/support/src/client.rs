@@ -1,4 +1,4 @@
-//! A client of the gateway: inference with an API key, admin routes with the admin key, metrics with none.
+//! A gateway client. It uses an API key for inference, the admin key for admin routes, and no key for metrics.
 
 use crate::clock;
 use crate::metrics::Metrics;
@@ -8,7 +8,7 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Talks to one node with one API key and, for the admin routes, one admin key.
+/// An HTTP client for one node, with one API key and one admin key.
 #[derive(Clone, Debug)]
 pub struct GatewayClient {
     http: reqwest::Client,
@@ -17,18 +17,18 @@ pub struct GatewayClient {
     admin_key: String,
 }
 
-/// A chat completion request of one user message.
+/// Builds a chat completion request body with a single user message.
 pub fn chat_body(model: &str, text: &str, max_tokens: u64) -> Value {
     json!({"model": model, "messages": [{"role": "user", "content": text}], "max_tokens": max_tokens})
 }
 
 impl GatewayClient {
-    /// A client of the node at `base_url` (`http://ADDR`, no path).
+    /// Creates a client for the node at `base_url` (`http://ADDR`, without a path).
     ///
     /// # Panics
-    /// When the HTTP client cannot be built.
+    /// Panics if the HTTP client cannot be built.
     pub fn new(base_url: &str, key: &str, admin_key: &str) -> Self {
-        // Another test in the process may have been first; any provider will do.
+        // Another test in this process may have installed a crypto provider already. Any provider works.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let http = reqwest::Client::builder().tcp_nodelay(true).no_proxy().pool_max_idle_per_host(4096).build();
         Self {
@@ -39,72 +39,73 @@ impl GatewayClient {
         }
     }
 
-    /// The same node with another API key.
+    /// Returns a client for the same node with a different API key.
     #[must_use]
     pub fn with_key(&self, key: &str) -> Self {
         Self { key: key.to_owned(), ..self.clone() }
     }
 
-    /// The API key in use.
+    /// Returns the client's API key.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// The admin key in use.
+    /// Returns the client's admin key.
     pub fn admin_key(&self) -> &str {
         &self.admin_key
     }
 
-    /// `http://ADDR` and a path.
+    /// Returns the full URL for `path`.
     pub fn url(&self, path: &str) -> String {
         format!("{}{path}", self.base_url)
     }
 
-    /// A request with the API key, to be added to and sent by [`GatewayClient::send`].
+    /// Creates a request that is authenticated with the API key. Send it with [`GatewayClient::send`].
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
         self.http.request(method, self.url(path)).bearer_auth(&self.key)
     }
 
-    /// Sends a request and reads the whole reply.
+    /// Sends a request and reads the whole response.
     ///
     /// # Errors
-    /// When no complete reply comes.
+    /// Returns an error if no complete response arrives.
     pub async fn send(&self, request: RequestBuilder) -> anyhow::Result<ChatReply> {
         let sent_us = clock::boot_us();
         let response = request.send().await?;
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
         let body = response.bytes().await?;
         Ok(ChatReply { status, headers, body, sent_us, ended_us: clock::boot_us() })
     }
 
-    /// A plain chat completion.
+    /// Sends a non-streaming chat completion request.
     ///
     /// # Errors
-    /// When no complete reply comes; an error status is no error.
+    /// Returns an error if no complete response arrives. An HTTP error status is returned as `Ok`.
     pub async fn chat(&self, body: &Value) -> anyhow::Result<ChatReply> {
         self.chat_with(body, &[]).await
     }
 
-    /// A plain chat completion with more headers.
+    /// Sends a non-streaming chat completion request with additional headers.
     ///
     /// # Errors
-    /// When no complete reply comes; an error status is no error.
+    /// Returns an error if no complete response arrives. An HTTP error status is returned as `Ok`.
     pub async fn chat_with(&self, body: &Value, headers: &[(&str, &str)]) -> anyhow::Result<ChatReply> {
         self.send(self.chat_request(body, headers)).await
     }
 
-    /// A streamed chat completion, read to its end; `stream` is set.
+    /// Sends a chat completion request with `stream` set and reads the stream to its end.
     ///
     /// # Errors
-    /// When no head comes.
+    /// Returns an error if no response headers arrive.
     pub async fn chat_stream(&self, body: &Value) -> anyhow::Result<StreamReply> {
         Ok(self.open_stream(body, &[]).await?.finish().await)
     }
 
-    /// A streamed chat completion, given back once its head has come; `stream` is set.
+    /// Sends a chat completion request with `stream` set and returns as soon as the response headers arrive.
     ///
     /// # Errors
-    /// When no head comes.
+    /// Returns an error if no response headers arrive.
     pub async fn open_stream(&self, body: &Value, headers: &[(&str, &str)]) -> anyhow::Result<LiveStream> {
         let mut body = body.clone();
         body["stream"] = Value::Bool(true);
@@ -114,10 +115,10 @@ impl GatewayClient {
         Ok(LiveStream::new(response, sent_us))
     }
 
-    /// A request to an admin route, with the admin key; `path` follows `/api/v1/admin`.
+    /// Sends an admin API request with the admin key. `path` is relative to `/api/v1/admin`.
     ///
     /// # Errors
-    /// When no complete reply comes; an error status is no error.
+    /// Returns an error if no complete response arrives. An HTTP error status is returned as `Ok`.
     pub async fn admin(&self, method: Method, path: &str, body: Option<&Value>) -> anyhow::Result<(u16, Value)> {
         let mut request =
             self.http.request(method, self.url(&format!("/api/v1/admin{path}"))).bearer_auth(&self.admin_key);
@@ -128,10 +129,10 @@ impl GatewayClient {
         Ok((reply.status, reply.json()))
     }
 
-    /// Makes an API key with these fields, and gives the key itself.
+    /// Creates an API key with the given fields and returns its secret.
     ///
     /// # Errors
-    /// When it is refused, or the reply holds no key.
+    /// Returns an error if the request is rejected or the response contains no key.
     pub async fn create_key(&self, fields: &Value) -> anyhow::Result<String> {
         let (status, reply) = self.admin(Method::POST, "/keys", Some(fields)).await?;
         anyhow::ensure!((200..300).contains(&status), "no key was made: {status} {reply}");
@@ -141,7 +142,7 @@ impl GatewayClient {
     /// Sets a pool's limits.
     ///
     /// # Errors
-    /// When it is refused.
+    /// Returns an error if the request is rejected.
     pub async fn set_pool(&self, model: &str, limits: &Value) -> anyhow::Result<Value> {
         let (status, reply) = self.admin(Method::PUT, &format!("/pools/{model}"), Some(limits)).await?;
         anyhow::ensure!((200..300).contains(&status), "the pool was not set: {status} {reply}");
@@ -151,7 +152,7 @@ impl GatewayClient {
     /// Scrapes the metrics.
     ///
     /// # Errors
-    /// When no complete reply comes.
+    /// Returns an error if no complete response arrives.
     pub async fn metrics(&self) -> anyhow::Result<Metrics> {
         let reply = self.send(self.http.get(self.url("/metrics"))).await?;
         Ok(Metrics::parse(&String::from_utf8_lossy(&reply.body)))
@@ -160,7 +161,7 @@ impl GatewayClient {
     /// Scrapes the metrics until they satisfy `is_so`.
     ///
     /// # Errors
-    /// When they do not within the patience.
+    /// Returns an error if the condition is not met within `patience`.
     pub async fn metrics_until(&self, patience: Duration, is_so: impl Fn(&Metrics) -> bool) -> anyhow::Result<Metrics> {
         let started_us = clock::boot_us();
         loop {
@@ -179,10 +180,10 @@ impl GatewayClient {
     }
 }
 
-/// The first string in the reply that looks like an API key.
+/// Returns the first string in `value` that looks like an API key.
 fn find_key(value: &Value) -> Option<String> {
     match value {
-        // A prefix alone, as lists show it, is shorter than 32 bytes of key.
+        // The length check excludes the short key prefixes that appear in listings.
         Value::String(text) if text.starts_with("tok_") && text.len() > 32 => Some(text.clone()),
         Value::Array(items) => items.iter().find_map(find_key),
         Value::Object(fields) => fields.values().find_map(find_key),

@@ -1,11 +1,13 @@
-//! The boot clock, as the gateway reads it, so that stamps of different processes on one machine can be compared; and
-//! the wall clock, for those that the gateway writes into headers.
+//! Reads the same clocks as the gateway.
+//!
+//! Boot clock timestamps can be compared across processes on one machine. The wall clock is for the timestamps that the
+//! gateway writes into headers.
 
 use std::time::Duration;
 
-/// Microseconds of the machine's boot clock.
+/// Returns the number of microseconds since the machine booted.
 ///
-/// Units: microseconds since boot. Elsewhere than Linux the monotonic clock stands in, as in the gateway.
+/// Outside Linux, this function uses the monotonic clock, as the gateway does.
 pub fn boot_us() -> u64 {
     #[cfg(target_os = "linux")]
     let id = rustix::time::ClockId::Boottime;
@@ -14,12 +16,12 @@ pub fn boot_us() -> u64 {
     read_us(id)
 }
 
-/// Microseconds of the wall clock since the Unix epoch.
+/// Returns the wall clock time in microseconds since the Unix epoch.
 pub fn wall_us() -> u64 {
     read_us(rustix::time::ClockId::Realtime)
 }
 
-/// The time since an earlier stamp of [`boot_us`].
+/// Returns the time elapsed since a timestamp from [`boot_us`].
 pub fn since(earlier_us: u64) -> Duration {
     Duration::from_micros(boot_us().saturating_sub(earlier_us))
 }

@@ -1,13 +1,14 @@
-//! Keeps every gateway of the tests away from the clouds, and from the identity of whoever runs them.
+//! Isolates test gateways from cloud services and from the cloud credentials of the user who runs the tests.
 
-/// Whether a variable may lead to an identity at a cloud.
+/// Returns whether an environment variable may give access to a cloud identity.
 pub fn is_of_cloud(name: &str) -> bool {
     let beginnings =
         "GOOGLE_ GCLOUD_ GCE_ CLOUDSDK_ CLOUD_ML_ ANTHROPIC_VERTEX_ ANTHROPIC_FOUNDRY_ AZURE_ IDENTITY_ MSI_ AWS_";
     beginnings.split(' ').any(|start| name.starts_with(start))
 }
 
-/// The variables by which every service of tokens and of models is at `address`, and no file of the home folder is read.
+/// Returns environment variables that redirect all token and model services to `address`, and that prevent reading
+/// files from the home directory.
 pub fn at_loopback(address: &str) -> Vec<(&'static str, String)> {
     let urls = [
         "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS",

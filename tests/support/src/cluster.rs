@@ -1,4 +1,4 @@
-//! Several gateways as one cluster in front of one scripted upstream, with links between them that can be cut.
+//! A test cluster of gateways in front of one scripted upstream. The links between the nodes can be cut.
 
 use crate::certificates::Authority;
 use crate::client::GatewayClient;
@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use toml::Value;
 
-/// How long a cluster may take to find a leader.
+/// The timeout for electing a leader.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What to start.
+/// A builder for a [`Cluster`].
 #[derive(Debug)]
 pub struct ClusterBuilder {
     binary: PathBuf,
@@ -33,17 +33,17 @@ pub struct ClusterBuilder {
     node_distances: BTreeMap<usize, Distance>,
 }
 
-/// Sets a pool's limits.
+/// A function that sets a pool's limits.
 type Change = fn(Pool) -> Pool;
 
-/// Nodes 1 to N, each with a client, and their upstream.
+/// A running cluster of nodes 1 to N, with a client for each node and a shared upstream.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The upstream of every pool.
+    /// The upstream that serves every pool.
     pub upstream: Upstream,
-    /// The nodes, by id from 1.
+    /// The nodes in ID order, starting with node 1.
     pub nodes: Vec<GatewayProcess>,
-    /// A client of each node, with one key that all of them know.
+    /// A client for each node. All clients use the same API key.
     pub clients: Vec<GatewayClient>,
     peers: Vec<SocketAddr>,
     links: BTreeMap<(usize, usize), Link>,
@@ -52,7 +52,7 @@ pub struct Cluster {
 }
 
 impl ClusterBuilder {
-    /// Starts from so many nodes; `binary` is `env!("CARGO_BIN_EXE_gatewayd")`.
+    /// Creates a builder for `size` nodes. Pass `env!("CARGO_BIN_EXE_gatewayd")` as `binary`.
     pub fn new(binary: impl Into<PathBuf>, size: usize) -> Self {
         Self {
             binary: binary.into(),
@@ -67,59 +67,59 @@ impl ClusterBuilder {
         }
     }
 
-    /// Puts all nodes at this distance from each other.
+    /// Sets the network latency between all nodes.
     #[must_use]
     pub fn distance(mut self, distance: Distance) -> Self {
         self.distance = distance;
         self
     }
 
-    /// Puts one node at this distance from all others. Between two such nodes, the longer distance applies.
+    /// Sets the network latency between one node and all others. Between two such nodes, the higher latency applies.
     #[must_use]
     pub fn node_distance(mut self, node: usize, distance: Distance) -> Self {
         self.node_distances.insert(node, distance);
         self
     }
 
-    /// Has the nodes show each other certificates of this authority.
+    /// Enables mutual TLS between the nodes, with certificates signed by `authority`.
     #[must_use]
     pub fn mutual_tls(mut self, authority: Authority) -> Self {
         self.authority = Some(authority);
         self
     }
 
-    /// Adds a pool of the upstream.
+    /// Adds a pool that is served by the scripted upstream.
     #[must_use]
     pub fn pool(mut self, model: &str, change: Change) -> Self {
         self.pools.push((model.to_owned(), change));
         self
     }
 
-    /// Sets any key of every node's configuration.
+    /// Sets a configuration key on every node.
     #[must_use]
     pub fn set(mut self, path: &str, value: impl Into<Value>) -> Self {
         self.settings.push((path.to_owned(), value.into()));
         self
     }
 
-    /// Sets what the upstream does at first.
+    /// Sets the upstream's initial script.
     #[must_use]
     pub fn script(mut self, script: impl Into<Script>) -> Self {
         self.script = script.into();
         self
     }
 
-    /// Lets the upstream keep counts only.
+    /// Makes the upstream record only counters.
     #[must_use]
     pub fn lean(mut self) -> Self {
         self.lean = true;
         self
     }
 
-    /// Starts everything, waits for a leader, and makes a key.
+    /// Starts the upstream and the nodes, waits for a leader, and creates an API key.
     ///
     /// # Errors
-    /// When something cannot be started.
+    /// Returns an error if any component fails to start.
     pub async fn start(self) -> anyhow::Result<Cluster> {
         let dir = tempfile::tempdir()?;
         let options = Options { listen: None, lean: self.lean, script: self.script.clone() };
@@ -166,7 +166,7 @@ impl ClusterBuilder {
             .set("peer.listen", peers[id - 1].to_string())
             .set("peer.via", via)
             .set("cluster.initial_members", members)
-            // One file for all: what Postgres is for elsewhere.
+            // All nodes share one SQLite file in place of Postgres.
             .set("identity.database_url", format!("sqlite:{}", dir.join("identity.db").display()));
         for (model, change) in &self.pools {
             config = config.pool(change(Pool::new(model, &upstream.base_url())));
@@ -182,25 +182,25 @@ impl ClusterBuilder {
 }
 
 impl Cluster {
-    /// Where a node listens for the others.
+    /// Returns the address on which a node listens for its peers.
     pub fn peer(&self, node: usize) -> SocketAddr {
         self.peers[node - 1]
     }
 
-    /// Who signed the certificates of the nodes, if they have any.
+    /// Returns the CA that signed the node certificates, if mutual TLS is enabled.
     pub fn authority(&self) -> Option<&Authority> {
         self.authority.as_ref()
     }
 
-    /// A directory that lives as long as the cluster.
+    /// Returns a temporary directory that lives as long as the cluster.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
-    /// Waits until some node leads and all that run agree on it; gives its id.
+    /// Waits until all running nodes agree on a running leader, and returns the leader's ID.
     ///
     /// # Errors
-    /// When there is none in time.
+    /// Returns an error if the nodes do not agree before the timeout.
     pub async fn leader(&self) -> anyhow::Result<usize> {
         let agreed = async {
             loop {
@@ -222,34 +222,34 @@ impl Cluster {
         tokio::time::timeout(PATIENCE, agreed).await.context("the nodes did not agree on a leader in time")
     }
 
-    /// Moves a running node to this distance from all others.
+    /// Changes the network latency between a running node and all others.
     pub fn set_node_distance(&self, node: usize, distance: Distance) {
         let touching = self.links.iter().filter(|((from, to), _)| *from == node || *to == node);
         touching.for_each(|(_, link)| link.set_distance(distance));
     }
 
-    /// Cuts every link from and to a node, or mends them.
+    /// Cuts or restores all links to and from a node.
     pub fn isolate(&self, node: usize, cut: bool) {
         let touching = self.links.iter().filter(|((from, to), _)| *from == node || *to == node);
         touching.for_each(|(_, link)| link.set_cut(cut));
     }
 
-    /// Cuts the links by which a node calls others, or mends them: it hears and is not heard.
+    /// Cuts or restores a node's outgoing links. Other nodes can still connect to the node.
     pub fn mute(&self, node: usize, cut: bool) {
         self.links.iter().filter(|((from, _), _)| *from == node).for_each(|(_, link)| link.set_cut(cut));
     }
 
-    /// Starts a node again on its data, and points its client to its new port.
+    /// Restarts a node with its existing data and points its client at the new port.
     ///
     /// # Errors
-    /// As [`GatewayProcess::restart`].
+    /// Returns an error if [`GatewayProcess::restart`] fails.
     pub async fn restart(&mut self, node: usize) -> anyhow::Result<()> {
         self.nodes[node - 1].restart().await?;
         self.point_clients();
         Ok(())
     }
 
-    /// Points every client to the present port of its node.
+    /// Points every client at the current port of its node.
     pub fn point_clients(&mut self) {
         for (node, client) in self.nodes.iter().zip(&mut self.clients) {
             *client = GatewayClient::new(&node.base_url(), client.key(), ADMIN_KEY);

@@ -1,17 +1,20 @@
-//! Writes a node's configuration file, with the keys that users write.
+//! Builds a node's configuration file from the same keys that users write.
 
 use crate::certificates::CertificateFiles;
 use std::path::Path;
 use toml::{Table, Value};
 
-/// A node's configuration in the making.
+/// A builder for a node's configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
     table: Table,
 }
 
 impl Config {
-    /// A group of one on loopback: sled and SQLite in `data_dir`, free ports, the given admin key, no pools, no circuits.
+    /// Creates the configuration of a single-node cluster on loopback.
+    ///
+    /// The node keeps sled and SQLite in `data_dir`, uses free ports and the given admin key, and has no pools or
+    /// circuit breakers.
     pub fn one_node(data_dir: &Path, admin_key: &str) -> Self {
         let config = Self { table: Table::new() };
         let dir = data_dir.display();
@@ -25,14 +28,14 @@ impl Config {
             .set("identity.database_url", format!("sqlite:{dir}/identity.db"))
             .set("identity.redis_url", "")
             .set("identity.admin_key", admin_key)
-            // Upstreams that fail on purpose go on being called; tests of circuits set this themselves.
+            // Keep sending requests to upstreams that fail on purpose. Circuit breaker tests override this setting.
             .set("circuit.failures", 0)
     }
 
     /// Sets a key by its dotted path, for example `scheduling.queue_timeout_ms`.
     ///
     /// # Panics
-    /// When the path leads through a value that is no table.
+    /// Panics if the path passes through a value that is not a table.
     #[must_use]
     pub fn set(mut self, path: &str, value: impl Into<Value>) -> Self {
         let mut parts: Vec<&str> = path.split('.').collect();
@@ -46,7 +49,7 @@ impl Config {
         self
     }
 
-    /// Has the node show a certificate to other nodes, and ask for theirs.
+    /// Enables mutual TLS between this node and its peers.
     #[must_use]
     pub fn certificates(self, files: &CertificateFiles) -> Self {
         let text = |path: &Path| path.display().to_string();
@@ -57,7 +60,7 @@ impl Config {
     /// Adds a pool.
     ///
     /// # Panics
-    /// When `provider.local` was set to something that is no table.
+    /// Panics if `provider.local` is not a table.
     #[must_use]
     pub fn pool(self, pool: Pool) -> Self {
         let mut config = self.set("provider.local.enabled", true);
@@ -66,10 +69,10 @@ impl Config {
         config
     }
 
-    /// Adds an alias of a model.
+    /// Adds a model alias.
     ///
     /// # Panics
-    /// When `aliases` was set to something that is no table.
+    /// Panics if `aliases` is not a table.
     #[must_use]
     pub fn alias(mut self, name: &str, model: &str) -> Self {
         let entry = self.table.entry("aliases").or_insert_with(|| Value::Table(Table::new()));
@@ -77,12 +80,12 @@ impl Config {
         self
     }
 
-    /// The file's text.
+    /// Serializes the configuration as TOML.
     pub fn to_toml(&self) -> String {
         self.table.to_string()
     }
 
-    /// A value by its dotted path.
+    /// Returns the value at a dotted path.
     pub fn get(&self, path: &str) -> Option<&Value> {
         let mut parts = path.split('.');
         let first = self.table.get(parts.next()?)?;
@@ -90,7 +93,7 @@ impl Config {
     }
 }
 
-/// One pool: `[provider.local."NAME"]`. A limit that is not set is unlimited.
+/// The configuration of one pool, `[provider.local."NAME"]`. Limits that are not set are unlimited.
 #[derive(Clone, Debug)]
 pub struct Pool {
     name: String,
@@ -98,56 +101,56 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// A pool of one OpenAI-compatible target, its tokens counted one per byte.
+    /// Creates a pool with one OpenAI-compatible target. The pool counts one token per byte.
     pub fn new(name: &str, base_url: &str) -> Self {
         let pool = Self { name: name.to_owned(), table: Table::new() };
         pool.set("dialect", "openai").set("base_url", base_url).set("api_key", "upstream-key").set("tokenizer", "bytes")
     }
 
-    /// Sets any key of the pool.
+    /// Sets an arbitrary configuration key of the pool.
     #[must_use]
     pub fn set(mut self, key: &str, value: impl Into<Value>) -> Self {
         self.table.insert(key.to_owned(), value.into());
         self
     }
 
-    /// `max_tokens_per_sec`.
+    /// Sets `max_tokens_per_sec`.
     #[must_use]
     pub fn tokens_per_sec(self, tokens: u32) -> Self {
         self.set("max_tokens_per_sec", i64::from(tokens))
     }
 
-    /// `burst_tokens`.
+    /// Sets `burst_tokens`.
     #[must_use]
     pub fn burst_tokens(self, tokens: u32) -> Self {
         self.set("burst_tokens", i64::from(tokens))
     }
 
-    /// `max_rps`.
+    /// Sets `max_rps`.
     #[must_use]
     pub fn rps(self, requests: u32) -> Self {
         self.set("max_rps", i64::from(requests))
     }
 
-    /// `burst_requests`.
+    /// Sets `burst_requests`.
     #[must_use]
     pub fn burst_requests(self, requests: u32) -> Self {
         self.set("burst_requests", i64::from(requests))
     }
 
-    /// `max_concurrent`.
+    /// Sets `max_concurrent`.
     #[must_use]
     pub fn concurrent(self, requests: u32) -> Self {
         self.set("max_concurrent", i64::from(requests))
     }
 
-    /// `max_context_length`.
+    /// Sets `max_context_length`.
     #[must_use]
     pub fn context(self, tokens: u32) -> Self {
         self.set("max_context_length", i64::from(tokens))
     }
 
-    /// `default_max_tokens`.
+    /// Sets `default_max_tokens`.
     #[must_use]
     pub fn default_max_tokens(self, tokens: u32) -> Self {
         self.set("default_max_tokens", i64::from(tokens))
@@ -159,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_reads_back_as_it_was_set() {
+    fn the_config_file_round_trips() {
         let config = Config::one_node(Path::new("d"), "k")
             .set("scheduling.queue_timeout_ms", 500)
             .pool(Pool::new("gpt-4.1", "http://u/v1").tokens_per_sec(1000).concurrent(10))

@@ -1,4 +1,4 @@
-//! The real gateway as a child process: started, killed, restarted, never left behind.
+//! Runs the real gateway as a child process that tests can kill and restart. The process is killed when dropped.
 
 use crate::clock;
 use crate::clouds;
@@ -12,7 +12,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::process::{Child, Command};
 
-/// How to start `gatewayd`.
+/// A builder for a `gatewayd` process.
 #[derive(Debug)]
 pub struct GatewayBuilder {
     binary: PathBuf,
@@ -24,7 +24,7 @@ pub struct GatewayBuilder {
 }
 
 impl GatewayBuilder {
-    /// Runs `gatewayd dev`; `binary` is the caller's `env!("CARGO_BIN_EXE_gatewayd")`.
+    /// Creates a builder for `gatewayd dev`. Pass `env!("CARGO_BIN_EXE_gatewayd")` as `binary`.
     pub fn dev(binary: impl Into<PathBuf>) -> Self {
         Self {
             binary: binary.into(),
@@ -36,43 +36,44 @@ impl GatewayBuilder {
         }
     }
 
-    /// Runs `gatewayd serve --config FILE`. The config's `node.data_dir` must be the directory that is given here.
+    /// Creates a builder for `gatewayd serve --config FILE`. `data_dir` must match `node.data_dir` in `config`.
     pub fn serve(binary: impl Into<PathBuf>, data_dir: impl Into<PathBuf>, config: Config) -> Self {
         Self { config: Some(config), ..Self::dev(binary) }.data_dir(data_dir)
     }
 
-    /// Keeps the data here instead of in a temporary directory of its own.
+    /// Stores the gateway's data in `dir` instead of a temporary directory.
     #[must_use]
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.dir = Some(dir.into());
         self
     }
 
-    /// Adds an argument.
+    /// Adds a command-line argument.
     #[must_use]
     pub fn arg(mut self, arg: impl Into<OsString>) -> Self {
         self.args.push(arg.into());
         self
     }
 
-    /// Sets a variable of the environment, which is otherwise free of `TOKLIGENCE_*`.
+    /// Sets an environment variable. The gateway does not inherit any `TOKLIGENCE_*` variables.
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.env.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Waits so long for the gateway to be ready; 30 s unless told.
+    /// Sets the timeout for the gateway to become ready. The default is 30 seconds.
     #[must_use]
     pub fn patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
 
-    /// Starts it and waits until it serves.
+    /// Starts the gateway and waits until it is ready.
     ///
     /// # Errors
-    /// When it cannot be run, ends, or is not ready in time; the message carries the end of its log.
+    /// Returns an error if the gateway cannot be spawned, exits, or is not ready in time. The message includes the end
+    /// of the log.
     pub async fn start(self) -> anyhow::Result<GatewayProcess> {
         let (dir, kept) = match &self.dir {
             Some(dir) => (dir.clone(), None),
@@ -89,7 +90,7 @@ impl GatewayBuilder {
     }
 }
 
-/// A running gateway; dropping it kills it.
+/// A running gateway process, which is killed when dropped.
 #[derive(Debug)]
 pub struct GatewayProcess {
     builder: GatewayBuilder,
@@ -101,43 +102,43 @@ pub struct GatewayProcess {
 }
 
 impl GatewayProcess {
-    /// `http://ADDR`, without a path.
+    /// Returns the gateway's URL, `http://ADDR`, without a path.
     pub fn base_url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// `ADDR:PORT` of its HTTP listener.
+    /// Returns the address of the HTTP listener as `ADDR:PORT`.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Where its data is.
+    /// Returns the gateway's data directory.
     pub fn data_dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Its process id; `None` when it does not run.
+    /// Returns the process ID, or `None` if the gateway is not running.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().and_then(Child::id)
     }
 
-    /// When it was seen ready, boot-clock microseconds.
+    /// Returns the time at which the gateway was seen to be ready, in boot clock microseconds.
     pub fn ready_us(&self) -> u64 {
         self.ready_us
     }
 
-    /// The API key that `dev` made.
+    /// Returns the API key that `gatewayd dev` generated.
     ///
     /// # Errors
-    /// When there is no such file.
+    /// Returns an error if the key file cannot be read.
     pub fn key(&self) -> anyhow::Result<String> {
         read_key(&self.dir.join("key"))
     }
 
-    /// The admin key: the config's, else the file that `dev` made.
+    /// Returns the admin key from the configuration, or else from the file that `gatewayd dev` generated.
     ///
     /// # Errors
-    /// When there is neither.
+    /// Returns an error if neither source has a key.
     pub fn admin_key(&self) -> anyhow::Result<String> {
         let configured = self.builder.config.as_ref().and_then(|config| config.get("identity.admin_key"));
         match configured.and_then(|value| value.as_str()) {
@@ -146,20 +147,20 @@ impl GatewayProcess {
         }
     }
 
-    /// Everything it wrote to stdout and stderr, over all of its lives.
+    /// Returns everything that the gateway has written to stdout and stderr, across all restarts.
     pub fn log(&self) -> String {
         std::fs::read(self.log_path()).map(|text| String::from_utf8_lossy(&text).into_owned()).unwrap_or_default()
     }
 
-    /// Where [`GatewayProcess::log`] reads.
+    /// Returns the path of the file that [`GatewayProcess::log`] reads.
     pub fn log_path(&self) -> PathBuf {
         self.dir.with_extension("log")
     }
 
-    /// Memory in use, in kilobytes.
+    /// Returns the gateway's resident memory in kilobytes.
     ///
     /// # Errors
-    /// When it does not run, or not on Linux.
+    /// Returns an error if the gateway is not running or the platform is not Linux.
     pub fn rss_kb(&self) -> anyhow::Result<u64> {
         let pid = self.pid().context("the gateway does not run")?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
@@ -167,7 +168,7 @@ impl GatewayProcess {
         Ok(line.trim().trim_end_matches("kB").trim().parse()?)
     }
 
-    /// The configuration, of what was started with one.
+    /// Returns the configuration, if the gateway was started with one.
     pub fn config(&self) -> Option<&Config> {
         self.builder.config.as_ref()
     }
@@ -177,15 +178,15 @@ impl GatewayProcess {
         self.builder.config = Some(config);
     }
 
-    /// Sets a variable of the environment for the next start.
+    /// Sets an environment variable for the next start.
     pub fn set_env(&mut self, name: &str, value: &str) {
         self.builder.env.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Kills it with `SIGKILL` and waits until it is gone.
+    /// Kills the gateway with `SIGKILL` and waits for it to exit.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the gateway is not running.
     pub async fn kill9(&mut self) -> anyhow::Result<()> {
         let child = self.child.as_mut().context("the gateway does not run")?;
         child.kill().await?;
@@ -193,34 +194,34 @@ impl GatewayProcess {
         Ok(())
     }
 
-    /// Asks it to end, with `SIGTERM`.
+    /// Requests a shutdown with `SIGTERM`.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the gateway is not running.
     pub fn sigterm(&self) -> anyhow::Result<()> {
         self.signal(rustix::process::Signal::TERM)
     }
 
-    /// Stops it in its tracks, with `SIGSTOP`.
+    /// Suspends the gateway with `SIGSTOP`.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the gateway is not running.
     pub fn pause(&self) -> anyhow::Result<()> {
         self.signal(rustix::process::Signal::STOP)
     }
 
-    /// Lets it go on after [`GatewayProcess::pause`].
+    /// Resumes the gateway after [`GatewayProcess::pause`].
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the gateway is not running.
     pub fn resume(&self) -> anyhow::Result<()> {
         self.signal(rustix::process::Signal::CONT)
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the gateway to exit.
     ///
     /// # Errors
-    /// When it does not run, or not end in time.
+    /// Returns an error if the gateway is not running or does not exit within `patience`.
     pub async fn wait_exit(&mut self, patience: Duration) -> anyhow::Result<ExitStatus> {
         let child = self.child.as_mut().context("the gateway does not run")?;
         let status =
@@ -229,10 +230,10 @@ impl GatewayProcess {
         Ok(status)
     }
 
-    /// Starts it again on the same data; kills it first if it still runs. The port may be another one.
+    /// Restarts the gateway with the same data, killing it first if it is running. The port may change.
     ///
     /// # Errors
-    /// As [`GatewayBuilder::start`].
+    /// Returns an error if the gateway fails to start, as described for [`GatewayBuilder::start`].
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         if self.child.is_some() {
             self.kill9().await?;
@@ -248,7 +249,7 @@ impl GatewayProcess {
 
     async fn launch(&mut self) -> anyhow::Result<()> {
         let ready = self.dir.join("ready.json");
-        // A file of an earlier life would name the wrong port.
+        // A file left by a previous process would contain the wrong port.
         match std::fs::remove_file(&ready) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
             _ => {}

@@ -1,4 +1,4 @@
-//! A certified OpenID provider on loopback, as `tests/oidc/provider.mjs` starts it.
+//! Runs a certified OpenID provider on loopback, using `tests/oidc/provider.mjs`.
 
 use crate::ports::free_port;
 use anyhow::Context as _;
@@ -9,7 +9,7 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-/// The provider. Its keys are other ones after each start.
+/// A running OpenID provider. It has new signing keys after each start.
 #[derive(Debug)]
 pub struct OpenIdProvider {
     port: u16,
@@ -17,15 +17,17 @@ pub struct OpenIdProvider {
 }
 
 impl OpenIdProvider {
-    /// Starts it; none, with a message, where Node.js or the package is not installed: `tests/install-services.sh` installs it.
+    /// Starts the provider, or prints a message and returns `None` if its npm package is not installed.
+    ///
+    /// The provider needs Node.js. `tests/install-services.sh` installs the package.
     ///
     /// # Errors
-    /// When it is there and does not start.
+    /// Returns an error if the package is installed but the provider does not start.
     pub async fn start() -> anyhow::Result<Option<Self>> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let folder = root.join("target/npm");
         if !folder.join("node_modules/oidc-provider").is_dir() {
-            // The test passes without it, and says so.
+            // The test passes without the provider, so report that it was skipped.
             let _ = writeln!(std::io::stderr(), "skipped: the npm package oidc-provider is not installed");
             return Ok(None);
         }
@@ -33,18 +35,18 @@ impl OpenIdProvider {
         Ok(Some(Self { port, process: run(&root, &folder, port).await? }))
     }
 
-    /// Ends it.
+    /// Stops the provider.
     ///
     /// # Errors
-    /// When the process cannot be ended.
+    /// Returns an error if the process cannot be killed.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
         self.process.kill().await.context("the OpenID provider does not end")
     }
 
-    /// Starts it again at its address, with new keys.
+    /// Restarts the provider at the same address with new keys.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Returns an error if the provider does not start.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.stop().await?;
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -52,15 +54,17 @@ impl OpenIdProvider {
         Ok(())
     }
 
-    /// Its address, as its tokens have it.
+    /// Returns the issuer URL as it appears in the provider's tokens.
     pub fn issuer(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// A token with these claims; `by` is `itself`, `another` for a key that it does not have, or `nobody`.
+    /// Returns a token with the given claims.
+    ///
+    /// `by` selects the signer: `itself`, `another` (a key that the provider does not have) or `nobody`.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the request to the provider fails.
     pub async fn sign(&self, claims: Value, by: &str) -> anyhow::Result<String> {
         let body = json!({ "claims": claims, "by": by }).to_string();
         let answer = reqwest::Client::new().post(format!("{}/sign", self.issuer())).body(body).send().await?;

@@ -1,7 +1,9 @@
-//! What the tests and benchmarks stand on: a scripted upstream, a starter for the real gateway, a client, and the
-//! checks that need arithmetic. Nothing here is part of the product, and nothing here imports it: the gateway is
-//! started as a process and talked to over HTTP, as its users do.
+//! Support code for tests and benchmarks: a scripted upstream, a gateway launcher, a client and numerical checks.
+//!
+//! This crate is not part of the product and does not import it. Tests start the gateway as a process and call it over
+//! HTTP, as users do.
 
+pub mod arrival_curve;
 pub mod balancer;
 pub mod certificates;
 pub mod client;
@@ -9,9 +11,7 @@ pub mod clock;
 pub mod clouds;
 pub mod cluster;
 pub mod config;
-pub mod curve;
 pub mod gateway;
-mod hook;
 mod issuer;
 pub mod link;
 mod marketplace;
@@ -28,7 +28,8 @@ pub mod sse;
 pub mod stored;
 pub mod testapp;
 pub mod upstream;
-mod wall;
+mod wall_clock;
+mod webhook;
 
 pub use balancer::Balancer;
 pub use certificates::{Authority, CertificateFiles};
@@ -36,7 +37,6 @@ pub use client::GatewayClient;
 pub use cluster::{Cluster, ClusterBuilder};
 pub use config::{Config, Pool};
 pub use gateway::{GatewayBuilder, GatewayProcess};
-pub use hook::{Hook, HookCall};
 pub use issuer::OpenIdProvider;
 pub use link::{Distance, Link};
 pub use marketplace::{MarketplaceProcess, Recorder};
@@ -51,4 +51,5 @@ pub use reply::{ChatReply, LiveStream, StreamReply};
 pub use stored::Stored;
 pub use testapp::{TestApp, TestAppBuilder};
 pub use upstream::{Act, Allowance, Call, Reply, Rule, Script, Stats, Upstream, Usage};
-pub use wall::WallClock;
+pub use wall_clock::WallClock;
+pub use webhook::{Hook, HookCall};

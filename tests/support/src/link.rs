@@ -1,4 +1,4 @@
-//! A TCP proxy that stands in for a network path: it adds delay and jitter, and it can be cut or lose its connections.
+//! A TCP proxy that simulates a network path. It adds delay and jitter, and it can be cut or lose its connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub struct Distance {
 }
 
 impl Distance {
-    /// A path with this round-trip time and no jitter.
+    /// Creates a path with the given round-trip time and no jitter.
     pub const fn ms(round_trip_ms: u64) -> Self {
         Self { round_trip: Duration::from_millis(round_trip_ms), jitter: Duration::ZERO }
     }
@@ -57,7 +57,7 @@ struct State {
     is_cut: watch::Sender<bool>,
     opened: AtomicU64,
     bytes: AtomicU64,
-    /// Connections up to this number discard all bytes.
+    /// The highest connection number for which all bytes are discarded.
     blackholed: AtomicU64,
 }
 
@@ -65,15 +65,15 @@ impl Link {
     /// Starts a link to `target` without delay.
     ///
     /// # Errors
-    /// When no port can be bound.
+    /// Returns an error if no port can be bound.
     pub async fn to(target: SocketAddr) -> std::io::Result<Self> {
         Self::at(Distance::default(), target).await
     }
 
-    /// Starts a link to `target` at a distance.
+    /// Starts a link to `target` with the given latency.
     ///
     /// # Errors
-    /// When no port can be bound.
+    /// Returns an error if no port can be bound.
     pub async fn at(distance: Distance, target: SocketAddr) -> std::io::Result<Self> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, 1], 0).into())?;
@@ -90,12 +90,12 @@ impl Link {
         Ok(Self { address, state, task })
     }
 
-    /// The address that clients connect to.
+    /// Returns the address that clients connect to.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Changes the distance of open and new connections.
+    /// Changes the latency of open and new connections.
     pub fn set_distance(&self, distance: Distance) {
         self.state.distance.send_replace(distance);
     }
@@ -110,12 +110,12 @@ impl Link {
         self.state.blackholed.store(self.connections_opened(), Ordering::Relaxed);
     }
 
-    /// The number of connections that clients have opened so far.
+    /// Returns the number of connections that clients have opened so far.
     pub fn connections_opened(&self) -> u64 {
         self.state.opened.load(Ordering::Relaxed)
     }
 
-    /// The number of bytes that have entered the link so far, in both directions.
+    /// Returns the number of bytes that have entered the link so far, in both directions.
     pub fn bytes_sent(&self) -> u64 {
         self.state.bytes.load(Ordering::Relaxed)
     }

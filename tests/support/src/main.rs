@@ -1,4 +1,5 @@
-//! `scripted-upstream`: the scripted upstream as a process of its own, told what to do over its control routes.
+//! `scripted-upstream`: runs the scripted upstream as a standalone process that is configured through its control
+//! routes.
 
 use anyhow::Context;
 use clap::Parser;
@@ -29,7 +30,7 @@ struct Args {
 
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
-    // One thread without a scheduler is the leanest; a benchmark's mock should cost as little as it can.
+    // The single-threaded runtime has the least overhead, and a benchmark mock should use as little CPU as possible.
     let runtime = match args.threads {
         0 | 1 => tokio::runtime::Builder::new_current_thread().enable_all().build()?,
         threads => tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?,

@@ -1,4 +1,4 @@
-//! The real marketplace as a child process, and a record of what its callers send.
+//! Runs the real marketplace as a child process, and records the traffic that clients send to it.
 
 use crate::ports::free_port;
 use anyhow::Context;
@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A running marketplace; dropping it kills it.
+/// A running marketplace process, which is killed when dropped.
 #[derive(Debug)]
 pub struct MarketplaceProcess {
     binary: PathBuf,
@@ -30,17 +30,17 @@ impl MarketplaceProcess {
     /// Runs `tokligence-marketplace dev`.
     ///
     /// # Errors
-    /// When it cannot be run, or does not answer in time.
+    /// Returns an error if the marketplace cannot be spawned or does not respond in time.
     pub async fn start(binary: impl AsRef<Path>) -> anyhow::Result<Self> {
         Self::start_with(binary, &[]).await
     }
 
-    /// The same with variables of its own.
+    /// Runs `tokligence-marketplace dev` with additional environment variables.
     ///
     /// # Errors
-    /// As [`MarketplaceProcess::start`].
+    /// Returns an error if the marketplace cannot be spawned or does not respond in time.
     pub async fn start_with(binary: impl AsRef<Path>, environment: &[(&str, &str)]) -> anyhow::Result<Self> {
-        // Another test in the process may have been first; any provider will do.
+        // Another test in this process may have installed a crypto provider already. Any provider works.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut market = Self {
             binary: binary.as_ref().to_owned(),
@@ -55,32 +55,32 @@ impl MarketplaceProcess {
         Ok(market)
     }
 
-    /// Where it listens.
+    /// Returns the address that the marketplace listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Kills it.
+    /// Kills the marketplace process.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the marketplace is not running.
     pub async fn kill9(&mut self) -> anyhow::Result<()> {
         self.child.take().context("the marketplace does not run")?.kill().await?;
         Ok(())
     }
 
-    /// Starts it again on its data.
+    /// Starts the marketplace again with its existing data.
     ///
     /// # Errors
-    /// As [`MarketplaceProcess::start`].
+    /// Returns an error if the marketplace cannot be spawned or does not respond in time.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.dir.path().join("log"))?;
         let mut program = Command::new(&self.binary);
         program.args(["dev", "--listen", &self.address.to_string(), "--data-dir"]).arg(self.dir.path());
         program.env("MARKETPLACE_COMMISSION_PERCENT", "5");
-        // A pass may hold a large answer.
+        // Allow a pass to cover the cost of a large response.
         program.env("MARKETPLACE_PASS_USD", "200");
-        // Each supplier is tried every second, where the account `trials` has money.
+        // Run a trial of each supplier every second, provided that the `trials` account has funds.
         program.env("MARKETPLACE_TRIALS_PER_DAY", "86400");
         program.envs(self.environment.iter().cloned());
         program.stdout(Stdio::null()).stderr(log).kill_on_drop(true);
@@ -95,28 +95,29 @@ impl MarketplaceProcess {
         Ok(())
     }
 
-    /// What it wrote to its log.
+    /// Returns the contents of the marketplace's log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
     }
 
-    /// Asks it with a key, or as its admin; the answer must be a success.
+    /// Sends a request with `key`, or with the admin key if `key` is `None`, and returns the JSON response.
     ///
     /// # Errors
-    /// When it is none.
+    /// Returns an error if the request does not succeed.
     pub async fn ask(&self, method: &str, path: &str, key: Option<&str>, body: Value) -> anyhow::Result<Value> {
         let request = self.http.request(method.parse()?, format!("http://{}{path}", self.address));
         let request = request.bearer_auth(key.unwrap_or(&self.admin_key));
         let answer = if body.is_null() { request } else { request.json(&body) }.send().await?;
-        let (status, said) = (answer.status(), answer.text().await?);
+        let status = answer.status();
+        let said = answer.text().await?;
         anyhow::ensure!(status.is_success(), "{method} {path}: {status} {said}");
         Ok(serde_json::from_str(&said)?)
     }
 
-    /// Makes an account; gives its id and its key.
+    /// Creates an account and returns its ID and API key.
     ///
     /// # Errors
-    /// When the marketplace refuses.
+    /// Returns an error if the marketplace rejects the request.
     pub async fn account(&self, name: &str, usd: f64) -> anyhow::Result<[String; 2]> {
         let email = serde_json::json!({ "email": format!("{name}@example.org") });
         let made = self.ask("POST", "/users", None, email).await?;
@@ -129,7 +130,7 @@ impl MarketplaceProcess {
     }
 }
 
-/// A way to a server that keeps all that is sent there.
+/// A TCP proxy that records all bytes sent to the server.
 #[derive(Debug)]
 pub struct Recorder {
     address: SocketAddr,
@@ -137,10 +138,10 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Opens a way to an address.
+    /// Starts a recording proxy to `target`.
     ///
     /// # Errors
-    /// When no port is free.
+    /// Returns an error if no port is free.
     pub async fn to(target: SocketAddr) -> std::io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let recorder = Self { address: listener.local_addr()?, sent: Arc::default() };
@@ -153,19 +154,20 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Where callers call.
+    /// Returns the URL that clients connect to.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// All that was sent so far.
+    /// Returns everything that clients have sent so far.
     pub fn sent(&self) -> String {
         String::from_utf8_lossy(&self.sent.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
     }
 }
 
 async fn carry(caller: TcpStream, target: SocketAddr, sent: Arc<Mutex<Vec<u8>>>) -> std::io::Result<()> {
-    let (mut answers_to, mut to) = (caller, TcpStream::connect(target).await?);
+    let mut answers_to = caller;
+    let mut to = TcpStream::connect(target).await?;
     let (mut from, mut back) = answers_to.split();
     let (mut answers, mut requests) = to.split();
     let there = async {

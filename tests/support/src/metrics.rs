@@ -1,32 +1,32 @@
-//! Reads the Prometheus text format.
+//! A parser for the Prometheus text format.
 
 use std::collections::BTreeMap;
 
-/// One line of a scrape.
+/// One sample in a scrape.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// Name of the metric, with `_bucket`, `_sum`, `_count` where it has them.
+    /// The metric name, including any `_bucket`, `_sum` or `_count` suffix.
     pub name: String,
-    /// Its labels.
+    /// The sample's labels.
     pub labels: BTreeMap<String, String>,
-    /// Its value.
+    /// The sample's value.
     pub value: f64,
 }
 
 /// One scrape of `/metrics`.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
-    /// Every line.
+    /// All samples in the scrape.
     pub samples: Vec<Sample>,
 }
 
 impl Metrics {
-    /// Reads a scrape; lines that are no samples are left out.
+    /// Parses a scrape, skipping lines that are not samples.
     pub fn parse(text: &str) -> Self {
         Self { samples: text.lines().filter_map(sample).collect() }
     }
 
-    /// The samples of a name that carry at least these labels.
+    /// Returns the samples of metric `name` that have at least the given labels.
     pub fn find<'a>(&'a self, name: &'a str, labels: &'a [(&'a str, &'a str)]) -> impl Iterator<Item = &'a Sample> {
         self.samples.iter().filter(move |sample| {
             sample.name == name
@@ -34,7 +34,7 @@ impl Metrics {
         })
     }
 
-    /// The value of the one sample that carries these labels; `None` if there is none or more than one.
+    /// Returns the value of the only sample with these labels, or `None` unless exactly one sample matches.
     pub fn get(&self, name: &str, labels: &[(&str, &str)]) -> Option<f64> {
         let mut found = self.find(name, labels);
         match (found.next(), found.next()) {
@@ -43,7 +43,7 @@ impl Metrics {
         }
     }
 
-    /// The sum over all samples that carry these labels; 0 if there are none.
+    /// Returns the sum of all samples with these labels, or 0 if none match.
     pub fn sum(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
         self.find(name, labels).map(|sample| sample.value).sum()
     }
@@ -72,7 +72,7 @@ fn sample(line: &str) -> Option<Sample> {
     Some(Sample { name: head.trim().to_owned(), labels, value })
 }
 
-/// Reads labels up to the closing brace; gives what follows it.
+/// Parses labels up to the closing brace, and returns them with the remaining text.
 fn labels(mut text: &str) -> Option<(BTreeMap<String, String>, &str)> {
     let mut labels = BTreeMap::new();
     loop {
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scrape_is_found_by_name_and_labels() {
+    fn a_sample_is_found_by_name_and_labels() {
         let text = "# HELP a b\n# TYPE a gauge\na 1\nq{priority=\"0\",model=\"x{,}\\\"\"} 2.5\nq{priority=\"1\"} 4 170\n\
                     h_bucket{le=\"+Inf\"} 7\ni +Inf\n";
         let metrics = Metrics::parse(text);

@@ -27,10 +27,11 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Starts nginx in front of `backend`. `directives` are added to its `server` block. `make services` installs nginx.
+    /// Starts nginx in front of `backend`. `directives` are added to its `server` block. `make services` installs
+    /// nginx.
     ///
     /// # Errors
-    /// When nginx is not installed or does not start.
+    /// Returns an error if nginx is not installed or does not start.
     pub fn start(backend: SocketAddr, version: HttpVersion, directives: &str) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir()?;
         let certificates = Authority::new()?.write_for(dir.path(), "127.0.0.1")?;
@@ -55,7 +56,7 @@ impl Nginx {
             key = certificates.key.display(),
         );
         std::fs::write(dir.path().join("nginx.conf"), config)?;
-        // Debian installs it outside the path of ordinary users.
+        // Debian installs nginx outside the `PATH` of ordinary users.
         let program = if Path::new("/usr/sbin/nginx").exists() { "/usr/sbin/nginx" } else { "nginx" };
         let mut command = Command::new(program);
         command.arg("-p").arg(dir.path()).args(["-c", "nginx.conf", "-e", "error.log"]).stdin(Stdio::null());
@@ -65,12 +66,12 @@ impl Nginx {
         Ok(nginx)
     }
 
-    /// The address that it listens on.
+    /// Returns the address that nginx listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The file with the certificate authority that clients must trust.
+    /// Returns the path of the CA certificate that clients must trust.
     pub fn ca_file(&self) -> &Path {
         &self.certificates.ca
     }

@@ -1,10 +1,11 @@
-//! Free places on loopback for servers that are told where to listen.
+//! Finds free loopback ports for servers that need a listen address in advance.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Ports that are free now, below those that the system gives to outgoing connections: nobody else takes them by chance
-/// before their node does.
+/// Returns `count` loopback addresses whose ports are currently free.
+///
+/// The ports are below the ephemeral range, so an outgoing connection cannot take one before the node binds it.
 pub fn free_addresses(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let ports = std::iter::repeat_with(|| {
@@ -18,7 +19,7 @@ pub fn free_addresses(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
     Ok(free)
 }
 
-/// One of them.
+/// Returns one free loopback port.
 pub(crate) fn free_port() -> anyhow::Result<u16> {
     Ok(free_addresses(1)?[0].port())
 }

@@ -1,4 +1,4 @@
-//! A real PostgreSQL of a test's own: on its own port and folder, killed when dropped.
+//! Runs a real PostgreSQL server for one test, with a dedicated port and directory. The server is killed when dropped.
 
 use crate::certificates::CertificateFiles;
 use crate::ports::free_port;
@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-/// The name of the databases' owner.
+/// The name of the user who owns the databases.
 const OWNER: &str = "postgres";
 
 /// A PostgreSQL server.
@@ -23,10 +23,10 @@ pub struct PostgresServer {
 }
 
 impl PostgresServer {
-    /// Makes a cluster and starts it; `make services` installs what it needs.
+    /// Initializes a database cluster and starts the server. `make services` installs PostgreSQL.
     ///
     /// # Errors
-    /// When PostgreSQL is not installed or does not start.
+    /// Returns an error if PostgreSQL is not installed or does not start.
     pub fn start() -> anyhow::Result<Self> {
         let mut server = Self::empty()?;
         let data = server.data();
@@ -35,10 +35,10 @@ impl PostgresServer {
         Ok(server)
     }
 
-    /// Starts a second server that follows this one, and takes no changes before it is promoted.
+    /// Starts a standby that replicates this server and is read-only until it is promoted.
     ///
     /// # Errors
-    /// When it cannot be copied or does not start.
+    /// Returns an error if the data cannot be copied or the standby does not start.
     pub fn standby(&self) -> anyhow::Result<Self> {
         let mut standby = Self::empty()?;
         let copy =
@@ -48,10 +48,10 @@ impl PostgresServer {
         Ok(standby)
     }
 
-    /// Makes a standby the server that takes changes.
+    /// Promotes this standby to primary.
     ///
     /// # Errors
-    /// When it is none.
+    /// Returns an error if the server is not a standby.
     pub fn promote(&self) -> anyhow::Result<()> {
         self.sql("postgres", "SELECT pg_promote()").map(|_| ())
     }
@@ -66,12 +66,12 @@ impl PostgresServer {
         Ok(Self { dir, bin, port: free_port()?, child: None })
     }
 
-    /// Its place, as an address names it.
+    /// Returns the server's `HOST:PORT` for use in a URL.
     pub fn host(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// The socket address, for a [`crate::Link`].
+    /// Returns the socket address, for use with a [`crate::Link`].
     pub fn address(&self) -> SocketAddr {
         ([127, 0, 0, 1], self.port).into()
     }
@@ -79,7 +79,7 @@ impl PostgresServer {
     /// Restarts the server with TLS enabled.
     ///
     /// # Errors
-    /// When the certificate cannot be installed or the server does not start.
+    /// Returns an error if the certificate cannot be installed or the server does not start.
     pub fn enable_tls(&mut self, files: &CertificateFiles) -> anyhow::Result<()> {
         let owner = std::fs::metadata(self.data())?;
         for (source, name) in [(&files.cert, "server.crt"), (&files.key, "server.key")] {
@@ -92,24 +92,24 @@ impl PostgresServer {
         self.restart()
     }
 
-    /// The address of one of its databases.
+    /// Returns the connection URL of a database.
     pub fn url(&self, database: &str) -> String {
         format!("postgres://{OWNER}@127.0.0.1:{}/{database}", self.port)
     }
 
-    /// Makes an empty database, and gives its address.
+    /// Creates an empty database and returns its connection URL.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// Returns an error if the database cannot be created.
     pub fn create(&self, database: &str) -> anyhow::Result<String> {
         self.run(self.client("createdb").arg(database))?;
         Ok(self.url(database))
     }
 
-    /// Runs statements in a database; gives what they print, without decoration.
+    /// Runs SQL statements in a database and returns their unformatted output.
     ///
     /// # Errors
-    /// When one of them fails.
+    /// Returns an error if a statement fails.
     pub fn sql(&self, database: &str, statements: &str) -> anyhow::Result<String> {
         let text = self.run(
             self.client("psql")
@@ -119,10 +119,10 @@ impl PostgresServer {
         Ok(text.trim().to_owned())
     }
 
-    /// Gives a database an owner who has to show a password, and its address with that.
+    /// Gives a database a new owner who must authenticate with a password. Returns a URL with these credentials.
     ///
     /// # Errors
-    /// When one of the steps fails.
+    /// Returns an error if any step fails.
     pub fn own(&self, database: &str, owner: &str, password: &str) -> anyhow::Result<String> {
         let made =
             format!("CREATE ROLE {owner} LOGIN PASSWORD '{password}'; ALTER DATABASE {database} OWNER TO {owner}");
@@ -134,18 +134,18 @@ impl PostgresServer {
         Ok(self.url(database).replace(&format!("{OWNER}@"), &format!("{owner}:{password}@")))
     }
 
-    /// Dumps a database.
+    /// Returns an SQL dump of a database.
     ///
     /// # Errors
-    /// When it cannot be dumped.
+    /// Returns an error if `pg_dump` fails.
     pub fn dump(&self, database: &str) -> anyhow::Result<String> {
         self.run(self.client("pg_dump").args(["--clean", "--if-exists", database]))
     }
 
-    /// Puts a dump in place of what a database holds.
+    /// Replaces the contents of a database with a dump.
     ///
     /// # Errors
-    /// When it cannot be restored.
+    /// Returns an error if the dump cannot be restored.
     pub fn restore(&self, database: &str, dump: &str) -> anyhow::Result<()> {
         let file = self.dir.path().join("dump.sql");
         std::fs::write(&file, dump)?;
@@ -153,21 +153,21 @@ impl PostgresServer {
         Ok(())
     }
 
-    /// Kills it, as a crash would.
+    /// Kills the server to simulate a crash.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn kill(&mut self) -> anyhow::Result<()> {
-        // Ends it with all of its processes at once, without a checkpoint.
+        // SIGQUIT stops all server processes immediately, without a checkpoint.
         signal(self.postmaster()?, Signal::QUIT)?;
         self.child.take().context("PostgreSQL does not run")?.wait()?;
         Ok(())
     }
 
-    /// Starts it again on its data and its port.
+    /// Restarts the server with the same data and port.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Returns an error if the server does not start.
     pub fn restart(&mut self) -> anyhow::Result<()> {
         if self.child.is_some() {
             self.kill()?;
@@ -175,18 +175,18 @@ impl PostgresServer {
         self.launch()
     }
 
-    /// Stops all of its processes in their tracks.
+    /// Suspends all server processes.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn pause(&self) -> anyhow::Result<()> {
         self.each(Signal::STOP)
     }
 
-    /// Lets them go on.
+    /// Resumes all server processes.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn resume(&self) -> anyhow::Result<()> {
         self.each(Signal::CONT)
     }
@@ -196,7 +196,7 @@ impl PostgresServer {
         signal(postmaster, what)?;
         let children = std::fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children"))?;
         for child in children.split_whitespace() {
-            // One that has just ended needs no signal.
+            // Ignore the error for a child that has just exited.
             let _ = signal(child.parse()?, what);
         }
         Ok(())
@@ -223,7 +223,7 @@ impl PostgresServer {
         self.dir.path().join("data")
     }
 
-    /// A program of the server's, which refuses to run as root.
+    /// Builds a command for a server program. These programs cannot run as root, so root switches to `OWNER`.
     fn command(&self, program: &str) -> Command {
         if !is_root() {
             return Command::new(self.bin.join(program));
@@ -252,7 +252,7 @@ impl Drop for PostgresServer {
     fn drop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
         if let Ok(postmaster) = self.postmaster() {
-            // Paused processes hear nothing else.
+            // Suspended processes respond only to SIGKILL.
             let _ = self.each(Signal::KILL);
             let _ = signal(postmaster, Signal::KILL);
         }
@@ -265,7 +265,7 @@ fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
-/// Where the server's programs are: Debian keeps them out of the path.
+/// Finds the directory with the server programs, which Debian installs outside `PATH`.
 fn bin_dir() -> Option<PathBuf> {
     let of_debian = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut found: Vec<PathBuf> = of_debian.map(|version| version.path().join("bin")).collect();

@@ -1,4 +1,4 @@
-//! What servers of a test need: a signal, a wait.
+//! Functions to signal test servers and wait for them to become ready.
 
 use crate::clock;
 use anyhow::{Context, bail};

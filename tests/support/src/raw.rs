@@ -1,5 +1,5 @@
-//! A client that sends bytes, whatever they are, and reads what comes back: for requests that no proper HTTP client
-//! would send.
+//! A client that sends arbitrary bytes and reads the response, for requests that a conforming HTTP client would not
+//! send.
 
 use bytes::{Buf, BytesMut};
 use std::io;
@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-/// One connection.
+/// A raw TCP connection.
 #[derive(Debug)]
 pub struct RawConn {
     reader: OwnedReadHalf,
@@ -16,24 +16,24 @@ pub struct RawConn {
     ahead: BytesMut,
 }
 
-/// A reply as it came.
+/// An HTTP response as it was received.
 #[derive(Clone, Debug)]
 pub struct RawReply {
-    /// HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// Names in lower case.
+    /// The response headers, with lowercase names.
     pub headers: Vec<(String, String)>,
-    /// The body, chunks put together.
+    /// The response body, with any chunks joined.
     pub body: Vec<u8>,
 }
 
 impl RawReply {
-    /// A header's value; empty if it is absent.
+    /// Returns the value of a header, or an empty string if the header is absent.
     pub fn header(&self, name: &str) -> &str {
         self.headers.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
     }
 
-    /// The body as JSON; null if it is none.
+    /// Parses the body as JSON. Returns null if the body is not valid JSON.
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
@@ -43,7 +43,7 @@ impl RawConn {
     /// Connects to `ADDR:PORT`.
     ///
     /// # Errors
-    /// When nobody listens there.
+    /// Returns an error if the connection fails.
     pub async fn open(address: &str) -> io::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
@@ -54,12 +54,12 @@ impl RawConn {
     /// Sends bytes.
     ///
     /// # Errors
-    /// When the peer is gone.
+    /// Returns an error if the peer has disconnected.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.writer.write_all(bytes).await
     }
 
-    /// Sends `piece` again and again, `times` times, until the peer is gone or answers.
+    /// Sends `piece` up to `times` times, stopping early if the peer responds or disconnects.
     pub async fn pour(&mut self, piece: &[u8], times: usize) {
         for _ in 0..times {
             let Self { reader, writer, ahead } = self;
@@ -71,7 +71,7 @@ impl RawConn {
         }
     }
 
-    /// Sends `piece` again and again with pauses between, until a reply comes or the peer is gone.
+    /// Sends `piece` at intervals of `every` until the peer responds or disconnects.
     pub async fn drip(&mut self, piece: &[u8], every: Duration) -> Option<RawReply> {
         loop {
             match tokio::time::timeout(every, self.head()).await {
@@ -85,24 +85,24 @@ impl RawConn {
         }
     }
 
-    /// Says that nothing more is sent, and goes on reading.
+    /// Shuts down the write half of the connection. The read half stays open.
     ///
     /// # Errors
-    /// When the peer is gone.
+    /// Returns an error if the peer has disconnected.
     pub async fn finish(&mut self) -> io::Result<()> {
         self.writer.shutdown().await
     }
 
-    /// Closes with a TCP reset.
+    /// Closes the connection with a TCP reset.
     ///
     /// # Errors
-    /// When the option cannot be set.
+    /// Returns an error if the socket option cannot be set.
     pub fn reset(self) -> io::Result<()> {
         self.reader.reunite(self.writer).map_err(io::Error::other)?.set_zero_linger()
     }
 
-    /// Reads the next reply; `None` when the peer closed, or broke off, before it was whole. Interim replies (1xx) are
-    /// skipped.
+    /// Reads the next response, skipping interim (1xx) responses. Returns `None` if the connection ends before the
+    /// response is complete.
     pub async fn reply(&mut self) -> Option<RawReply> {
         loop {
             let (head, length) = self.head().await?;
@@ -113,12 +113,12 @@ impl RawConn {
         }
     }
 
-    /// Waits until so many bytes have come, or the peer closed.
+    /// Waits until `count` bytes have arrived or the peer closes the connection.
     pub async fn bytes(&mut self, count: usize) {
         while self.ahead.len() < count && self.more().await.is_some() {}
     }
 
-    /// Waits until the peer closes; gives the bytes that it still sent.
+    /// Waits until the peer closes the connection, and returns the remaining bytes.
     pub async fn closed(&mut self) -> Vec<u8> {
         while self.more().await.is_some() {}
         std::mem::take(&mut self.ahead).to_vec()

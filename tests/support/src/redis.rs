@@ -1,4 +1,4 @@
-//! A real Redis of a test's own: on its own port, empty at every start, killed when dropped.
+//! Runs a real Redis server for one test on a dedicated port. The server starts empty and is killed when dropped.
 
 use crate::certificates::CertificateFiles;
 use crate::ports::free_port;
@@ -18,30 +18,30 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Starts it; `make services` installs what it needs.
+    /// Starts the server. `make services` installs Redis.
     ///
     /// # Errors
-    /// When Redis is not installed or does not start.
+    /// Returns an error if Redis is not installed or does not start.
     pub fn start() -> anyhow::Result<Self> {
         Self::start_with(None)
     }
 
-    /// Starts one that speaks TLS alone, and asks who connects for a certificate, too.
+    /// Starts the server. If `tls` is set, the server accepts only TLS and requires client certificates.
     ///
     /// # Errors
-    /// As [`RedisServer::start`].
+    /// Returns an error if Redis is not installed or does not start.
     pub fn start_with(tls: Option<CertificateFiles>) -> anyhow::Result<Self> {
         let mut server = Self { dir: tempfile::tempdir()?, port: free_port()?, child: None, tls };
         server.launch()?;
         Ok(server)
     }
 
-    /// The socket address, for a [`crate::Link`].
+    /// Returns the socket address, for use with a [`crate::Link`].
     pub fn address(&self) -> SocketAddr {
         ([127, 0, 0, 1], self.port).into()
     }
 
-    /// Its address.
+    /// Returns the server's connection URL.
     pub fn url(&self) -> String {
         match &self.tls {
             None => format!("redis://127.0.0.1:{}", self.port),
@@ -52,10 +52,10 @@ impl RedisServer {
         }
     }
 
-    /// From now on it takes no further keys, as one whose memory is full.
+    /// Makes the server reject new keys, as if its memory were full.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the server does not respond.
     pub fn fill(&self) -> anyhow::Result<()> {
         let words = ["config", "set", "maxmemory", "1"];
         let output = self.cli().args(words).output()?;
@@ -63,23 +63,23 @@ impl RedisServer {
         Ok(())
     }
 
-    /// How many keys it holds.
+    /// Returns the number of stored keys.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the server does not respond.
     pub fn keys(&self) -> anyhow::Result<u64> {
         let output = self.cli().arg("dbsize").output()?;
         Ok(String::from_utf8_lossy(&output.stdout).trim().parse()?)
     }
 
-    /// The names that it holds, with their values.
+    /// Returns all stored keys with their values.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// Returns an error if the server does not respond.
     pub fn values(&self) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
         let ask = |words: &[&str]| {
             let mut said = self.cli().arg("--raw").args(words).output()?.stdout;
-            // It ends every answer with a line break of its own.
+            // `redis-cli` appends a newline to every response.
             said.pop();
             anyhow::Ok(said)
         };
@@ -87,10 +87,10 @@ impl RedisServer {
         names.lines().map(|name| Ok((name.to_owned(), ask(&["get", name])?))).collect()
     }
 
-    /// Kills it.
+    /// Kills the server.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn kill(&mut self) -> anyhow::Result<()> {
         let mut child = self.child.take().context("Redis does not run")?;
         child.kill()?;
@@ -98,10 +98,10 @@ impl RedisServer {
         Ok(())
     }
 
-    /// Starts it again on its port, empty.
+    /// Restarts the server on the same port with no data.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Returns an error if the server does not start.
     pub fn restart(&mut self) -> anyhow::Result<()> {
         if self.child.is_some() {
             self.kill()?;
@@ -109,18 +109,18 @@ impl RedisServer {
         self.launch()
     }
 
-    /// Stops it in its tracks.
+    /// Suspends the server.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn pause(&self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// Lets it go on.
+    /// Resumes the server.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn resume(&self) -> anyhow::Result<()> {
         self.signal(Signal::CONT)
     }

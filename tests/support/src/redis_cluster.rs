@@ -1,4 +1,4 @@
-//! A real Redis Cluster of a test's own on loopback: three masters with a replica each, and a password.
+//! Runs a real, password-protected Redis Cluster on loopback for one test. It has three masters with one replica each.
 
 use crate::ports::free_port;
 use crate::process::wait_until;
@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 
 const PASSWORD: &str = "p/w#1";
 const MASTERS: usize = 3;
-/// Servers of a cluster speak to each other on a port that is so much higher.
+/// The offset from a server's client port to its cluster bus port.
 const BUS: u16 = 10_000;
 
 /// A cluster of Redis servers.
@@ -20,15 +20,15 @@ pub struct RedisCluster {
 }
 
 impl RedisCluster {
-    /// Starts it; `make services` installs what it needs.
+    /// Starts the cluster. `make services` installs Redis.
     ///
     /// # Errors
-    /// When Redis is not installed or the cluster does not come to be.
+    /// Returns an error if Redis is not installed or the cluster does not form.
     pub fn start() -> anyhow::Result<Self> {
         let mut cluster = Self { dir: tempfile::tempdir()?, ports: Vec::new(), children: Vec::new() };
         while cluster.ports.len() < 2 * MASTERS {
             let port = free_port()?;
-            // The other one has to be a port, too, and free.
+            // The cluster bus port must also be valid and free.
             let is_whole = port.checked_add(BUS).is_some_and(|bus| TcpListener::bind(("127.0.0.1", bus)).is_ok());
             if is_whole && !cluster.ports.contains(&port) {
                 cluster.ports.push(port);
@@ -48,21 +48,21 @@ impl RedisCluster {
         Ok(cluster)
     }
 
-    /// The address of all its servers.
+    /// Returns a connection URL that lists all servers.
     pub fn url(&self) -> String {
         let places: Vec<String> = self.ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         format!("redis://:{PASSWORD}@{}", places.join(","))
     }
 
-    /// The address of one of them, which does not say that there are more.
+    /// Returns a connection URL that lists only one server, with no indication that it is part of a cluster.
     pub fn url_of(&self, server: usize) -> String {
         format!("redis://:{PASSWORD}@127.0.0.1:{}", self.ports[server])
     }
 
-    /// The servers that lead now, with how many keys each holds.
+    /// Returns the index and key count of each current master.
     ///
     /// # Errors
-    /// When one does not answer that should.
+    /// Returns an error if a running server does not respond.
     pub fn masters(&self) -> anyhow::Result<Vec<(usize, u64)>> {
         let mut masters = Vec::new();
         for at in (0..self.ports.len()).filter(|at| self.children[*at].is_some()) {
@@ -73,10 +73,10 @@ impl RedisCluster {
         Ok(masters)
     }
 
-    /// Has another server lead in the place of this one, which goes on as its replica: who asks it is sent on.
+    /// Fails over from `master` to its replica. The old master becomes a replica and redirects clients.
     ///
     /// # Errors
-    /// When it does not come to that.
+    /// Returns an error if the failover does not complete.
     pub fn replace(&self, master: usize) -> anyhow::Result<()> {
         let id = self.ask(master, &["cluster", "myid"])?;
         let of_it = |at: &usize| {
@@ -92,7 +92,7 @@ impl RedisCluster {
     /// Kills a server.
     ///
     /// # Errors
-    /// When it does not run.
+    /// Returns an error if the server is not running.
     pub fn kill(&mut self, server: usize) -> anyhow::Result<()> {
         let mut child = self.children[server].take().context("this server does not run")?;
         child.kill()?;
@@ -100,12 +100,13 @@ impl RedisCluster {
         Ok(())
     }
 
-    /// Starts a server again.
+    /// Starts or restarts a server.
     ///
     /// # Errors
-    /// When it does not start.
+    /// Returns an error if the server does not start.
     pub fn launch(&mut self, server: usize) -> anyhow::Result<()> {
-        let (port, dir) = (self.ports[server], self.dir.path().join(server.to_string()));
+        let port = self.ports[server];
+        let dir = self.dir.path().join(server.to_string());
         std::fs::create_dir_all(&dir)?;
         let mut command = Command::new("redis-server");
         command.args(["--save", "", "--appendonly", "no", "--bind", "127.0.0.1", "--port"]).arg(port.to_string());

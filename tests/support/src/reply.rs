@@ -1,4 +1,4 @@
-//! What came back from the gateway, with everything kept: status, headers, bytes, events, times.
+//! Gateway responses, captured with their status, headers, body, events and timing.
 
 use crate::clock;
 use crate::sse::{SseEvent, SseParser};
@@ -9,109 +9,109 @@ use serde_json::Value;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A whole reply.
+/// A complete response.
 #[derive(Clone, Debug)]
 pub struct ChatReply {
-    /// HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// Every header.
+    /// The response headers.
     pub headers: HeaderMap,
-    /// The body as it came.
+    /// The raw response body.
     pub body: Bytes,
-    /// When the request was handed to the socket, boot-clock microseconds.
+    /// The time at which the request was sent, in boot clock microseconds.
     pub sent_us: u64,
-    /// When the last byte had come.
+    /// The time at which the last byte arrived.
     pub ended_us: u64,
 }
 
 impl ChatReply {
-    /// The body as JSON; null if it is none.
+    /// Parses the body as JSON. Returns null if the body is not valid JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or(Value::Null)
     }
 
-    /// A header's value; empty if it is absent.
+    /// Returns the value of a header, or an empty string if the header is absent.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("")
     }
 
-    /// `error.code` of an OpenAI error envelope; empty if it is absent.
+    /// Returns `error.code` from an OpenAI error envelope, or an empty string if it is absent.
     pub fn error_code(&self) -> String {
         self.json()["error"]["code"].as_str().unwrap_or("").to_owned()
     }
 
-    /// The answer's text.
+    /// Returns the message text of the first choice.
     pub fn text(&self) -> String {
         self.json()["choices"][0]["message"]["content"].as_str().unwrap_or("").to_owned()
     }
 
-    /// `X-Tokligence-Queue-Wait-Ms`; 0 if it is absent.
+    /// Returns the value of `X-Tokligence-Queue-Wait-Ms`, or 0 if the header is absent.
     pub fn queue_wait_ms(&self) -> f64 {
         self.header("x-tokligence-queue-wait-ms").parse().unwrap_or(0.0)
     }
 
-    /// From sending to the last byte.
+    /// Returns the time from sending the request to receiving the last byte.
     pub fn took(&self) -> Duration {
         Duration::from_micros(self.ended_us.saturating_sub(self.sent_us))
     }
 }
 
-/// A stream, read to its end.
+/// A streaming response that has been read to its end.
 #[derive(Clone, Debug)]
 pub struct StreamReply {
-    /// HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// Every header.
+    /// The response headers.
     pub headers: HeaderMap,
-    /// Every event, in order, `[DONE]` among them.
+    /// All events in order, including `[DONE]`.
     pub events: Vec<SseEvent>,
-    /// When the request was handed to the socket, boot-clock microseconds.
+    /// The time at which the request was sent, in boot clock microseconds.
     pub sent_us: u64,
-    /// When the head had come.
+    /// The time at which the response headers arrived.
     pub head_us: u64,
-    /// When the last byte had come.
+    /// The time at which the last byte arrived.
     pub ended_us: u64,
-    /// Why the connection broke, if it did.
+    /// The error that interrupted the stream, if any.
     pub broken: Option<String>,
 }
 
 impl StreamReply {
-    /// A header's value; empty if it is absent.
+    /// Returns the value of a header, or an empty string if the header is absent.
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("")
     }
 
-    /// Whether the stream was closed by `[DONE]`.
+    /// Returns whether the stream ended with `[DONE]`.
     pub fn is_done(&self) -> bool {
         self.events.last().is_some_and(|event| event.data == "[DONE]")
     }
 
-    /// The text of choice 0, put together.
+    /// Returns the concatenated text of the first choice.
     pub fn text(&self) -> String {
         let json = self.events.iter().filter_map(SseEvent::json);
         json.filter_map(|event| event["choices"][0]["delta"]["content"].as_str().map(str::to_owned)).collect()
     }
 
-    /// The usage chunk, if there was one.
+    /// Returns the usage object, if the stream contained one.
     pub fn usage(&self) -> Option<Value> {
         self.events.iter().filter_map(SseEvent::json).map(|event| event["usage"].clone()).find(Value::is_object)
     }
 
-    /// The error event, if there was one.
+    /// Returns the error object, if the stream contained one.
     pub fn error(&self) -> Option<Value> {
         self.events.iter().filter_map(SseEvent::json).map(|event| event["error"].clone()).find(Value::is_object)
     }
 }
 
-/// A stream that is still open; dropping it closes the connection.
+/// A streaming response that is still open. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct LiveStream {
     response: Response,
     parser: SseParser,
     ready: VecDeque<SseEvent>,
-    /// When the request was handed to the socket, boot-clock microseconds.
+    /// The time at which the request was sent, in boot clock microseconds.
     pub sent_us: u64,
-    /// When the head had come.
+    /// The time at which the response headers arrived.
     pub head_us: u64,
 }
 
@@ -121,20 +121,20 @@ impl LiveStream {
         Self { response, parser: SseParser::default(), ready: VecDeque::new(), sent_us, head_us }
     }
 
-    /// HTTP status.
+    /// Returns the HTTP status code.
     pub fn status(&self) -> u16 {
         self.response.status().as_u16()
     }
 
-    /// Every header.
+    /// Returns the response headers.
     pub fn headers(&self) -> &HeaderMap {
         self.response.headers()
     }
 
-    /// The next event; `None` at the end.
+    /// Returns the next event, or `None` at the end of the stream.
     ///
     /// # Errors
-    /// When the connection breaks.
+    /// Returns an error if the connection fails.
     pub async fn next(&mut self) -> anyhow::Result<Option<SseEvent>> {
         loop {
             if let Some(event) = self.ready.pop_front() {
@@ -147,7 +147,7 @@ impl LiveStream {
         }
     }
 
-    /// Reads the rest.
+    /// Reads the rest of the stream.
     pub async fn finish(mut self) -> StreamReply {
         let mut events = Vec::new();
         let broken = loop {

@@ -1,26 +1,26 @@
-//! Server-sent events, read incrementally: bytes in, events out, whatever the chunks' edges.
+//! An incremental parser for server-sent events that accepts arbitrary chunk boundaries.
 
 use crate::clock;
 
-/// One event of a stream.
+/// A server-sent event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SseEvent {
     /// The `event:` field, empty if there was none.
     pub event: String,
     /// The `data:` lines, joined by line feeds.
     pub data: String,
-    /// When its last byte was read, boot-clock microseconds.
+    /// The time at which the event's last byte was read, in boot clock microseconds.
     pub at_us: u64,
 }
 
 impl SseEvent {
-    /// The data as JSON, if it is some.
+    /// Parses the data as JSON. Returns `None` if the data is not valid JSON.
     pub fn json(&self) -> Option<serde_json::Value> {
         serde_json::from_str(&self.data).ok()
     }
 }
 
-/// Collects bytes until they make events.
+/// A parser that buffers bytes until they form complete events.
 #[derive(Debug, Default)]
 pub struct SseParser {
     rest: Vec<u8>,
@@ -29,7 +29,7 @@ pub struct SseParser {
 }
 
 impl SseParser {
-    /// Takes bytes and gives the events that they complete.
+    /// Appends bytes to the buffer and returns the events that they complete.
     pub fn feed(&mut self, bytes: &[u8]) -> Vec<SseEvent> {
         self.rest.extend_from_slice(bytes);
         let mut events = Vec::new();
@@ -47,7 +47,7 @@ impl SseParser {
         events
     }
 
-    /// Whether bytes of an unfinished event are left.
+    /// Returns whether the parser holds an incomplete event.
     pub fn is_mid_event(&self) -> bool {
         !self.rest.is_empty() || self.data.is_some()
     }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_the_same_wherever_the_bytes_are_cut() {
+    fn events_are_independent_of_chunk_boundaries() {
         let text = ": hi\r\nevent: ping\r\ndata: ż🙂\r\n\r\ndata: a\ndata:b\n\ndata: [DONE]\n\n".as_bytes();
         for size in 1..text.len() {
             let mut parser = SseParser::default();

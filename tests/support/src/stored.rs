@@ -1,20 +1,21 @@
-//! What earlier builds stored, in `tests/golden/stored`: a folder for each format, named by its first commit.
+//! Data fixtures written by earlier builds. `tests/golden/stored` has one directory per storage format, named after the
+//! format's first commit.
 
 use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What one build stored.
+/// The data that one earlier build stored.
 #[derive(Debug)]
 pub struct Stored {
     folder: PathBuf,
 }
 
 impl Stored {
-    /// Everything that there is, in the order of names.
+    /// Returns all fixtures, sorted by name.
     ///
     /// # Errors
-    /// When there is nothing.
+    /// Returns an error if there are no fixtures.
     pub fn all() -> anyhow::Result<Vec<Self>> {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../golden/stored");
         let mut all = Vec::new();
@@ -26,33 +27,33 @@ impl Stored {
         Ok(all)
     }
 
-    /// One of the files beside its data directory.
+    /// Returns the path of a file that accompanies the fixture's data directory.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }
 
-    /// One of these files, as text.
+    /// Reads one of the fixture's files as text.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Returns an error if the file cannot be read.
     pub fn text(&self, name: &str) -> anyhow::Result<String> {
         std::fs::read_to_string(self.path(name)).with_context(|| format!("{name} of {}", self.folder.display()))
     }
 
-    /// Puts a copy of its data directory here.
+    /// Extracts a copy of the fixture's data directory into `to`.
     ///
     /// # Errors
-    /// When `tar` fails.
+    /// Returns an error if `tar` fails.
     pub fn unpack(&self, to: &Path) -> anyhow::Result<()> {
         std::fs::create_dir_all(to)?;
         tar(&["-xzf".as_ref(), self.path("data.tgz").as_ref(), "-C".as_ref(), to.as_ref()])
     }
 }
 
-/// Packs a data directory.
+/// Packs a data directory into an archive.
 ///
 /// # Errors
-/// When `tar` fails.
+/// Returns an error if `tar` fails.
 pub fn pack(data: &Path, to: &Path) -> anyhow::Result<()> {
     tar(&["-czf".as_ref(), to.as_ref(), "-C".as_ref(), data.as_ref(), ".".as_ref()])
 }

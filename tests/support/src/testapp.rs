@@ -1,4 +1,4 @@
-//! A gateway and its upstream in one: what most tests start from.
+//! A single gateway with a scripted upstream, which is the starting point of most tests.
 
 use crate::client::GatewayClient;
 use crate::config::{Config, Pool};
@@ -10,7 +10,7 @@ use toml::Value;
 
 pub(crate) const ADMIN_KEY: &str = "adm_test-only-0123456789abcdef0123456789abcdef";
 
-/// What to start.
+/// A builder for a [`TestApp`].
 #[derive(Debug)]
 pub struct TestAppBuilder {
     binary: PathBuf,
@@ -34,20 +34,20 @@ impl std::fmt::Debug for PoolChange {
     }
 }
 
-/// A gateway in front of a scripted upstream, with a key and a client.
+/// A gateway in front of a scripted upstream, with an API key and a client.
 #[derive(Debug)]
 pub struct TestApp {
-    /// The upstream of every pool.
+    /// The upstream that serves every pool.
     pub upstream: Upstream,
-    /// The gateway.
+    /// The gateway process.
     pub gateway: GatewayProcess,
-    /// A client with a key of priority ceiling 0 and no limits of its own.
+    /// A client whose API key has a priority ceiling of 0 and no limits.
     pub client: GatewayClient,
     _dir: tempfile::TempDir,
 }
 
 impl TestApp {
-    /// Starts from one node in front of a scripted upstream; `binary` is `env!("CARGO_BIN_EXE_gatewayd")`.
+    /// Creates a builder for one node and a scripted upstream. Pass `env!("CARGO_BIN_EXE_gatewayd")` as `binary`.
     pub fn builder(binary: impl Into<PathBuf>) -> TestAppBuilder {
         TestAppBuilder {
             binary: binary.into(),
@@ -59,10 +59,10 @@ impl TestApp {
         }
     }
 
-    /// Starts the gateway again on its data, and points the client to its new port.
+    /// Restarts the gateway with its existing data and points the client at the new port.
     ///
     /// # Errors
-    /// As [`GatewayProcess::restart`].
+    /// Returns an error if [`GatewayProcess::restart`] fails.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.gateway.restart().await?;
         self.client = GatewayClient::new(&self.gateway.base_url(), self.client.key(), ADMIN_KEY);
@@ -71,45 +71,45 @@ impl TestApp {
 }
 
 impl TestAppBuilder {
-    /// Adds a pool of the upstream, with limits as `change` sets them.
+    /// Adds a pool that is served by the scripted upstream. `change` sets the pool's limits.
     #[must_use]
     pub fn pool(mut self, model: &str, change: impl FnOnce(Pool) -> Pool + 'static) -> Self {
         self.pools.push(PoolChange { model: model.to_owned(), change: Box::new(change) });
         self
     }
 
-    /// Sets any key of the configuration by its dotted path.
+    /// Sets a configuration key by its dotted path.
     #[must_use]
     pub fn set(mut self, path: &str, value: impl Into<Value>) -> Self {
         self.settings.push((path.to_owned(), value.into()));
         self
     }
 
-    /// Sets what the upstream does at first.
+    /// Sets the upstream's initial script.
     #[must_use]
     pub fn script(mut self, script: impl Into<Script>) -> Self {
         self.script = script.into();
         self
     }
 
-    /// Sets a variable of the gateway's environment.
+    /// Sets an environment variable for the gateway.
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.env.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Lets the upstream keep counts only.
+    /// Makes the upstream record only counters.
     #[must_use]
     pub fn lean(mut self) -> Self {
         self.lean = true;
         self
     }
 
-    /// Starts both and makes a key.
+    /// Starts the upstream and the gateway, and creates an API key.
     ///
     /// # Errors
-    /// When the upstream or the gateway cannot be started, or no key be made.
+    /// Returns an error if either server fails to start or the key cannot be created.
     pub async fn start(self) -> anyhow::Result<TestApp> {
         let dir = tempfile::tempdir()?;
         let data = dir.path().join("data");

@@ -1,5 +1,6 @@
-//! A wall clock that a test sets, for the processes that are started with it: `shim/wall.c`, loaded under them. What windows of
-//! quotas go by runs on; leases and rates have another clock, which stays.
+//! An adjustable wall clock for child processes, implemented by preloading `shim/wall.c`.
+//!
+//! Advancing this clock advances quota windows. Leases and rate limits use a different clock and are not affected.
 
 use anyhow::ensure;
 use std::path::{Path, PathBuf};
@@ -8,17 +9,17 @@ use std::time::Duration;
 
 const SOURCE: &str = include_str!("../shim/wall.c");
 
-/// The clock.
+/// A wall clock that a test can advance.
 #[derive(Debug)]
 pub struct WallClock {
     dir: tempfile::TempDir,
 }
 
 impl WallClock {
-    /// A clock that shows the machine's time.
+    /// Creates a clock that shows the machine's time.
     ///
     /// # Errors
-    /// When there is no C compiler named `cc`, which linking Rust needs, too.
+    /// Returns an error if there is no C compiler named `cc`. Rust also needs `cc` for linking.
     pub fn new() -> anyhow::Result<Self> {
         let clock = Self { dir: tempfile::tempdir()? };
         let source = clock.file("wall.c");
@@ -30,18 +31,18 @@ impl WallClock {
         Ok(clock)
     }
 
-    /// What a process is started with to go by this clock.
+    /// Returns the environment variables that make a process use this clock.
     pub fn env(&self) -> [(&'static str, String); 2] {
         let text = |path: &Path| path.display().to_string();
         [("LD_PRELOAD", text(&self.file("wall.so"))), ("WALL_AHEAD", text(&self.file("ahead")))]
     }
 
-    /// Has the clock show so much more than the machine's, from now on.
+    /// Sets the clock to run `ahead` of the machine's time.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Returns an error if the offset file cannot be written.
     pub fn set_ahead(&self, ahead: Duration) -> anyhow::Result<()> {
-        // Written in place: the processes have the file mapped.
+        // Write in place, because the processes have the file memory-mapped.
         let file = std::fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.file("ahead"))?;
         std::os::unix::fs::FileExt::write_all_at(&file, &ahead.as_secs().to_ne_bytes(), 0)?;
         Ok(())

@@ -1,4 +1,4 @@
-//! A receiver of webhooks: remembers what it was told, and refuses as often as it was asked to.
+//! A webhook receiver that records requests and responds with a scripted sequence of status codes.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -8,12 +8,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
-/// A call that it got.
+/// A received webhook request.
 #[derive(Clone, Debug)]
 pub struct HookCall {
-    /// Its headers, by their names in small letters.
+    /// The request headers, keyed by lowercase name.
     pub headers: BTreeMap<String, String>,
-    /// Its body.
+    /// The request body.
     pub body: Bytes,
 }
 
@@ -24,7 +24,7 @@ struct Told {
     more: Notify,
 }
 
-/// A running receiver; it ends with the test.
+/// A running webhook receiver, which stops when the test ends.
 #[derive(Clone, Debug)]
 pub struct Hook {
     told: Arc<Told>,
@@ -32,10 +32,10 @@ pub struct Hook {
 }
 
 impl Hook {
-    /// Starts one that answers with these statuses first, and with 200 after that.
+    /// Starts a receiver that responds with the statuses in `answers` first, and then with 200.
     ///
     /// # Errors
-    /// When no port is free.
+    /// Returns an error if no port is free.
     pub async fn start(answers: &[u16]) -> anyhow::Result<Self> {
         let told = Arc::new(Told { answers: Mutex::new(answers.iter().copied().collect()), ..Told::default() });
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -43,24 +43,24 @@ impl Hook {
         let hook = Self { told: told.clone(), url };
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                // A caller that breaks off is only a call that was not made.
+                // Ignore interrupted requests.
                 let _ = told.serve(stream).await;
             }
         });
         Ok(hook)
     }
 
-    /// Where it listens.
+    /// Returns the receiver's URL.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Every call so far.
+    /// Returns all requests received so far.
     pub fn calls(&self) -> Vec<HookCall> {
         self.told.calls.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Waits until it got so many calls.
+    /// Waits until at least `times` requests have arrived, and returns them.
     pub async fn called(&self, times: usize) -> Vec<HookCall> {
         loop {
             let more = self.told.more.notified();
@@ -74,7 +74,7 @@ impl Hook {
 }
 
 impl Told {
-    /// Takes one call of a connection, and closes it.
+    /// Handles one request and closes the connection.
     async fn serve(&self, mut stream: TcpStream) -> anyhow::Result<()> {
         let mut bytes = Vec::new();
         let call = loop {
@@ -91,7 +91,7 @@ impl Told {
     }
 }
 
-/// The call, once it is whole.
+/// Parses a request. Returns `None` if the request is still incomplete.
 fn read(bytes: &[u8]) -> anyhow::Result<Option<HookCall>> {
     let mut headers = [httparse::EMPTY_HEADER; 32];
     let mut request = httparse::Request::new(&mut headers);

@@ -1,4 +1,4 @@
-//! The scripted upstream does what it is told, and records what it saw.
+//! Tests that the scripted upstream follows its script and records the requests that it receives.
 
 use serde_json::json;
 use std::time::Duration;
@@ -17,7 +17,7 @@ async fn only_call(upstream: &Upstream) -> Call {
 }
 
 #[tokio::test]
-async fn a_plain_answer_is_recorded_whole() {
+async fn a_non_streaming_response_is_fully_recorded() {
     let upstream = Upstream::start().await;
     let body = chat_body("gpt-4", "hello", 7);
     let reply = client(&upstream).chat_with(&body, &[("x-mine", "1")]).await.unwrap();
@@ -49,7 +49,7 @@ async fn a_stream_comes_in_chunks_with_usage_only_when_asked_for() {
 }
 
 #[tokio::test]
-async fn the_request_may_name_its_own_output() {
+async fn a_request_can_specify_its_own_output() {
     let upstream = Upstream::start().await;
     let client = client(&upstream);
     let mut body = chat_body("m", "hello", 100);
@@ -61,7 +61,7 @@ async fn the_request_may_name_its_own_output() {
 }
 
 #[tokio::test]
-async fn a_cut_stream_ends_without_its_end_and_a_cut_body_is_short() {
+async fn a_cut_stream_lacks_its_terminator_and_a_cut_body_is_short() {
     let upstream = Upstream::start().await;
     let client = client(&upstream);
     upstream.set(Reply::cut_after(2));
@@ -76,7 +76,7 @@ async fn a_cut_stream_ends_without_its_end_and_a_cut_body_is_short() {
 }
 
 #[tokio::test]
-async fn a_hang_ends_when_the_client_goes_and_says_so() {
+async fn a_hang_ends_on_client_disconnect_and_is_recorded() {
     let upstream = Upstream::start().await;
     upstream.set(Reply::hang());
     let client = client(&upstream);
@@ -88,7 +88,7 @@ async fn a_hang_ends_when_the_client_goes_and_says_so() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_a_stream_is_seen() {
+async fn a_mid_stream_client_disconnect_is_detected() {
     let upstream = Upstream::start().await;
     upstream.set(Reply { act: Act::HangAfter { chunks: 3 }, ..Reply::default() });
     let client = client(&upstream);
@@ -103,7 +103,7 @@ async fn a_client_that_leaves_a_stream_is_seen() {
 }
 
 #[tokio::test]
-async fn usage_lies_as_told() {
+async fn usage_is_misreported_as_scripted() {
     let upstream = Upstream::start().await;
     let client = client(&upstream);
     let body = chat_body("m", "hello", 10);
@@ -178,7 +178,7 @@ async fn errors_garbage_and_odd_streams_come_as_scripted() {
 }
 
 #[tokio::test]
-async fn delays_are_kept() {
+async fn scripted_delays_are_applied() {
     let upstream = Upstream::start().await;
     let client = client(&upstream);
     let body = chat_body("m", "hello", 20);
@@ -191,7 +191,7 @@ async fn delays_are_kept() {
 }
 
 #[tokio::test]
-async fn the_control_routes_do_what_the_handle_does() {
+async fn the_control_routes_behave_like_the_handle() {
     let upstream = Upstream::start().await;
     let client = client(&upstream);
     let rule = Rule { header: Some(("x-kind".to_owned(), "bad".to_owned())), ..Rule::every(Reply::status(500)) };
@@ -224,7 +224,7 @@ async fn the_control_routes_do_what_the_handle_does() {
 }
 
 #[tokio::test]
-async fn a_body_in_chunks_and_a_broken_one_are_read() {
+async fn chunked_and_malformed_bodies_are_read() {
     let upstream = Upstream::start().await;
     let client = client(&upstream);
     let text = chat_body("m", "hello", 5).to_string();

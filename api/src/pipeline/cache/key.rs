@@ -8,7 +8,7 @@ use dialects::chat::Head;
 use http::HeaderMap;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
-use store::cache_terms::CacheTerms;
+use store::cache_settings::CacheTerms;
 
 /// Prefixes of headers that reach the provider but never change its response.
 const WITHOUT_EFFECT: [&str; 7] = [

@@ -67,7 +67,7 @@ impl ClientEvent {
         let Some((text, head)) = text.and_then(|text| Some((text, serde_json::from_str::<Head<'_>>(text).ok()?)))
         else {
             return Err(Rejection::new(
-                Error::invalid("type", "an event is a JSON object with one `type`"),
+                Error::invalid("type", "Each event must be a JSON object with exactly one `type` field."),
                 Value::Null,
             ));
         };

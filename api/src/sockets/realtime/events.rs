@@ -1,11 +1,11 @@
-//! What becomes of each event of a conversation by voice. Most pass as they are.
+//! Handles each event of a realtime session. Most events are forwarded unchanged.
 
 use super::client_event::{ClientEvent, ParsedEvent, Rejection, letters};
 use super::policy::named_models;
-use super::running::Running;
+use super::running_response::Running;
 use super::settings::OWN_UPDATE;
 use super::{Conversation, End};
-use crate::fit::SPOKEN_OUTPUT_MAX;
+use crate::cost_estimate::SPOKEN_OUTPUT_MAX;
 use crate::relay::{HeldCall, Line};
 use crate::request_rules;
 use crate::settlement::Ending;
@@ -13,7 +13,7 @@ use ::firewall::rules::Mode;
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::chat::Usage;
-use dialects::kinds::{Attached, Kind, REALTIME, REALTIME_TRANSCRIPTION, Told, with_encoded, without_encoded};
+use dialects::endpoints::{Attached, Kind, REALTIME, REALTIME_TRANSCRIPTION, Told, with_encoded, without_encoded};
 use dialects::tokens::Meter;
 use dialects::{Family, Route, Wire, shape};
 use engine::body::HeldMemory;
@@ -29,10 +29,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
 
-/// A token of a speaker's voice lasts so long. Source: OpenAI, "Managing costs" of the Realtime API.
+/// The duration of one input audio token. Source: OpenAI, "Managing costs" of the Realtime API.
 const HEARD_MS_PER_TOKEN: u64 = 100;
 
-/// The fields that are read from every provider event. Sound is most of them, and is not copied.
+/// The fields that are read from every provider event. Most of the data is audio, which is not copied.
 #[derive(Deserialize)]
 struct Head<'a> {
     r#type: String,
@@ -103,7 +103,7 @@ impl Conversation {
         self.new_tokens += sound_tokens + text_tokens;
         match tree["type"].as_str() {
             Some("input_audio_buffer.clear") => self.buffered = 0,
-            // It asks behind its own commit, of which the provider has said nothing yet.
+            // The client may request a response before the provider has confirmed this commit.
             Some("input_audio_buffer.commit") => {
                 self.new_tokens += self.settings.heard_ms(self.buffered) / HEARD_MS_PER_TOKEN;
             }
@@ -115,7 +115,7 @@ impl Conversation {
         Ok(Some((tree.to_string(), reserved)))
     }
 
-    /// An event as the firewall lets it go on, where that is another one.
+    /// Applies the firewall to an event. Returns the new event if the firewall changed it.
     async fn screened(&mut self, event: &str, named: &BTreeSet<&str>) -> Result<Option<String>, Error> {
         let (caller, screen) = self.current_policy(named).await?;
         let app = &self.asker.app;
@@ -128,7 +128,8 @@ impl Conversation {
         Ok(asked.member(&changed, "response").filter(|_| changed != body).map(str::to_owned))
     }
 
-    /// A request on this conversation's line. One that `waits` for no capacity is about what has begun already.
+    /// Runs a request through the pipeline on this session's connection. `waits` is false for work that has already
+    /// started, which cannot wait long for capacity.
     fn request(
         &self,
         kind: &'static Kind,
@@ -170,7 +171,7 @@ impl Conversation {
         }));
     }
 
-    /// Asks the provider for an answer that has capacity, with the cap that is held for it.
+    /// Requests an admitted response from the provider, with the output cap that was reserved for it.
     pub(super) async fn admitted(&mut self, mut event: Value, mut reply: Response<Body>) -> Result<(), End> {
         let Some(held) = HeldCall::take(&mut reply) else {
             self.is_spent |= self.pass_refusal(reply, &event["event_id"]).await;
@@ -296,16 +297,18 @@ impl Conversation {
         self.tell_client(event.to_string()).await
     }
 
-    /// What was said has become an item: it is written down, and answered where the speaker's silence ended it.
+    /// Handles an audio buffer that was committed as an item. Admits its transcription, and requests a response if the
+    /// speaker's silence ended the turn.
     async fn committed(&mut self, item: String) -> Result<(), End> {
-        let (speech_ms, buffered) = (self.speech_ms.take(), std::mem::take(&mut self.buffered));
+        let speech_ms = self.speech_ms.take();
+        let buffered = std::mem::take(&mut self.buffered);
         let milliseconds = speech_ms.unwrap_or_else(|| self.settings.heard_ms(buffered));
         self.new_tokens += speech_ms.unwrap_or(0).div_ceil(HEARD_MS_PER_TOKEN);
         if let Some(model) = self.settings.transcribed_by() {
             let attached = Attached { milliseconds, is_guessed: true, ..Attached::default() };
             let mut reply = self.request(&REALTIME_TRANSCRIPTION, &json!({ "model": model }), attached, false).await;
             let Some(held) = HeldCall::take(&mut reply) else {
-                // It would go on being written down, uncounted.
+                // End the session, or the provider would keep transcribing without being counted.
                 self.pass_refusal(reply, &Value::Null).await;
                 return Err(End::Refused);
             };
@@ -354,7 +357,8 @@ impl Conversation {
         }
     }
 
-    /// An answer has begun: one that was asked for, or one of the provider's own, as after a long silence, which is admitted now.
+    /// Handles the start of a response. A response that the provider started on its own, e.g. after a long silence, is
+    /// admitted now.
     async fn created(&mut self, id: &str) -> Result<(), End> {
         let mut answer = match self.asked.pop_front() {
             Some((_, answer)) => answer,

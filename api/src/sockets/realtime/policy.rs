@@ -44,10 +44,11 @@ impl Conversation {
         Ok((caller, screen))
     }
 
-    /// Checks that the session may continue, and updates the rules for its transcripts. A temporary error keeps the earlier rules.
+    /// Checks that the session may continue, and updates the rules for its transcripts. A temporary error keeps the
+    /// earlier rules.
     ///
     /// # Errors
-    /// The reason why the session has to end.
+    /// Returns an error if the session must end.
     pub(super) async fn refresh_policy(&mut self) -> Result<(), Error> {
         match self.current_policy(&BTreeSet::new()).await {
             Ok((caller, screen)) => {
@@ -63,7 +64,7 @@ impl Conversation {
     /// Checks the models that a client event names, such as a transcription model.
     ///
     /// # Errors
-    /// The caller may not use one of the models, or the firewall does not let audio reach it.
+    /// Returns an error if the caller may not use one of the models, or if the firewall does not let audio reach it.
     pub(super) async fn check_named_models(&mut self, named: &BTreeSet<&str>) -> Result<(), Error> {
         if named.is_empty() {
             return Ok(());

@@ -1,30 +1,31 @@
-//! One answer of a conversation by voice while it runs: counted as it comes, screened, and settled by what the provider says at its end.
+//! Tracks one running response of a realtime session. The response is counted and screened as it arrives, and is
+//! settled with the usage that the provider reports at the end.
 
 use super::super::Events;
 use crate::relay::HeldCall;
 use crate::settlement::{Call, EndedBy, Ending};
 use dialects::Wire;
 use dialects::chat::{Basis, MediaTokens, Usage};
-use dialects::kinds::{REALTIME, Told};
+use dialects::endpoints::{REALTIME, Told};
 use dialects::tokens::{Meter, Piece};
 use engine::error::Error;
 use engine::screening::AnswerStream;
 use tokio::time::Instant;
 
-/// A token of a model's voice lasts so long. Source: OpenAI, "Managing costs" of the Realtime API.
+/// The duration of one output audio token. Source: OpenAI, "Managing costs" of the Realtime API.
 const SPOKEN_MS_PER_TOKEN: u64 = 50;
 
-/// An answer that was asked for.
+/// A response that has been requested from the provider.
 pub(super) struct Running {
     call: Call,
     pub(super) deadline: Instant,
-    /// What is held for it to read and to write.
+    /// The reserved input tokens. `output_max` is the reserved output tokens.
     prompt: u64,
     output_max: u64,
     written: Meter,
     spoken_ms: u64,
     screening: Option<AnswerStream>,
-    /// It was told to stop.
+    /// Whether the response has been canceled.
     is_cancelled: bool,
 }
 
@@ -42,7 +43,7 @@ impl Running {
         }
     }
 
-    /// The provider has begun it.
+    /// Records that the provider has started the response.
     pub(super) fn begins(&mut self, id: &str) {
         self.call.has_answer(None);
         self.call.named_at_provider(id);
@@ -57,7 +58,7 @@ impl Running {
         self.spoken_ms += milliseconds;
     }
 
-    /// Whether it has just passed what is held for it, and is to be stopped.
+    /// Returns true once, when the response first exceeds its reserved output and must be canceled.
     pub(super) fn passes_its_cap(&mut self) -> bool {
         let is_over = self.counted().completion > self.output_max;
         is_over && !std::mem::replace(&mut self.is_cancelled, true)
@@ -65,7 +66,8 @@ impl Running {
 
     fn counted(&mut self) -> Usage {
         let spoken = self.spoken_ms / SPOKEN_MS_PER_TOKEN;
-        let (prompt, completion) = (self.prompt, spoken + self.written.tokens());
+        let prompt = self.prompt;
+        let completion = spoken + self.written.tokens();
         Usage {
             prompt,
             completion,
@@ -75,10 +77,10 @@ impl Running {
         }
     }
 
-    /// What goes to the client for an event with texts in it.
+    /// Applies the firewall to an event that contains text, and returns the events for the client.
     ///
     /// # Errors
-    /// Names the rule that withholds it.
+    /// Returns an error that names the rule if a rule blocks the event.
     pub(super) fn screened(&mut self, event: &str) -> Result<Vec<String>, Error> {
         let Some(screening) = &mut self.screening else { return Ok(vec![event.to_owned()]) };
         match screening.pass(format!("data: {}\n\n", event.replace(['\r', '\n'], " ")).into()) {
@@ -90,7 +92,7 @@ impl Running {
         }
     }
 
-    /// Settles it by its whole `response`; gives the tokens of the conversation with it.
+    /// Settles the call from the complete `response`. Returns the conversation's tokens, including this response.
     pub(super) fn done(mut self, response: &str) -> u64 {
         let told = Told::of(&REALTIME, response.as_bytes()).tokens;
         let usage = match told {
@@ -102,12 +104,12 @@ impl Running {
         tokens
     }
 
-    /// The provider did not take it.
+    /// Ends the call after the provider rejected it.
     pub(super) fn refused(self) {
         self.end(Ending::Answered { http_status: 400, usage: Usage::default() });
     }
 
-    /// Its end never came.
+    /// Ends the call as interrupted, with the usage counted so far.
     pub(super) fn cut(mut self, by: EndedBy) {
         let usage = self.counted();
         self.end(Ending::Cut { http_status: 200, usage, by });

@@ -1,7 +1,9 @@
-//! What a conversation by voice is set to, as far as its bill depends on it. A provider that answers by itself when a speaker stops would do so
-//! before anything is admitted: it is told not to, the gateway asks in its place, and the client reads what it has set.
+//! The settings of a realtime session that affect its cost.
 //!
-//! Source: `types/realtime` of OpenAI's SDK, 2026-12; the second place of each setting is that of the beta.
+//! A provider that responds automatically when the speaker stops would do so before admission. The gateway disables
+//! that setting and requests the response itself, while the client still sees its own settings.
+//!
+//! Source: `types/realtime` in OpenAI's SDK, 2026-12. The second path of each setting belongs to the beta API.
 
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -12,15 +14,15 @@ const CAP: [&str; 2] = ["/max_output_tokens", "/max_response_output_tokens"];
 const HEARD_AS: [&str; 2] = ["/audio/input/format/type", "/input_audio_format"];
 const SPOKEN_AS: [&str; 2] = ["/audio/output/format/type", "/output_audio_format"];
 
-/// The id of the gateway's own `session.update`.
+/// The event ID of the gateway's own `session.update`.
 pub(super) const OWN_UPDATE: &str = "tokligence_turns";
 
 /// The settings of a session.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
-    /// As the provider last said them.
+    /// The settings that the provider last reported.
     session: Value,
-    /// Whether the client wants an answer when the speaker stops.
+    /// Whether the client wants a response when the speaker stops.
     wants_answers: bool,
 }
 
@@ -29,7 +31,8 @@ impl Settings {
         places.iter().find_map(|place| self.session.pointer(place))
     }
 
-    /// Takes up the session as it begins; gives the event that has the provider wait to be asked, if one is needed.
+    /// Records the session's initial settings. Returns the event that disables the provider's automatic responses, if
+    /// one is needed.
     pub(super) fn begin(&mut self, session: &Value) -> Option<Value> {
         self.session = billed_settings(session);
         let mut turns = self.at(TURNS).filter(|turns| turns.is_object() && turns["create_response"] != false)?.clone();
@@ -42,7 +45,7 @@ impl Settings {
         Some(json!({ "type": "session.update", "event_id": OWN_UPDATE, "session": update }))
     }
 
-    /// Makes a client's settings those that the provider is to get, whose name of the model is this.
+    /// Rewrites the client's settings for the provider. `model` is the upstream model name.
     pub(super) fn for_provider(&mut self, session: &mut Value, model: &str) {
         if let Some(named) = session.get_mut("model") {
             *named = model.into();
@@ -53,7 +56,7 @@ impl Settings {
         }
     }
 
-    /// Takes up the provider's settings, and makes them those that the client has set.
+    /// Records the provider's settings, and rewrites them to match what the client set.
     pub(super) fn for_client(&mut self, session: &mut Value) {
         self.session = billed_settings(session);
         if let Some(turns) = turns_of(session).filter(|_| self.wants_answers) {
@@ -61,12 +64,12 @@ impl Settings {
         }
     }
 
-    /// Whether the gateway asks for an answer when the speaker stops.
+    /// Returns whether the gateway requests a response when the speaker stops.
     pub(super) fn asks_for_answers(&self) -> bool {
         self.wants_answers && self.at(TURNS).is_some_and(|turns| turns["create_response"] == false)
     }
 
-    /// The model that writes down what is said.
+    /// Returns the transcription model.
     pub(super) fn transcribed_by(&self) -> Option<&str> {
         self.at(TRANSCRIPTION)?.as_str()
     }
@@ -75,17 +78,18 @@ impl Settings {
         self.at(CAP)?.as_u64()
     }
 
-    /// How long so many letters of base64 are that the client sends.
+    /// Returns the duration of input audio that has `letters` base64 characters.
     pub(super) fn heard_ms(&self, letters: u64) -> u64 {
         self.milliseconds(HEARD_AS, letters)
     }
 
-    /// The same of what the model says.
+    /// Returns the duration of output audio that has `letters` base64 characters.
     pub(super) fn spoken_ms(&self, letters: u64) -> u64 {
         self.milliseconds(SPOKEN_AS, letters)
     }
 
-    /// G.711 has a byte for each of 8,000 samples a second, PCM two for each of 24,000.
+    /// Converts a base64 length to a duration. G.711 has 8,000 one-byte samples per second, and PCM has 24,000 two-byte
+    /// samples.
     fn milliseconds(&self, format: [&str; 2], letters: u64) -> u64 {
         let is_g711 = matches!(
             self.at(format).and_then(Value::as_str),

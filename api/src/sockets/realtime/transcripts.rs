@@ -3,7 +3,7 @@
 
 use super::super::Events;
 use dialects::Wire;
-use dialects::kinds::{with_encoded, without_encoded};
+use dialects::endpoints::{with_encoded, without_encoded};
 use engine::error::Error;
 use engine::screening::{AnswerRules, AnswerStream, Findings};
 use std::collections::HashMap;
@@ -27,11 +27,11 @@ impl Transcripts {
         Self { rules, ..Self::default() }
     }
 
-    /// Returns the events that the client receives for a `conversation.item.*` event. New matches are added to `findings` when a
-    /// transcript ends.
+    /// Returns the events that the client receives for a `conversation.item.*` event. New matches are added to
+    /// `findings` when a transcript ends.
     ///
     /// # Errors
-    /// [`Error::Rule`] names the rule that blocks the event.
+    /// Returns [`Error::Rule`] if a rule blocks the event.
     pub(super) fn screen(
         &mut self,
         (event_type, item): (&str, &str),
@@ -57,7 +57,7 @@ impl Transcripts {
     }
 }
 
-/// Whether an event only echoes text from the client, which the request rules have already checked.
+/// Returns whether an event only echoes text from the client, which the request rules have already checked.
 fn is_client_text(event: &str) -> bool {
     let event = dialects::shape::tree(event).unwrap_or_default();
     let item = &event["item"];

@@ -1,14 +1,15 @@
-//! Reads a public file over HTTP.
+//! Downloads a public file over HTTP.
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
-/// Reads a text of so many bytes at the most.
+/// Downloads a text file of at most `most` bytes.
 ///
 /// # Errors
-/// Says why not, without the address, which may hold a secret.
-pub fn text(url: &str, within: Duration, most: usize) -> BoxFuture<'_, Result<String, String>> {
+/// Returns an error if the download fails, or if the file is too large or not UTF-8. The error omits the URL, which
+/// might contain a secret.
+pub(crate) fn text(url: &str, within: Duration, most: usize) -> BoxFuture<'_, Result<String, String>> {
     Box::pin(async move {
         let said = |error: reqwest::Error| error.without_url().to_string();
         let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(within);
@@ -18,9 +19,9 @@ pub fn text(url: &str, within: Duration, most: usize) -> BoxFuture<'_, Result<St
         while let Some(piece) = body.next().await {
             text.extend_from_slice(&piece.map_err(said)?);
             if text.len() > most {
-                return Err(format!("it is longer than {} MB", most >> 20));
+                return Err(format!("the file is larger than {} MB", most >> 20));
             }
         }
-        String::from_utf8(text).map_err(|_| "it is not UTF-8".to_owned())
+        String::from_utf8(text).map_err(|_| "the file is not valid UTF-8".to_owned())
     })
 }

@@ -1,86 +1,97 @@
-//! What can go wrong with an admin request, and how it looks on the wire.
+//! Admin API errors and their HTTP representation.
 //!
-//! Shape: `{"error":{"code","message","field"}}`, `field` only where one is to blame.
+//! The body is `{"error":{"code","message","field"}}`. `field` is present only if a specific field caused the error.
 
+use crate::format::{capitalized, terminated};
 use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use ledger::state::State;
 use store::identity::StoreError;
 
-/// Why an admin request does not succeed.
+/// The longest part of an API key that an error message repeats.
+const KEY_PREFIX_CHARS_MAX: usize = 16;
+
+/// An error from an admin API request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
-    /// The admin key is missing or wrong.
-    #[error("this needs the admin key: send it as `Authorization: Bearer KEY`")]
+    /// The request has no usable credential.
+    #[error(
+        "Authentication is required. Send the admin key or an API key in the `Authorization: Bearer KEY` header, or \
+         sign in again."
+    )]
     Unauthorized,
-    /// The admin's role does not go so far.
+    /// The request has a key, but the key is not valid.
+    #[error("The admin key or API key is invalid. Check that it is correct and has not expired or been revoked.")]
+    InvalidKey,
+    /// The admin's role does not permit the request.
     #[error("{0}")]
     Forbidden(String),
-    /// A field does not hold what it must.
-    #[error("{field}: {problem}")]
+    /// A field has an invalid value.
+    #[error("{}", field_message(.field, .problem))]
     Invalid {
-        /// Which field.
+        /// The name of the invalid field.
         field: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// Nothing of that name.
-    #[error("{0} not found")]
+    /// An object of this kind does not exist. Prefer [`Self::not_found`] where the name is known.
+    #[error("{}", not_found_message(.0, None))]
     NotFound(String),
-    /// Nothing is known of it, and why that may be.
+    /// The object is unknown. The message explains the possible reasons.
     #[error("{0}")]
     Unknown(String),
-    /// No pool of the configuration has that name, so nothing would be routed to it.
-    #[error("no pool of the configuration is called `{name}`{}", nearest.as_ref().map(|near| format!("; the nearest is `{near}`")).unwrap_or_default())]
+    /// No configured pool has this name, so no request would be routed to it.
+    #[error("{}", unknown_model_message(.name, .nearest.as_deref()))]
     UnknownPool {
         /// The name that was given.
         name: String,
         /// The name that was probably meant.
         nearest: Option<String>,
     },
-    /// The route exists, for other methods.
-    #[error("this method is not allowed here")]
+    /// The route exists but does not support the request's method.
+    #[error("This endpoint does not support the HTTP method of the request.")]
     MethodNotAllowed,
-    /// The body is too large for anything that can be asked here.
-    #[error("{field}: is too large")]
+    /// The body is larger than any valid request to this route.
+    #[error("The request is too large. Reduce the size of `{field}`.")]
     TooLarge {
-        /// The field that it came to.
+        /// The field that exceeded the limit.
         field: String,
     },
-    /// It would clash with what is there.
-    #[error("{field}: {problem}")]
+    /// The request conflicts with the existing state.
+    #[error("{}", field_message(.field, .problem))]
     Conflict {
-        /// Which field.
+        /// The name of the conflicting field.
         field: String,
-        /// With what it clashes.
+        /// A description of the conflict.
         problem: String,
     },
-    /// Somebody else has changed it meanwhile.
+    /// Another request changed the object in the meantime.
     #[error("{0}")]
     Stale(String),
-    /// Too many ask for reports.
+    /// Too many reports are being requested.
     #[error("{problem}")]
     Busy {
-        /// What runs, and when to ask again.
+        /// A message that describes the running work and when to retry.
         problem: String,
-        /// The same, in seconds.
+        /// The time to wait before retrying, in seconds.
         retry_after_s: u64,
     },
-    /// The ledger or the store cannot answer now; nothing was changed.
-    #[error("{0} is not available, try again")]
+    /// The ledger or the store is currently unavailable. Nothing was changed.
+    #[error("{}", unavailable_message(.0))]
     Unavailable(String),
-    /// This node does not know yet what of its log counts.
+    /// This node does not know yet which entries in its log are committed.
     #[error(
-        "this node knows nothing of the ledger: it has heard of no majority since it started. Ask another node; `gateway cluster recover` \
-         shows what is on this one's disk"
+        "This node has not reached a majority of the cluster since it started, so it does not have the current \
+         cluster state. Send the request to another node, or run `gateway cluster recover` to inspect the data on \
+         this node's disk."
     )]
     NothingKnown,
-    /// It may or may not have happened.
-    #[error("the outcome is unknown: {0}")]
+    /// The change may or may not have been applied.
+    #[error("The change may or may not have been applied. {0}")]
     Indeterminate(String),
-    /// A fault of ours.
-    #[error("the gateway failed; its log holds the cause")]
+    /// An internal error occurred in the gateway.
+    #[error("An internal error occurred. Check the gateway's log for details.")]
     Internal,
 }
 
@@ -90,9 +101,25 @@ impl AdminError {
         Self::Invalid { field: field.to_owned(), problem: store::redact::text(&problem.into()) }
     }
 
+    /// Builds the error for a named object that does not exist.
+    pub(crate) fn not_found(kind: &str, name: &str) -> Self {
+        // A secret that was passed by mistake is not repeated.
+        let is_secret =
+            name.len() > KEY_PREFIX_CHARS_MAX && ["tok_", "adm_", "sk-"].iter().any(|start| name.starts_with(start));
+        Self::Unknown(not_found_message(kind, (!is_secret).then_some(name)))
+    }
+
+    /// Returns a conversion of store errors that adds the name to a "not found" error.
+    pub(crate) fn naming(name: &str) -> impl FnOnce(StoreError) -> Self + '_ {
+        move |error| match error {
+            StoreError::NotFound(kind) => Self::not_found(kind, name),
+            other => other.into(),
+        }
+    }
+
     fn parts(&self) -> (StatusCode, &'static str, Option<&str>) {
         match self {
-            Self::Unauthorized => (StatusCode::UNAUTHORIZED, "unauthorized", None),
+            Self::Unauthorized | Self::InvalidKey => (StatusCode::UNAUTHORIZED, "unauthorized", None),
             Self::Forbidden(_) => (StatusCode::FORBIDDEN, "forbidden", None),
             Self::Invalid { field, .. } => (StatusCode::BAD_REQUEST, "invalid", Some(field)),
             Self::NotFound(_) | Self::Unknown(_) | Self::UnknownPool { .. } => {
@@ -107,6 +134,70 @@ impl AdminError {
             Self::Indeterminate(_) => (StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", None),
             Self::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "internal", None),
         }
+    }
+}
+
+/// Returns a complete sentence for a problem with a field. A problem that is a sentence already is kept.
+fn field_message(field: &str, problem: &str) -> String {
+    const VERBS: [&str; 8] = ["must ", "is ", "cannot ", "can ", "applies ", "needs ", "has ", "requires "];
+    if VERBS.iter().any(|verb| problem.starts_with(verb)) {
+        terminated(&format!("`{field}` {problem}"))
+    } else if problem.ends_with(['.', '?']) && !problem.starts_with(char::is_lowercase) {
+        problem.to_owned()
+    } else if ["level", "member", "index"].contains(&field) {
+        // These problems come from the cluster and name their own subject.
+        terminated(&capitalized(problem))
+    } else {
+        terminated(&format!("Invalid `{field}`: {problem}"))
+    }
+}
+
+/// Returns the message for a missing object, with the command that lists the objects of its kind.
+fn not_found_message(kind: &str, name: Option<&str>) -> String {
+    let (noun, command) = match kind {
+        "key" => ("API key", "key"),
+        "model limits" => ("model", "model limits"),
+        "target" => ("target", "model target"),
+        "alias" => ("alias", "model alias"),
+        "price" => ("price", "model price"),
+        other => (other, other),
+    };
+    let subject = name.map_or_else(|| format!("The {noun}"), |name| format!("{} \"{name}\"", capitalized(noun)));
+    let ending = if ["alias", "batch"].contains(&noun) { "es" } else { "s" };
+    format!("{subject} was not found. Run `gateway {command} list` to see all {noun}{ending}.")
+}
+
+/// Returns the message for a missing model, with the name that was probably meant.
+pub(crate) fn unknown_model_message(name: &str, nearest: Option<&str>) -> String {
+    match nearest {
+        Some(nearest) => format!("Model \"{name}\" was not found. Did you mean \"{nearest}\"?"),
+        None => not_found_message("model", Some(name)),
+    }
+}
+
+/// Returns the message for an unavailable part. Clients match on the part's name in `error.part`, so the names stay as they are.
+fn unavailable_message(part: &str) -> String {
+    match part {
+        "the database" | "the key store" => "The database is unavailable. Try again later.".to_owned(),
+        "the ledger" | "the leader of the group" | "the cluster's leader" => {
+            "The cluster's leader is unavailable. Try again in a few seconds.".to_owned()
+        }
+        "a majority of the group" | "a majority of the nodes" => {
+            "This node cannot reach a majority of the cluster. Try again later.".to_owned()
+        }
+        "another voter" => "No other voting node is available to become the leader.".to_owned(),
+        other => format!("The gateway could not load {other}. Try again later."),
+    }
+}
+
+impl From<firewall::rules::BadRule> for AdminError {
+    fn from(bad: firewall::rules::BadRule) -> Self {
+        let subject = if bad.rule == "rules" {
+            "The guardrail settings are".to_owned()
+        } else {
+            format!("Guardrail \"{}\" is", bad.rule)
+        };
+        Self::invalid(&bad.rule, terminated(&format!("{subject} invalid: {}", bad.problem)))
     }
 }
 
@@ -135,9 +226,7 @@ impl From<StoreError> for AdminError {
     fn from(error: StoreError) -> Self {
         match error {
             StoreError::Invalid { field, problem } => Self::invalid(field, problem),
-            StoreError::Conflict { field, problem } => {
-                Self::Conflict { field: field.to_owned(), problem: problem.to_owned() }
-            }
+            StoreError::Conflict { field, problem } => Self::Conflict { field: field.to_owned(), problem },
             StoreError::Forbidden(_) | StoreError::SignIn(_) => Self::Forbidden(error.to_string()),
             StoreError::NotFound(what) => Self::NotFound(what.to_owned()),
             StoreError::Stale { .. } => Self::Stale(error.to_string()),
@@ -146,8 +235,10 @@ impl From<StoreError> for AdminError {
             }
             StoreError::Down(cause) => unavailable(&cause),
             StoreError::Indeterminate(cause) => {
-                tracing::warn!(%cause, "the key store broke off in the middle of a change");
-                Self::Indeterminate("the key store broke off, look before you try again".to_owned())
+                tracing::warn!(%cause, "lost the database connection during a change");
+                Self::Indeterminate(
+                    "The database connection was lost. Check the current state before you try again.".to_owned(),
+                )
             }
             StoreError::Corrupt(_) | StoreError::Random(_) => {
                 tracing::error!(%error, "an admin request failed");
@@ -157,32 +248,32 @@ impl From<StoreError> for AdminError {
     }
 }
 
-/// The database does not answer.
+/// Logs a database failure and returns the error for an unavailable database.
 fn unavailable(cause: &sqlx::Error) -> AdminError {
-    tracing::warn!(%cause, "the database does not answer an admin request");
+    tracing::warn!(%cause, "the database did not respond to an admin request");
     AdminError::Unavailable("the database".to_owned())
 }
 
-/// Refuses what came with a release as long as the group is of an earlier one.
+/// Rejects a feature that was introduced in `release` while the cluster is still at an earlier release.
 pub(crate) fn may_have(what: &str, release: u8, state: &State) -> Result<(), AdminError> {
     if state.has_release(release) {
         return Ok(());
     }
     let problem = format!(
-        "{what} need a group of level {}, and this one is at level {}: once all nodes run this build, `gateway cluster upgrade finalize` \
-         raises it",
-        ledger::LEVELS[usize::from(release) - 1],
-        state.level()
+        "The cluster must be upgraded before you can use {what} (it is at feature level {}, and level {} is \
+         required). Upgrade every node, then run `gateway cluster upgrade finalize`.",
+        state.level(),
+        ledger::LEVELS[usize::from(release) - 1]
     );
     Err(AdminError::Conflict { field: "level".to_owned(), problem })
 }
 
-/// An answer in JSON that no cache may keep.
+/// Builds a JSON response that must not be cached.
 pub(super) fn json(status: StatusCode, body: &impl serde::Serialize) -> Response {
     match serde_json::to_vec(body) {
         Ok(body) => (status, [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")], body).into_response(),
         Err(cause) => {
-            tracing::error!(%cause, "an admin answer cannot be written");
+            tracing::error!(%cause, "failed to serialize an admin API response");
             StatusCode::INTERNAL_SERVER_ERROR.into_response()
         }
     }
@@ -194,8 +285,10 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test]
-    async fn too_many_reports_are_told_when_to_come_again() {
+    async fn too_many_reports_get_a_retry_after() {
         let busy = StoreError::Busy { running: 3, waiting: 100, retry_after: Duration::from_secs(12) };
+        let message = busy.to_string();
+        assert!(message.contains("12 s"), "{message}");
         let response = AdminError::from(busy).into_response();
         assert_eq!(
             (response.status(), &response.headers()[RETRY_AFTER]),
@@ -203,6 +296,25 @@ mod tests {
         );
         let body = axum::body::to_bytes(response.into_body(), 1_000).await.unwrap();
         let said: serde_json::Value = serde_json::from_slice(&body).unwrap();
-        assert_eq!(said["error"]["message"], "3 reports are being made and 100 wait: ask again in 12 s");
+        assert_eq!(said["error"]["message"], message);
+    }
+
+    #[test]
+    fn messages_are_sentences_without_a_field_prefix() {
+        for (field, problem, expected) in [
+            ("name", "is required", "`name` is required."),
+            ("name", "A team named \"search\" already exists.", "A team named \"search\" already exists."),
+            ("time_zone", "unknown time zone", "Invalid `time_zone`: unknown time zone."),
+        ] {
+            assert_eq!(AdminError::invalid(field, problem).to_string(), expected);
+        }
+    }
+
+    #[test]
+    fn a_secret_is_not_repeated_when_its_key_is_not_found() {
+        assert_eq!(
+            AdminError::not_found("key", "tok_0123456789abcdefghij").to_string(),
+            "The API key was not found. Run `gateway key list` to see all API keys."
+        );
     }
 }

@@ -1,78 +1,70 @@
-//! Numbers, times and limits in sentences that people send each other.
+//! Formats numbers, durations and limits for human-readable messages.
 
+pub use base::format::duration as span;
+pub(crate) use base::format::{count as number, money, plural as several};
 use ledger::model::{Dimension, QuotaUnit, QuotaWindow};
 use serde_json::{Value, json};
-use store::identity::{Amount, quota_name};
+use std::time::Duration;
+use store::identity::quota_name;
 use store::usage::decisions::LimitMet;
 
-/// `1,204`.
-pub(crate) fn number(count: u64) -> String {
-    let digits = count.to_string();
-    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
-    groups.join(",")
+/// Formats a duration like [`span`].
+pub(crate) fn elapsed(duration: Duration) -> String {
+    span(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX))
 }
 
-/// `1 request`, `1,204 requests`.
-pub(crate) fn several(count: u64, thing: &str) -> String {
-    format!("{} {thing}{}", number(count), if count == 1 { "" } else { "s" })
+/// Returns the text with a capital first letter.
+pub(crate) fn capitalized(text: &str) -> String {
+    let mut text = text.to_owned();
+    text.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+    text
 }
 
-/// `$12.50`.
-pub(crate) fn money(nano_usd: u64) -> String {
-    Amount(i64::try_from(nano_usd).unwrap_or(i64::MAX)).to_string()
+/// Returns the text with a final period, unless it ends with a period or a question mark already.
+pub(crate) fn terminated(text: &str) -> String {
+    format!("{text}{}", if text.ends_with(['.', '?']) { "" } else { "." })
 }
 
-/// `40 ms`, `2.5 s`, `12 min`, `3.5 h`.
-pub fn span(us: u64) -> String {
-    let seconds = us as f64 / 1e6;
-    match us / 1_000_000 {
-        0 => format!("{} ms", us.div_ceil(1_000)),
-        1..120 => format!("{seconds:.1} s"),
-        120..7_200 => format!("{:.0} min", seconds / 60.0),
-        _ => format!("{:.1} h", seconds / 3_600.0),
-    }
-}
-
-/// So much of what a limit counts: `2,000 tokens`, `$20.00`.
+/// Formats an amount in the unit of a limit, e.g. `2,000 tokens` or `$20.00`.
 pub(crate) fn amount(dimension: Dimension, amount: u64) -> String {
     match dimension {
         Dimension::Quota(kind) if kind.is_money() => money(amount),
         Dimension::Quota(kind) if kind.unit() == QuotaUnit::Requests => several(amount, "request"),
         Dimension::Requests | Dimension::Concurrent => several(amount, "request"),
         Dimension::Tokens | Dimension::Quota(_) => several(amount, "token"),
-        Dimension::InputTokens => several(amount, "prompt token"),
-        Dimension::OutputTokens => several(amount, "answer token"),
+        Dimension::InputTokens => several(amount, "input token"),
+        Dimension::OutputTokens => several(amount, "output token"),
     }
 }
 
-/// `2,000,000 tokens a minute`, `8 requests at once`, `$20.00 a day`.
+/// Formats a limit, e.g. `2,000,000 tokens per minute`, `8 requests at a time` or `$20.00 per day`.
 pub(crate) fn limit(limit: &LimitMet) -> String {
     let dimension = limit.dimension();
     let over = match (dimension, limit.per_us) {
-        (Dimension::Concurrent, _) => "at once".to_owned(),
+        (Dimension::Concurrent, _) => "at a time".to_owned(),
         (Dimension::Quota(kind), _) => window(kind.window()).to_owned(),
-        (_, 0) => "over time".to_owned(),
-        (_, 1_000_000) => "a second".to_owned(),
-        (_, 60_000_000) => "a minute".to_owned(),
-        (_, other) => format!("in {}", span(other)),
+        (_, 0) => "(rate unknown)".to_owned(),
+        (_, 1_000_000) => "per second".to_owned(),
+        (_, 60_000_000) => "per minute".to_owned(),
+        (_, other) => format!("per {}", span(other)),
     };
     match limit.most {
-        0 => format!("{} {over}", amount(dimension, 0).trim_start_matches("0 ").replace("$0.00", "money")),
+        0 => format!("{} {over}", amount(dimension, 0).trim_start_matches("0 ").replace("$0.00", "spend")),
         most => format!("{} {over}", amount(dimension, most)),
     }
 }
 
 fn window(window: QuotaWindow) -> &'static str {
     match window {
-        QuotaWindow::Hour => "an hour",
-        QuotaWindow::Day => "a day",
-        QuotaWindow::Week => "a week",
-        QuotaWindow::Month => "a month",
-        QuotaWindow::Total => "in all",
+        QuotaWindow::Hour => "per hour",
+        QuotaWindow::Day => "per day",
+        QuotaWindow::Week => "per week",
+        QuotaWindow::Month => "per month",
+        QuotaWindow::Total => "in total",
     }
 }
 
-/// What a limit counts, for programs.
+/// Returns the machine-readable name of a limit's dimension.
 pub(crate) fn dimension_name(dimension: Dimension) -> &'static str {
     match dimension {
         Dimension::Requests => "requests",
@@ -84,7 +76,7 @@ pub(crate) fn dimension_name(dimension: Dimension) -> &'static str {
     }
 }
 
-/// A limit in JSON; `of` is whose it is, as commands name it.
+/// Returns a limit as JSON. `of` is the limit's owner in the form that CLI commands accept.
 pub(crate) fn limit_shown(met: &LimitMet, of: &str) -> Value {
     json!({
         "of": of, "counts": dimension_name(met.dimension()), "most": Some(met.most).filter(|most| *most > 0),
@@ -92,7 +84,7 @@ pub(crate) fn limit_shown(met: &LimitMet, of: &str) -> Value {
     })
 }
 
-/// `a`, `a and b`, `a, b and c`; and `and 7 more` beyond so many.
+/// Formats a list as `a`, `a and b` or `a, b and c`. Items beyond `most` are summarized, e.g. as `and 7 more`.
 pub(crate) fn listed(all: &[String], most: usize) -> String {
     let more = (all.len() > most).then(|| format!("{} more", number((all.len() - most) as u64)));
     let mut names: Vec<String> = all.iter().take(most).cloned().chain(more).collect();
@@ -108,7 +100,7 @@ mod tests {
     use store::usage::decisions::LimitOf;
 
     #[test]
-    fn numbers_times_and_limits_read_as_people_write_them() {
+    fn numbers_times_and_limits_are_human_readable() {
         assert_eq!([0, 999, 1_204, 2_000_000].map(number), ["0", "999", "1,204", "2,000,000"]);
         assert_eq!([1, 2_500_000, 720_000_000, 12_600_000_000].map(span), ["1 ms", "2.5 s", "12 min", "3.5 h"]);
         let of = |dimension, most, per_us| {
@@ -116,12 +108,12 @@ mod tests {
             (met.most, met.per_us) = (most, per_us);
             limit(&met)
         };
-        assert_eq!(of(Dimension::Tokens, 2_000_000, 60_000_000), "2,000,000 tokens a minute");
-        assert_eq!(of(Dimension::Concurrent, 1, 0), "1 request at once");
-        assert_eq!(of(QuotaWindow::Day.money().dimension(), 20_000_000_000, 0), "$20.00 a day");
+        assert_eq!(of(Dimension::Tokens, 2_000_000, 60_000_000), "2,000,000 tokens per minute");
+        assert_eq!(of(Dimension::Concurrent, 1, 0), "1 request at a time");
+        assert_eq!(of(QuotaWindow::Day.money().dimension(), 20_000_000_000, 0), "$20.00 per day");
         assert_eq!(
             [Dimension::Tokens, QuotaWindow::Total.money().dimension()].map(|which| of(which, 0, 0)),
-            ["tokens over time", "money in all"]
+            ["tokens (rate unknown)", "spend in total"]
         );
         let names = ["a", "b", "c"].map(str::to_owned);
         assert_eq!(

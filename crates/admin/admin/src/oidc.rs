@@ -1,8 +1,9 @@
-//! Verifies tokens of those whom the configuration believes: a company's sign-in, or a cluster of Kubernetes. Whom a token names is decided in
-//! [`claims`]; what is kept of that, in `store/src/identity/vouched.rs`.
+//! Verifies tokens from the configured issuers, such as a company's identity provider or a Kubernetes cluster.
+//!
+//! [`claims`] maps a token to an identity, and `crates/platform/store/src/identity/federated.rs` stores the result.
 
 mod claims;
-mod documents;
+mod discovery;
 mod sign_in;
 mod token;
 mod vendors;
@@ -10,7 +11,7 @@ mod vendors;
 pub use sign_in::{Begun, NotSignedIn, SignedIn};
 
 use base::clock::agreed_us;
-use documents::Documents;
+use discovery::Documents;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -19,10 +20,10 @@ use std::sync::Arc;
 use store::config;
 use store::identity::{KeyExpiry, LookupError, Vouched};
 
-/// Clocks of an issuer and of this node may differ by so much.
+/// The allowed clock skew between an issuer and this node.
 const CLOCKS_APART_S: u64 = 90;
 
-/// All issuers of the configuration. Clones share what is known of them.
+/// All configured token issuers. Clones share the cached discovery documents and keys.
 #[derive(Clone, Default)]
 pub struct Issuers(Arc<Vec<Issuer>>);
 
@@ -39,10 +40,10 @@ impl fmt::Debug for Issuers {
 }
 
 impl Issuers {
-    /// Those of the configuration, whose keys are read when they are needed first.
+    /// Creates the configured issuers. Their signing keys are fetched on first use.
     ///
     /// # Errors
-    /// Names the issuer whose files cannot be read.
+    /// Returns an error that names the issuer if one of its files cannot be read.
     pub fn of(issuers: &BTreeMap<String, config::Issuer>) -> Result<Self, String> {
         let issuers = issuers.iter().map(|(name, config)| {
             let documents = Documents::of(config).map_err(|why| format!("issuers.{name}: {why}"))?;
@@ -51,17 +52,17 @@ impl Issuers {
         issuers.collect::<Result<_, String>>().map(|issuers| Self(Arc::new(issuers)))
     }
 
-    /// Whether nobody is believed.
+    /// Returns whether no issuers are configured.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     async fn verified(&self, token: &str) -> Result<(Vouched, u64), LookupError> {
-        let read = token::read(token).ok_or(LookupError::Token("it cannot be read"))?;
-        let mut last = LookupError::Token("no issuer that this gateway knows has signed it");
+        let read = token::read(token).ok_or(LookupError::Token("the token is malformed"))?;
+        let mut last = LookupError::Token("the token was not signed by a configured issuer");
         for issuer in self.0.iter().filter(|issuer| !issuer.config.audiences.is_empty()) {
             match issuer.documents.keys_of(&read).await {
-                // Several tables can share an issuer, with different audiences or required claims.
+                // Several configuration tables can share an issuer, with different audiences or required claims.
                 Ok(keys) => match issuer.caller(token, &read, &keys) {
                     Ok((vouched, until)) => return Ok((self.complete(vouched), until)),
                     Err(why) => last = why,
@@ -73,7 +74,7 @@ impl Issuers {
         Err(last)
     }
 
-    /// Adds what depends on the other issuers and on the clock.
+    /// Fills in the fields that depend on the other issuers and on the current time.
     fn complete(&self, vouched: Vouched) -> Vouched {
         let email = vouched.email.as_deref().unwrap_or_default();
         let mut others = self.0.iter().filter(|issuer| issuer.name != vouched.issuer);
@@ -101,12 +102,13 @@ impl store::identity::Issuers for Issuers {
 }
 
 impl Issuer {
-    /// Whom a token is of that somebody sends instead of a key.
+    /// Verifies a token that was sent instead of an API key. Returns its identity and its expiration time in
+    /// microseconds.
     fn caller(&self, token: &str, read: &token::Head, keys: &[Value]) -> Result<(Vouched, u64), LookupError> {
         let claims = token::verify(token, read, keys).map_err(LookupError::Token)?;
         let until = token::until(&claims, agreed_us() / 1_000_000, CLOCKS_APART_S).map_err(LookupError::Token)?;
         if !token::is_for(&claims, &self.config.audiences) {
-            return Err(LookupError::Token("it is for another service: its `aud` is none of the configured audiences"));
+            return Err(LookupError::Token("the token's `aud` claim does not match any configured audience"));
         }
         let vouched = claims::vouched(&self.name, &self.config, &claims);
         Ok((vouched.map_err(LookupError::Token)?, until.saturating_mul(1_000_000)))

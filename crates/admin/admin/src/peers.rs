@@ -1,5 +1,7 @@
-//! What nodes ask each other for the sake of operators, by name, over the port of the nodes. It goes with the exchange of settings, of which
-//! builds of before know nothing else; they do not answer.
+//! Named requests that nodes send to each other over the peer port on behalf of operators.
+//!
+//! The requests travel in the settings exchange. Older builds use that exchange only for settings and do not respond to
+//! these requests.
 
 use futures_util::future::join_all;
 use raft::{KnownSetting, Leader, Setting, SettingsMessage, Version};
@@ -7,7 +9,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
-/// Asks every other member for something; gives the answers by node, none where there was none in time.
+/// Sends a request to every other member and returns the responses by node. A node that does not respond in time has
+/// `None`.
 pub(crate) async fn ask<T: DeserializeOwned>(leader: &Leader, name: &str, within: Duration) -> Vec<(u64, Option<T>)> {
     let group = leader.group();
     let own = group.identity().node_id;
@@ -33,12 +36,12 @@ pub(crate) async fn ask_nodes<T: DeserializeOwned>(
     join_all(answers).await
 }
 
-/// What another node asks for, if it does.
+/// Returns the name of the peer request in `message` that starts with `about`, if any.
 pub(crate) fn asked<'a>(message: &'a SettingsMessage, about: &str) -> Option<&'a str> {
     message.known.iter().find_map(|known| known.name.strip_prefix(about).map(|_| known.name.as_str()))
 }
 
-/// Answers another node.
+/// Builds the response to a peer request.
 pub(crate) fn answer(name: &str, said: &impl Serialize) -> SettingsMessage {
     let body = serde_json::to_vec(said).unwrap_or_default();
     let setting = Setting { name: name.to_owned(), version: Version::default(), body };
@@ -50,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_is_known_by_its_beginning() {
+    fn a_peer_request_is_identified_by_its_prefix() {
         let known =
             |name: &str| KnownSetting { name: name.to_owned(), version: Version::default(), is_overruled: false };
         let message = SettingsMessage { given: Vec::new(), known: vec![known("refusals/req_1")] };

@@ -1,20 +1,21 @@
-//! What nodes hold in common beside the log, which must not have it: keys of targets, and the rules of the firewall.
+//! Settings that nodes replicate outside the log because the log must not contain them, such as provider API keys and
+//! guardrail rules.
 
-use crate::activity;
-use crate::caches;
-use crate::capacity::Capacity;
-use crate::cluster_findings;
-use crate::cluster_use::ClusterUse;
-use crate::databases;
-use crate::documents::{Kind, is_of};
-use crate::file_differences;
-use crate::findings::FINDINGS;
-use crate::model_documents::{ModelDocuments, Models};
+use crate::cluster::activity;
+use crate::cluster::cache_sync;
+use crate::cluster::config_drift;
+use crate::cluster::database_check;
+use crate::doctor::cluster_findings;
+use crate::doctor::findings::FINDINGS;
+use crate::doctor::monitor::found_here;
+use crate::doctor::rejections;
+use crate::limits::capacity::Capacity;
+use crate::limits::cluster_usage::ClusterUse;
 use crate::peers;
-use crate::refusals;
-use crate::rule_documents::{RuleDocuments, Rules};
-use crate::target_keys::{self, TargetKeys};
-use crate::watch::found_here;
+use crate::settings::documents::{Kind, is_of};
+use crate::settings::model_documents::{ModelDocuments, Models};
+use crate::settings::rule_documents::{RuleDocuments, Rules};
+use crate::targets::key_rotation::{self, TargetKeys};
 use engine::App;
 use engine::marketplace::Marketplace;
 use futures_util::future::BoxFuture;
@@ -26,20 +27,20 @@ use std::sync::Arc;
 use store::price_book::PriceBook;
 use store::private_file;
 
-/// What a node has them in, each in its data directory.
-pub const SETTING_FILES: [&str; 3] = [Rules::FILE, target_keys::FILE, Models::FILE];
+/// The files in each node's data directory that contain the shared settings.
+pub const SETTING_FILES: [&str; 3] = [Rules::FILE, key_rotation::FILE, Models::FILE];
 
-/// What a backup calls the rows of people, keys and prices.
+/// The name of the backup entry that contains the database rows for users, keys and prices.
 pub const KEPT_ROWS: &str = "rows.jsonl";
 
-/// The settings of a node. Clones share them.
+/// A node's replicated settings. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct SharedSettings {
-    /// Keys of targets.
+    /// The provider API keys of targets.
     pub target_keys: TargetKeys,
-    /// Rules of the firewall.
+    /// The guardrail rules.
     pub rules: RuleDocuments,
-    /// Models that were added to those of the files.
+    /// The models that were added on top of the configuration files.
     pub models: ModelDocuments,
     marketplace: Marketplace,
     cluster_use: Arc<ClusterUse>,
@@ -55,7 +56,8 @@ impl std::fmt::Debug for SharedSettings {
 }
 
 impl SharedSettings {
-    /// Puts in force what was set before, here or on other nodes, and keeps it so from then on.
+    /// Applies the settings that were previously set on this node or other nodes, and starts the jobs that keep them up
+    /// to date.
     pub(crate) async fn start(app: Arc<App>, capacity: &Capacity, prices: Arc<PriceBook>, data_dir: &Path) -> Self {
         let leader = capacity.leader().clone();
         let group = leader.group().clone();
@@ -65,7 +67,8 @@ impl SharedSettings {
         let models =
             ModelDocuments::open(app.clone(), leader.clone(), seeds, prices, target_keys.clone(), data_dir).await;
         let rules = RuleDocuments::open(app.clone(), leader.clone(), data_dir).await;
-        let (cluster_use, data_dir) = (capacity.cluster_use.clone(), Arc::from(data_dir));
+        let cluster_use = capacity.cluster_use.clone();
+        let data_dir = Arc::from(data_dir);
         let settings = Self { target_keys, rules, models, marketplace, cluster_use, app, leader, data_dir };
         group.share(Arc::new(settings.clone()));
         tokio::join!(
@@ -77,10 +80,10 @@ impl SharedSettings {
         settings
     }
 
-    /// The files that hold them, for a backup: a node that begins with these has all.
+    /// Reads the settings files for a backup. A node that starts with these files has all shared settings.
     ///
     /// # Errors
-    /// When one is there and cannot be read.
+    /// Returns an error if a file exists but cannot be read.
     pub(crate) async fn files(&self) -> io::Result<BTreeMap<String, Vec<u8>>> {
         let mut files = BTreeMap::new();
         for name in SETTING_FILES {
@@ -114,20 +117,20 @@ impl raft::Settings for SharedSettings {
         if let Some(name) = peers::asked(&message, cluster_findings::REACHED).map(str::to_owned) {
             return Box::pin(async move { Ok(peers::answer(&name, &cluster_findings::reached(&self.leader).await)) });
         }
-        if let Some(name) = peers::asked(&message, file_differences::ASKED) {
-            let answer = file_differences::answer(&self.app, name);
+        if let Some(name) = peers::asked(&message, config_drift::ASKED) {
+            let answer = config_drift::answer(&self.app, name);
             return Box::pin(async move { Ok(answer) });
         }
-        if let Some(name) = peers::asked(&message, caches::ASKED).map(str::to_owned) {
-            return Box::pin(async move { Ok(caches::answer(&self.app, &name).await) });
+        if let Some(name) = peers::asked(&message, cache_sync::ASKED).map(str::to_owned) {
+            return Box::pin(async move { Ok(cache_sync::answer(&self.app, &name).await) });
         }
-        if let Some(name) = peers::asked(&message, databases::ASKED).map(str::to_owned) {
-            return Box::pin(async move { Ok(databases::answer(&self.app, &name).await) });
+        if let Some(name) = peers::asked(&message, database_check::ASKED).map(str::to_owned) {
+            return Box::pin(async move { Ok(database_check::answer(&self.app, &name).await) });
         }
-        if let Some(name) = peers::asked(&message, refusals::ASKED).map(str::to_owned) {
-            return Box::pin(async move { Ok(refusals::answer(&self.app, &name).await) });
+        if let Some(name) = peers::asked(&message, rejections::ASKED).map(str::to_owned) {
+            return Box::pin(async move { Ok(rejections::answer(&self.app, &name).await) });
         }
-        if let Some(name) = peers::asked(&message, crate::rule_documents::EXAMPLES).map(str::to_owned) {
+        if let Some(name) = peers::asked(&message, crate::settings::rule_documents::EXAMPLES).map(str::to_owned) {
             return Box::pin(async move { Ok(peers::answer(&name, &self.app.firewall.examples.all())) });
         }
         if peers::asked(&message, activity::ASKED).is_some() {

@@ -1,4 +1,4 @@
-//! The admin routes, asked in this process by whoever is signed in.
+//! An in-process client that calls the admin routes as the signed-in user.
 
 use crate::Caller;
 use axum::Router;
@@ -13,20 +13,19 @@ use serde_json::Value;
 use std::num::NonZeroUsize;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
-use store::written::moment;
 use tower::ServiceExt;
 
 /// The maximum time that a page waits for an admin route before it shows the last known data. The slowest routes open a database connection
 /// and run a few queries: about 2 s at the largest supported distance (100 ms). A database outage is reported much sooner.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The same for usage totals.
+/// The maximum time that a page waits for usage totals.
 const PATIENCE_WITH_SUMS: Duration = Duration::from_secs(10);
-/// Answers that are remembered for a time without a database, and how long each may be.
+/// The maximum number of responses that are cached for database outages. `KNOWN_BYTES_MAX` limits the size of each.
 const KNOWN_MAX: NonZeroUsize = NonZeroUsize::new(100).unwrap();
 const KNOWN_BYTES_MAX: usize = 512 << 10;
 const ANSWER_MAX: usize = 64 << 20;
 
-/// What each admin saw last, by their key and what they asked.
+/// The last response that each administrator received, by key and request path.
 #[derive(Debug)]
 pub(crate) struct Known(Mutex<LruCache<(String, String), (u64, Bytes)>>);
 
@@ -36,7 +35,7 @@ impl Default for Known {
     }
 }
 
-/// Why something was not done.
+/// An error from an admin route or from the console itself.
 #[derive(Clone, Debug)]
 pub(crate) struct Refused {
     pub(crate) status: StatusCode,
@@ -57,7 +56,7 @@ impl Refused {
     }
 }
 
-/// What an answer that is no success says.
+/// Extracts the status and error message from an unsuccessful response.
 pub(crate) async fn refused(response: Response) -> Refused {
     let status = response.status();
     let body = to_bytes(response.into_body(), ANSWER_MAX).await.unwrap_or_default();
@@ -67,7 +66,8 @@ pub(crate) async fn refused(response: Response) -> Refused {
 }
 
 fn read(answer: &[u8]) -> Result<Value, Refused> {
-    serde_json::from_slice(answer).map_err(|error| Refused::invalid(format!("the answer is no JSON: {error}")))
+    serde_json::from_slice(answer)
+        .map_err(|error| Refused::invalid(format!("The response is not valid JSON: {error}.")))
 }
 
 #[derive(Debug)]
@@ -75,9 +75,9 @@ pub(crate) struct Admin {
     routes: Router,
     known: std::sync::Arc<Known>,
     bearer: String,
-    /// What refused sign-ins are noted by.
+    /// The request's origin, under which rejected sign-ins are recorded.
     caller: Caller,
-    /// What could not be had now.
+    /// The messages about data that could not be fetched.
     troubles: Mutex<Vec<String>>,
     is_out: Mutex<bool>,
 }
@@ -87,9 +87,9 @@ impl Admin {
         Self { routes, known, bearer, caller, troubles: Mutex::default(), is_out: Mutex::default() }
     }
 
-    /// Sends a request as it is.
+    /// Sends a request and returns the raw response.
     pub(crate) async fn send(&self, method: Method, path: &str, body: Body) -> Response {
-        // What everybody may ask stands beside the admin routes.
+        // Routes that any user may call are outside the admin prefix.
         let is_open = ["/me", "/sign-in"].iter().any(|open| path == *open || path.starts_with(&format!("{open}/")));
         let root = if is_open { "/api/v1" } else { "/api/v1/admin" };
         let request = Request::builder()
@@ -99,7 +99,7 @@ impl Admin {
             .header(CONTENT_TYPE, "application/json")
             .body(body);
         let Ok(mut request) = request else {
-            return Refused::invalid("this cannot be asked: it has characters that no address has".to_owned())
+            return Refused::invalid("The request contains characters that are not allowed in a URL.".to_owned())
                 .into_response();
         };
         request.extensions_mut().extend(self.caller.0.clone());
@@ -109,7 +109,7 @@ impl Admin {
         }
     }
 
-    /// Does what the route does.
+    /// Calls a route and returns its JSON response.
     pub(crate) async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Refused> {
         let body = body.map_or_else(Body::empty, |body| Body::from(body.to_string()));
         read(&self.answer(method, path, body).await?)
@@ -121,15 +121,16 @@ impl Admin {
             return Err(refused(response).await);
         }
         let body = to_bytes(response.into_body(), ANSWER_MAX).await;
-        body.map_err(|error| Refused::invalid(format!("the answer broke off: {error}")))
+        body.map_err(|error| Refused::invalid(format!("The response was interrupted: {error}.")))
     }
 
-    /// What there is at a path. What this node cannot say now is shown as it was last seen, and told apart by [`Self::troubles`].
+    /// Fetches the data at `path`. If this node cannot serve it now, returns the last known data and adds a notice to
+    /// [`Self::troubles`].
     pub(crate) async fn see(&self, path: &str) -> Result<Value, Refused> {
         let patience = if path.starts_with("/usage/summary") { PATIENCE_WITH_SUMS } else { PATIENCE };
         let answer = tokio::time::timeout(patience, self.answer(Method::GET, path, Body::empty())).await;
         let answer = answer.unwrap_or_else(|_| {
-            let message = format!("there was no answer within {} ms", patience.as_millis());
+            let message = format!("The request timed out after {} s.", patience.as_secs());
             Err(Refused { status: StatusCode::GATEWAY_TIMEOUT, message })
         });
         let place = (self.bearer.clone(), path.to_owned());
@@ -143,7 +144,11 @@ impl Admin {
             }
             Err(refused) if refused.status.is_server_error() => {
                 let Some((at, answer)) = known().get(&place).cloned() else { return Err(refused) };
-                self.note(format!("{}: this is from {}", refused.message, moment(at)));
+                self.note(format!(
+                    "{}. Showing data from {}.",
+                    refused.message.trim_end_matches('.'),
+                    base::format::time(at)
+                ));
                 read(&answer)
             }
             Err(refused) => {
@@ -154,7 +159,7 @@ impl Admin {
         }
     }
 
-    /// The same for a part of a page that stands without it: null where nothing is known.
+    /// Fetches data for an optional part of a page. Returns null if no data is available.
     pub(crate) async fn get(&self, path: &str) -> Value {
         match self.see(path).await {
             Ok(value) => value,
@@ -172,18 +177,18 @@ impl Admin {
         }
     }
 
-    /// What could not be had.
+    /// Returns the messages about data that could not be fetched.
     pub(crate) fn troubles(&self) -> Vec<String> {
         self.troubles.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether the key was turned away: it was revoked, or replaced.
+    /// Returns whether the key was rejected because it was revoked or rotated.
     pub(crate) fn is_out(&self) -> bool {
         *self.is_out.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A name as a part of a path.
+/// Percent-encodes a name for use as a path segment.
 pub(crate) fn part(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }

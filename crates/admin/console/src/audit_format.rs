@@ -1,10 +1,10 @@
-//! What the audit keeps of a change, in words for people: here and in the command line.
+//! Formats the changes in the audit log as readable text, for the console and the CLI.
 
-use crate::written::{amount, quota_name, text};
+use crate::formatting::{amount, quota_name, text};
 use serde_json::Value;
-use store::written::moment;
+use store::format::moment;
 
-/// Tells the `detail` of an event of the audit, without all that it leaves alone.
+/// Describes the `detail` of an audit event, omitting the fields that the change did not set.
 pub fn change_in_words(detail: &Value) -> String {
     told(detail, &detail["before"])
 }
@@ -29,7 +29,7 @@ fn told(detail: &Value, before: &Value) -> String {
             }
             Value::String(quota) if name == "quota" => said.push(quota_name(quota)),
             Value::Array(all) if all.is_empty() => {}
-            // An id says nothing to people.
+            // An ID means nothing to a reader.
             Value::String(id) if id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
                 said.push(format!("{} set", quota_name(name)));
             }
@@ -40,15 +40,16 @@ fn told(detail: &Value, before: &Value) -> String {
     said.join(", ")
 }
 
-/// What a number is of, and the number as people write it.
+/// Returns the label and the formatted value of a numeric field.
 fn said_number(name: &str, signed: i64, detail: &Value) -> (String, String) {
-    let (sign, number) = (if signed < 0 { "-" } else { "" }, signed.unsigned_abs());
+    let sign = if signed < 0 { "-" } else { "" };
+    let number = signed.unsigned_abs();
     if ["until", "_at", "from"].iter().any(|end| name.ends_with(end)) {
         let minute: String = moment(number).replace('T', " ").chars().take(16).collect();
         return (quota_name(name), format!("{minute} UTC"));
     }
     match name.strip_suffix("_per_1k") {
-        Some(part) => (quota_name(part), format!("{} a million", amount(name, number.saturating_mul(1_000)))),
+        Some(part) => (quota_name(part), format!("{} per million", amount(name, number.saturating_mul(1_000)))),
         None if name == "delta" => ("by".to_owned(), format!("{sign}{}", amount(&text(&detail["quota"]), number))),
         None => (quota_name(name), format!("{sign}{}", amount(name, number))),
     }
@@ -60,18 +61,18 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_change_is_told_without_what_it_leaves_alone() {
+    fn a_change_description_omits_unchanged_fields() {
         let detail =
             json!({ "limits": { "rpm": 0, "tokens_per_day": 5 }, "team": null, "models": [], "tier": "standard" });
         assert_eq!(change_in_words(&detail), "tokens per day 5, tier standard");
         assert_eq!(
             change_in_words(&json!({ "delta": -2_500_000_000_i64, "quota": "budget_nano_usd" })),
-            "by -$2.50, money per month"
+            "by -$2.50, budget per month"
         );
         let detail = json!({
             "before": { "budget_nano_usd": 5_000_000_000_u64, "rpm": 60 },
             "limits": { "budget_nano_usd": 20_000_000_000_u64, "rpm": 0, "rps": 0 },
         });
-        assert_eq!(change_in_words(&detail), "money per month $20.00 (was $5.00), rpm none (was 60)");
+        assert_eq!(change_in_words(&detail), "budget per month $20.00 (was $5.00), rpm none (was 60)");
     }
 }

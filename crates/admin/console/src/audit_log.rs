@@ -1,10 +1,10 @@
-//! *Changes and cluster*: who changed what, with a way back, and the nodes.
+//! The Audit log and cluster page: the nodes, and the history of changes with buttons to undo them.
 
 use crate::admin::part;
-use crate::audit_words::change_in_words;
-use crate::frame::{Page, button, entries, table};
+use crate::audit_format::change_in_words;
+use crate::formatting::{count, text, time};
+use crate::layout::{Page, button, entries, table};
 use crate::view::View;
-use crate::written::{count, text, time};
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -20,36 +20,41 @@ pub(crate) async fn page(view: &View) -> Page {
     );
     let live = html! {
         h2 { "Nodes" } (nodes(view, &cluster, &databases))
-        p { a.button href="/console/files/ledger.backup" download { "Back up the ledger" } " "
-            a.button href="/console/changes/ledger" { "The ledger as it was" } }
+        p { a.button href="/console/files/ledger.backup" download { "Back up cluster state" } " "
+            a.button href="/console/changes/ledger" { "Limit history" } }
         h2 { "Models and aliases" } (versions(view, &history))
-        h2 { "Everything that was changed" } (events(view, &audit, &rules))
+        h2 { "Audit log" } (events(view, &audit, &rules))
     };
-    Page::new("Changes and cluster", live).every(if view.asked("before").is_some() { 0 } else { 3 })
+    Page::new("Audit log and cluster", live).every(if view.asked("before").is_some() { 0 } else { 3 })
 }
 
 fn nodes(view: &View, cluster: &Value, databases: &Value) -> Markup {
     let several = entries(cluster, "nodes").count() > 1;
     let rows: Vec<Vec<Markup>> = entries(cluster, "nodes").map(|node| {
         let id = text(&node["id"]);
-        // `draining`, `drained` or `fenced`; absent while it takes part.
+        // `draining`, `drained` or `fenced`. The field is absent while the node is in service.
             let part = node["part"].as_str();
         let leads = node["id"] == cluster["leader_id"];
         let behind = cluster["committed_index"].as_u64().zip(node["applied_index"].as_u64());
         vec![
-            html! { (id) @if leads { " " span.small { "leads" } } },
+            html! { (id) @if leads { " " span.small { "leader" } } },
             html! { (text(&node["addr"])) },
-            html! { @if node["alive"] == true { span.good { "answers" } @if let Some(part) = part { ", " (part) } } @else { span.bad { "does not answer" } } },
-            html! { @if let Some((committed, applied)) = behind { (count(committed.saturating_sub(applied))) " behind" } @else { "–" } },
+            html! { @if node["alive"] == true { span.good { "healthy" } @if let Some(part) = part { ", " (part) } } @else { span.bad { "not responding" } } },
+            html! { @if let Some((committed, applied)) = behind { (count(committed.saturating_sub(applied))) " entries" } @else { "–" } },
             html! { (text(&node["version"])) },
             html! { (text(entries(databases, "nodes").find(|used| used["node"] == node["id"]).map_or(&Value::Null, |used| &used["name"]))) },
             html! { @if several {
-                @if part.is_some() { (button(view, &format!("delete /cluster/members/{id}/drain"), &[], "Take part again")) }
+                @if part.is_some() { (button(view, &format!("delete /cluster/members/{id}/drain"), &[], "Undrain")) }
                 @else { (button(view, &format!("put /cluster/members/{id}/drain"), &[], "Drain")) }
             } },
         ]
     }).collect();
-    table(&["Node", "At", "State", "Ledger", "Version", "Database", ""], cluster, &rows, &html! { "No node is known." })
+    table(
+        &["Node", "Address", "Status", "Replication lag", "Version", "Database", ""],
+        cluster,
+        &rows,
+        &html! { "No nodes found." },
+    )
 }
 
 fn versions(view: &View, history: &Value) -> Markup {
@@ -74,16 +79,16 @@ fn versions(view: &View, history: &Value) -> Markup {
                 time(&change["at"]),
                 html! { (text(&change["by"])) },
                 html! { (touched.join(", ")) },
-                html! { (button(view, "post /config/rollback", &[("to:count", &before)], "Go back to before")) },
+                html! { (button(view, "post /config/rollback", &[("to:count", &before)], "Roll back")) },
             ]
         })
         .collect();
     table(
-        &["At", "By", "What", ""],
+        &["Time", "Actor", "Change", ""],
         history,
         &rows,
         &html! {
-            "Nothing was added or changed since the nodes' files. " a href="/console/models" { "Add a model" }
+            "No changes have been made outside the configuration files. " a href="/console/models" { "Add a model" }
         },
     )
 }
@@ -98,26 +103,27 @@ fn events(view: &View, audit: &Value, rules: &Value) -> Markup {
         undo(view, event, rules),
     ]).collect();
     html! {
-        (table(&["At", "By", "What", "To", ""], audit, &rows, &html! { "Nothing was changed yet." }))
-        @if !audit["next"].is_null() { p { a href=(view.with(&[("before", &text(&audit["next"]))])) { "Earlier ones" } } }
+        (table(&["Time", "Actor", "Action", "Details", ""], audit, &rows, &html! { "No changes yet." }))
+        @if !audit["next"].is_null() { p { a href=(view.with(&[("before", &text(&audit["next"]))])) { "Older" } } }
     }
 }
 
-/// A way back, where a change says what there was before.
+/// Renders an Undo button if the event records the previous state.
 fn undo(view: &View, event: &Value, rules: &Value) -> Markup {
-    let (kind, id) = (text(&event["target_kind"]), part(&text(&event["target_id"])));
+    let kind = text(&event["target_kind"]);
+    let id = part(&text(&event["target_id"]));
     let before = &event["detail"]["before"];
     let fields: Vec<(String, String)> = before
         .as_object()
         .into_iter()
         .flatten()
-        // Of people and keys, none is a value to go back to.
+        // For keys, users and teams, null is a valid value to restore.
         .filter(|(_, value)| !value.is_null() || ["key", "user", "team"].contains(&kind.as_str()))
         .map(|(name, value)| (format!("{name}:json"), value.to_string()))
         .collect();
     let was_made = event["detail"].get("before").is_some_and(Value::is_null);
     let call = match kind.as_str() {
-        // Of these rules the last change is kept, and no other.
+        // Only the latest change to the firewall rules can be undone.
         "firewall" if !rules["version"].is_null() && event["detail"]["version"] == rules["version"] => {
             return button(view, "post /firewall/undo", &[("version:json", &rules["version"].to_string())], "Undo");
         }

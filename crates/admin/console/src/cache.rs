@@ -1,32 +1,33 @@
-//! The answer cache of a key or a team, on its page.
+//! The response cache section on the page of a key or team.
 
-use crate::frame::{button, entries, field, form};
+use crate::formatting::{count, text, time};
+use crate::layout::{button, entries, field, form};
 use crate::view::View;
-use crate::written::{count, text, time};
 use maud::{Markup, html};
 
-/// Nothing for a person, and for whoever may not change it.
+/// Renders the response cache section. It is empty on a user's page and for viewers who may not change the cache.
 pub(crate) async fn section(view: &View, kind: &str, id: &str) -> Markup {
-    let (scope, address) = (format!("{kind}:{id}"), format!("/caches/{kind}:{id}"));
+    let scope = format!("{kind}:{id}");
+    let address = format!("/caches/{kind}:{id}");
     if kind == "user" || !view.may_call(&format!("put {address}")) {
         return html! {};
     }
     let all = view.admin.get("/caches").await;
     let own = entries(&all, "caches").find(|cache| cache["scope"] == *scope);
-    html! { section { h2 { "Answer cache" }
+    html! { section { h2 { "Response cache" }
         @if let Some(cache) = own {
-            p { (count(cache["answers"].as_u64().unwrap_or(0))) " answers since " (time(&cache["begun_at"])) ", each given again for "
-                (text(&cache["ttl_s"])) " seconds, at " (text(&cache["price_percent"])) " % of its price." }
+            p { (count(cache["answers"].as_u64().unwrap_or(0))) " responses cached since " (time(&cache["begun_at"])) ". Each is served for "
+                (text(&cache["ttl_s"])) " seconds, at " (text(&cache["price_percent"])) "% of its price." }
             div.row {
-                (button(view, &format!("delete {address}/answers"), &[], "Clear it"))
-                (button(view, &format!("delete {address}"), &[], "Turn it off"))
+                (button(view, &format!("delete {address}/answers"), &[], "Clear cache"))
+                (button(view, &format!("delete {address}"), &[], "Disable cache"))
             }
-        } @else { p.quiet { "Off. With one, the same request gets the stored answer; none with tools does." } }
+        } @else { p.quiet { "Response caching is off. When it is on, identical requests are served from the cache. Requests with tools are never cached." } }
         (form(view, &format!("put {address}"), &html! { div.row {
-            (field("Kept for seconds", "ttl_s:count", "86400"))
-            (field("Percent of the price", "price_percent:count", "0"))
-            (field("For these models", "models:texts", "all"))
-            button { @if own.is_some() { "Change and clear it" } @else { "Turn it on" } }
+            (field("TTL (seconds)", "ttl_s:count", "86400"))
+            (field("Price of a cache hit (%)", "price_percent:count", "0"))
+            (field("Models", "models:texts", "all"))
+            button { @if own.is_some() { "Save and clear cache" } @else { "Enable cache" } }
         } }))
     } }
 }

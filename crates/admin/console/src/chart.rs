@@ -1,11 +1,12 @@
-//! Bars and columns. They are drawn as SVG, since the content policy lets no page set a style of its own.
+//! Bar and column charts. They are drawn as SVG because the content security policy forbids inline styles.
 
 use maud::{Markup, html};
 
-/// How much of a limit is used, and how much running requests hold of it.
+/// Renders a gauge of how much of a limit is used and how much is reserved by running requests.
 pub(crate) fn level(used: u64, held: u64, limit: u64) -> Markup {
     let percent = |part: u64| if limit == 0 { 0.0 } else { (part as f64 * 100.0 / limit as f64).min(100.0) };
-    let (used, taken) = (percent(used), percent(used.saturating_add(held)));
+    let taken = percent(used.saturating_add(held));
+    let used = percent(used);
     let colour = match taken {
         100.0.. => "bad",
         80.0.. => "warn",
@@ -13,14 +14,14 @@ pub(crate) fn level(used: u64, held: u64, limit: u64) -> Markup {
     };
     let width = |percent: f64| format!("{percent:.1}");
     html! {
-        svg.level viewBox="0 0 100 6" preserveAspectRatio="none" role="img" aria-label=(format!("{taken:.0} % taken")) {
+        svg.level viewBox="0 0 100 6" preserveAspectRatio="none" role="img" aria-label=(format!("{taken:.0}% used")) {
             rect.held width=(width(taken)) height="6" {}
             rect class=(colour) width=(width(used)) height="6" {}
         }
     }
 }
 
-/// One bar beside a name, as long as its part of the longest.
+/// Renders a horizontal bar, scaled relative to the longest bar.
 pub(crate) fn bar(part: u64, longest: u64) -> Markup {
     let width = if longest == 0 { 0.0 } else { part as f64 * 100.0 / longest as f64 };
     html! {
@@ -30,17 +31,18 @@ pub(crate) fn bar(part: u64, longest: u64) -> Markup {
     }
 }
 
-/// A day or a month of a chart.
+/// A chart column for one day or month.
 pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) size: u64,
-    /// Its size as people read it.
+    /// The formatted value of `size`.
     pub(crate) said: String,
-    /// Where a click on it leads.
+    /// The URL that the column links to.
     pub(crate) address: String,
 }
 
-/// Columns in the order of time. It is for eyes and pointers: a table beside it says the same to everybody.
+/// Renders columns in chronological order. The chart is hidden from screen readers, because an adjacent table has the
+/// same data.
 pub(crate) fn columns(all: &[Column]) -> Markup {
     let (Some(first), Some(last)) = (all.first(), all.last()) else { return html! {} };
     let Some(highest) = all.iter().filter(|one| one.size > 0).max_by_key(|one| one.size) else { return html! {} };

@@ -73,14 +73,14 @@ document.addEventListener('submit', async event => {
   try {
     const answer = await fetch(form.action, { method: 'POST', body });
     const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-    if (!answer.ok) { said.textContent = page.getElementById('refusal')?.textContent ?? 'This was not done. Sign in again.'; return; }
+    if (!answer.ok) { said.textContent = page.getElementById('refusal')?.textContent ?? 'The change was not saved. Sign in again.'; return; }
     if (answer.redirected) { location.href = answer.url; return; }
     source?.close();
     document.body.replaceChildren(...page.body.children);
     document.title = page.title;
     shown(document);
     main().querySelector('button, a')?.focus();
-  } catch { said.textContent = 'This node does not answer. Look whether it was done before you send it again.'; }
+  } catch { said.textContent = 'This node is not responding. Check whether the change was saved before you try again.'; }
   finally { if (button) button.disabled = false; }
 });
 

@@ -1,9 +1,9 @@
-//! Who is let in. An admin key becomes a cookie that ends with the working day: the key in it is sealed, so that every node of a cluster can open
-//! it, and nobody else.
+//! Console authentication. Signing in exchanges a key for a cookie that lasts for a working day. The key in the cookie
+//! is encrypted, so that only the cluster's nodes can read it.
 
 use crate::admin::{Admin, part};
 use crate::{Caller, Console, Refused};
-use crate::{form, frame};
+use crate::{form, layout};
 use axum::Extension;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -14,27 +14,28 @@ use http::header::{COOKIE, HOST, ORIGIN, RETRY_AFTER, SET_COOKIE};
 use http::{HeaderMap, Method, StatusCode, Uri};
 use maud::html;
 use std::net::SocketAddr;
+use store::encryption::Sealer;
 use store::identity::{ConsoleSession, KeyHash};
-use store::seal::Sealer;
 
 const NAME: &str = "tokligence_console";
-/// The role of those who see what is their own.
+/// The role of users who can see only their own data.
 const PERSON: &str = "gateway_user";
-/// A sign-in is good for so long.
+/// The lifetime of a session, in seconds.
 const SIGNED_IN_S: u64 = 12 * 3_600;
-/// A link that signs in is good for so long.
+/// The lifetime of a sign-in link, in seconds.
 const LINK_S: u64 = 3_600;
 /// The largest sign-in form. It needs no credential, and holds only a key or token and a URL.
 const SIGN_IN_FORM_BYTES_MAX: usize = 64 << 10;
 
-/// Seals and opens session cookies and sign-in links. Each has its own key, so neither can be used as the other.
+/// The encryption keys for session cookies and sign-in links. The keys differ, so that neither can be used as the
+/// other.
 #[derive(Debug)]
 pub struct Door {
     cookies: Sealer,
     links: Sealer,
 }
 
-/// An address that opens the console, signed in with this key.
+/// Returns a URL that opens the console, signed in with the admin key.
 pub fn link(address: SocketAddr, admin_key: &str) -> String {
     let ticket = Door::new(admin_key).links.seal(&ticket_text(admin_key, None, LINK_S));
     format!("http://{address}/console/enter/{ticket}")
@@ -59,13 +60,13 @@ fn open(sealer: &Sealer, ticket: &str) -> Option<Opened> {
     let expires_at = parts.next()?.parse::<u64>().ok()?.saturating_mul(1_000_000);
     let bearer = parts.next()?.to_owned();
     let role = parts.next().filter(|role| !role.is_empty()).map(str::to_owned);
-    // The content identifies the session. The sealed form does not, because hexadecimal digits have two cases.
+    // The plaintext identifies the session. The encrypted form does not, because hexadecimal digits have two cases.
     let session = ConsoleSession { hash: KeyHash::of(&format!("console session {text}")), expires_at };
     (expires_at > wall_us()).then_some(Opened { bearer, role, session })
 }
 
 impl Door {
-    /// The same on every node with this admin key.
+    /// Derives the encryption keys from the admin key, so that they are the same on every node.
     pub fn new(admin_key: &str) -> Self {
         Self { cookies: Sealer::of("console", admin_key), links: Sealer::of("console link", admin_key) }
     }
@@ -74,24 +75,24 @@ impl Door {
         self.cookies.seal(&ticket_text(bearer, role, seconds))
     }
 
-    /// Seals what a browser keeps for a while.
+    /// Encrypts a value for temporary storage in the browser.
     pub(crate) fn seal(&self, text: &str) -> String {
         self.cookies.seal(text)
     }
 
-    /// Opens that again.
+    /// Decrypts a value that `seal` encrypted.
     pub(crate) fn unseal(&self, sealed: &str) -> Option<String> {
         self.cookies.open(sealed)
     }
 
-    /// Whoever sends these headers.
+    /// Returns the session from the request's cookie, if it is valid.
     pub(crate) fn opened(&self, headers: &HeaderMap) -> Option<Opened> {
         let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
         let mut ours = cookies.flat_map(|all| all.split(';')).filter_map(|one| one.trim().split_once('='));
         ours.find_map(|(name, ticket)| (name == NAME).then(|| open(&self.cookies, ticket)).flatten())
     }
 
-    /// Sets the cookie, and goes on to a page of the console.
+    /// Sets the session cookie and redirects to a console page.
     pub(crate) fn let_in(&self, bearer: &str, role: Option<&str>, is_https: bool, to: &str) -> Response {
         let secure = if is_https { "; Secure" } else { "" };
         let ticket = self.ticket(bearer, role, SIGNED_IN_S);
@@ -100,30 +101,30 @@ impl Door {
     }
 }
 
-/// Who a cookie or a link lets in.
+/// The credentials in a valid cookie or sign-in link.
 #[derive(Clone, Debug)]
 pub(crate) struct Opened {
     pub(crate) bearer: String,
-    /// None with the configured admin key.
+    /// The user's role, or `None` for the configured admin key.
     pub(crate) role: Option<String>,
     pub(crate) session: ConsoleSession,
 }
 
-/// Browsers name the scheme that they see, whatever stands between them and this node.
+/// Returns whether the browser uses HTTPS. `Origin` has the scheme that the browser sees, regardless of proxies.
 fn is_https(headers: &HeaderMap) -> bool {
     headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"))
 }
 
-/// A page of the console, and no other address, whatever a form or a link says.
+/// Returns `to` if it is a console page and `/console` otherwise, so that forms and links cannot redirect elsewhere.
 pub(crate) fn own_page(to: &str) -> &str {
     let is_own = to == "/console" || to.starts_with("/console/") || to.starts_with("/console?");
     if is_own && !to.contains(|c: char| c == '\\' || c.is_control()) { to } else { "/console" }
 }
 
-/// Whether a change comes from a page of this site.
+/// Returns whether a state-changing request comes from a page of this site.
 ///
-/// Source: Go 1.25, `http.CrossOriginProtection`: `Sec-Fetch-Site` where browsers send it, else `Origin` against `Host`. What sends neither is no
-/// browser, and has the admin routes.
+/// Source: Go 1.25, `http.CrossOriginProtection`. The check uses `Sec-Fetch-Site` if present, and otherwise compares
+/// `Origin` with `Host`. A client that sends neither header is not a browser, and can use the admin routes instead.
 pub(crate) fn is_own(headers: &HeaderMap, uri: &Uri) -> bool {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     if let Some(site) = headers.get("sec-fetch-site") {
@@ -134,7 +135,7 @@ pub(crate) fn is_own(headers: &HeaderMap, uri: &Uri) -> bool {
     origin.is_some() && origin == host
 }
 
-/// The page that asks who comes.
+/// Renders the sign-in page.
 pub(crate) fn page<'a>(
     console: &'a Console,
     request: &Request,
@@ -159,11 +160,11 @@ async fn asked(console: &Console, to: &str, why: Option<&str>, status: StatusCod
             input type="hidden" name="to" value=(to);
             button.main[issuers.is_empty()] { "Sign in" }
             p.quiet {
-                "Your own key, an admin's, or that of the configuration: " code { "gatewayd dev" } " keeps it in " code { "data/dev/admin-key" } "."
+                "Enter your API key or the admin key. " code { "gatewayd dev" } " stores the admin key in " code { "data/dev/admin-key" } "."
             }
         }
     };
-    (status, frame::bare("Sign in", &body)).into_response()
+    (status, layout::bare("Sign in", &body)).into_response()
 }
 
 #[derive(Debug, Default)]
@@ -194,7 +195,7 @@ pub(crate) async fn sign_in(
     let to = own_page(&said.to);
     match admin.call(Method::GET, "/me", None).await {
         Ok(me) => {
-            // A key without the scope `admin` opens no admin route, whatever its user may.
+            // A key without the `admin` scope cannot use admin routes, regardless of its user's role.
             let role = me["role"].as_str().filter(|_| me["opens_admin_routes"] == true).unwrap_or(PERSON);
             let role = (me["admin"] != true).then_some(role);
             // A user's keys share one limit. The admin key has none.
@@ -210,7 +211,7 @@ pub(crate) async fn sign_in(
             console.door.let_in(&said.key, role, is_https, to)
         }
         Err(Refused { status: StatusCode::UNAUTHORIZED, .. }) => {
-            asked(&console, to, Some("Nobody has this key."), StatusCode::UNAUTHORIZED).await
+            asked(&console, to, Some("This key is not valid."), StatusCode::UNAUTHORIZED).await
         }
         Err(refused) => asked(&console, to, Some(&refused.message), refused.status).await,
     }
@@ -227,13 +228,13 @@ pub(crate) async fn sign_out(State(console): State<Console>, request: Request) -
     ([(SET_COOKIE, cookie)], Redirect::to("/console")).into_response()
 }
 
-/// A link that `gatewayd dev` printed.
+/// Signs in with a link that `gatewayd dev` printed.
 pub(crate) async fn enter(State(console): State<Console>, headers: HeaderMap, Path(ticket): Path<String>) -> Response {
     match open(&console.door.links, &ticket) {
         Some(Opened { bearer, role, .. }) => {
             console.door.let_in(&bearer, role.as_deref(), is_https(&headers), "/console")
         }
-        None => asked(&console, "/console", Some("This link has ended."), StatusCode::UNAUTHORIZED).await,
+        None => asked(&console, "/console", Some("This link has expired."), StatusCode::UNAUTHORIZED).await,
     }
 }
 
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cookie_opens_for_its_time_and_by_its_admin_key() {
+    fn a_cookie_is_valid_only_for_its_lifetime_and_admin_key() {
         let door = Door::new("secret");
         let cookie = |ticket: String| headers(&[("cookie", &format!("a=b; {NAME}={ticket}"))]);
         let opened = |ticket: String| door.opened(&cookie(ticket)).map(|opened| (opened.bearer, opened.role));
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_other_sites_are_told_apart() {
+    fn cross_site_changes_are_detected() {
         let uri = Uri::from_static("/console/call");
         for (expected, sent) in [
             (true, &[("sec-fetch-site", "same-origin"), ("host", "a")][..]),
@@ -294,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_sent_elsewhere() {
+    fn redirects_never_leave_the_console() {
         for to in ["//evil.example", "https://evil.example", "/consoles", "/console/\\evil", "/v1"] {
             assert_eq!(own_page(to), "/console");
         }

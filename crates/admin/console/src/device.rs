@@ -1,21 +1,21 @@
-//! Where somebody lets a program in that shows a code, as Claude Code does after `/login`.
+//! The page on which a user authorizes an application that displays a code, as Claude Code does after `/login`.
 
-use crate::frame::{Page, form};
+use crate::layout::{Page, form};
 use crate::view::View;
 use maud::html;
 
 pub(crate) fn page(view: &View) -> Page {
     let body = html! {
-        @if view.asked("done").is_some() { p.verdict.good { "Done. Go on in the terminal: this page can be closed." } }
+        @if view.asked("done").is_some() { p.verdict.good { "You are signed in. Close this page and return to your terminal." } }
         @else {
-            p { "A program wants to ask models in your name, until your sign-in ends. " strong { "Go on only if you started it yourself just now" }
-                ", and it shows this code." }
+            p { "An application wants to use models on your behalf until your session expires. " strong { "Continue only if you just started the application yourself" }
+                " and it shows this code." }
             (form(view, "post /me/devices", &html! { div.row {
                 input type="hidden" name="_then" value="/console/device?done=1";
                 label { "Code" input name="code" value=[view.asked("code")] autocomplete="off" required; }
-                button.main { "Let it in" }
+                button.main { "Authorize" }
             } }))
         }
     };
-    Page::new("Sign a program in", html! {}).with(body).every(0)
+    Page::new("Authorize an application", html! {}).with(body).every(0)
 }

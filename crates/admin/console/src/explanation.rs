@@ -1,11 +1,13 @@
-//! What was decided of a request, and why: for admins among *Requests*, and for everybody of their own under *Me*.
+//! Explains the gateway's decision on a request. Administrators see this under Logs, and all users see their own
+//! requests under My usage.
 
-use crate::frame::{entries, table};
-use crate::written::{count, money, text, time, took};
+use crate::formatting::{count, money, text, time, took};
+use crate::layout::{entries, table};
 use maud::{Markup, html};
 use serde_json::Value;
+use store::identity::Dollars;
 
-/// The three sentences, and below them the details.
+/// Renders the three-sentence summary of a decision, followed by its details.
 pub(crate) fn story(story: &Value) -> Markup {
     let limit = &story["limit"];
     html! {
@@ -15,20 +17,20 @@ pub(crate) fn story(story: &Value) -> Markup {
             @for field in ["user", "team", "node"] { @if !story[field].is_null() { dt { (field) } dd { (text(&story[field])) } } }
             @if !limit.is_null() { dt { "limit" } dd { (text(&limit["of"])) ": " (text(&limit["in_words"])) } }
             @if let Some(equal) = story["equal_refusals"].as_u64().filter(|equal| *equal > 1) {
-                dt { "equal refusals" } dd { (count(equal)) " within the same 10 s" }
+                dt { "identical rejections" } dd { (count(equal)) " within the same 10 s" }
             }
         }
-        @if story["is_of_flood"] == true { p.quiet { "Its own id was only counted, in a flood; this is the first of those that were refused with it." } }
-        h2 { "What was tried" } (tries(story))
+        @if story["is_of_flood"] == true { p.quiet { "This request was one of many identical rejections. The details are from the first of them." } }
+        h2 { "Attempts" } (tries(story))
         @if entries(story, "held_by").next().is_some() {
-            h2 { "Who held the limit" }
-            p.quiet { @if story["held_since"].is_null() { "When it came." } @else { "Since " (time(&story["held_since"])) "." } }
+            h2 { "Keys that used the limit" }
+            p.quiet { @if story["held_since"].is_null() { "At the time of the request." } @else { "Since " (time(&story["held_since"])) "." } }
             (shares(story, "held_by"))
         }
         @if let Some(unknown) = story["holders_unknown"].as_u64().filter(|unknown| *unknown > 0) {
-            p.quiet { (count(unknown)) " that held it still run, and are not recorded yet." }
+            p.quiet { (count(unknown)) " more requests that used the limit are still running and are not listed yet." }
         }
-        @if entries(story, "went_first").next().is_some() { h2 { "Who went first while it waited" } (shares(story, "went_first")) }
+        @if entries(story, "went_first").next().is_some() { h2 { "Keys that were served while this request was queued" } (shares(story, "went_first")) }
     }
 }
 
@@ -37,19 +39,26 @@ fn tries(story: &Value) -> Markup {
         (Some(tokens), Some(cost)) => html! { (count(tokens)) " tokens" @if cost > 0 { ", " (money(cost)) } },
         _ => html! { "–" },
     };
-    let per_million = |one: &Value, field: &str| money(one["price"][field].as_u64().unwrap_or(0).saturating_mul(1_000));
+    let per_million = |one: &Value, field: &str| {
+        format!("${}", Dollars(one["price"][field].as_u64().unwrap_or(0).saturating_mul(1_000)))
+    };
     let row = |one: &Value| {
         vec![
-            html! { (text(&one["model"])) @if !one["target"].is_null() { " at " (text(&one["target"])) } },
+            html! { (text(&one["model"])) @if !one["target"].is_null() && one["target"] != one["model"] { ", target " (text(&one["target"])) } },
             html! { span class=(if one["outcome"] == "served" { "good" } else { "bad" }) { (text(&one["outcome"])) } " " (text(&one["status"])) },
             html! { (took(one["wait_us"].as_u64().unwrap_or(0))) },
             amounts(&one["reserved"]),
             amounts(&one["charged"]),
-            html! { @if one["price"].is_null() { "–" } @else { (per_million(one, "input_nano_usd_per_1k")) " in, " (per_million(one, "output_nano_usd_per_1k")) " out" } },
+            html! { @if one["price"].is_null() { "–" } @else { (per_million(one, "input_nano_usd_per_1k")) " input, " (per_million(one, "output_nano_usd_per_1k")) " output" } },
         ]
     };
     let rows: Vec<Vec<Markup>> = entries(story, "tries").map(row).collect();
-    table(&["Model", "Result", "Waiting", "Asked for", "Charged", "A million tokens"], story, &rows, &html! {})
+    table(
+        &["Model", "Result", "Queue time", "Reserved", "Charged", "Price per million tokens"],
+        story,
+        &rows,
+        &html! {},
+    )
 }
 
 fn shares(story: &Value, list: &str) -> Markup {
@@ -58,18 +67,23 @@ fn shares(story: &Value, list: &str) -> Markup {
         vec![
             html! { @if one["key"].is_null() { "all others" } @else { (text(&one["key"])) " " span.small { (of) } } },
             html! { (count(one["requests"].as_u64().unwrap_or(0))) },
-            html! { (text(&one["in_words"])) " (" (text(&one["percent"])) " %)" },
+            html! { (text(&one["in_words"])) " (" (text(&one["percent"])) "%)" },
         ]
     };
-    table(&["Key", "Requests", "Of the limit"], story, &entries(story, list).map(row).collect::<Vec<_>>(), &html! {})
+    table(
+        &["Key", "Requests", "Share of the limit"],
+        story,
+        &entries(story, list).map(row).collect::<Vec<_>>(),
+        &html! {},
+    )
 }
 
-/// Asks for the id of a request, and leads to a page with its story.
+/// Renders the form that looks up the explanation of a request by ID or time.
 pub(crate) fn search(page: &str, id: Option<&str>) -> Markup {
     html! {
         form.row method="get" action=(page) data-plain {
-            label { "Id of a request, or a time" input name="why" placeholder="req_… or yesterday at 14:10" value=[id]; }
-            button { "Why?" }
+            label { "Request ID or time" input name="why" placeholder="req_… or yesterday at 14:10" value=[id]; }
+            button { "Explain" }
         }
     }
 }

@@ -1,17 +1,23 @@
-//! What a form does: one call of an admin route, then back to its page.
+//! Handles form submissions. Each form makes one call to an admin route and then redirects back to its page.
 //!
-//! A field is a member of the call's body; `a.b` is member `b` of `a`. Behind a colon stands its kind: `count`, `dollars`, `days`, `texts`, `flag`,
-//! `per_million` for dollars of a million tokens, `json` for what a page has written itself.
-//! Empty ones are left out. Those that begin with `_` are the form's own: `_call` is method and path, in which `_of` stands for `*`, and `_back` the
-//! page; `_name` and `_value` are a limit by its name; `_sure` says that the question was answered.
+//! Each field becomes a member of the request body, and `a.b` is member `b` of `a`. Empty fields are omitted. A suffix
+//! after a colon gives the field's type: `count`, `dollars`, `days`, `texts`, `flag`, `per_million` (dollars per
+//! million tokens) or `json` (a value that the page generated).
+//!
+//! Fields that start with `_` control the form:
+//!
+//! - `_call` is the method and path. `_of` replaces the `*` in the path.
+//! - `_back` is the page to return to.
+//! - `_name` and `_value` set a limit by name.
+//! - `_sure` indicates that the user confirmed the action.
 
 use crate::Console;
 use crate::admin::{Refused, part};
-use crate::door::{self, own_page};
+use crate::cookie_auth::{self, own_page};
 use crate::form::{self, Fields};
-use crate::frame::{self, entries};
-use crate::written::{text, typed_count};
-use crate::{preview, question};
+use crate::formatting::{text, typed_count};
+use crate::layout::{self, entries};
+use crate::{confirmation, preview};
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use http::Method;
@@ -27,7 +33,7 @@ const JSON_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) async fn call(State(console): State<Console>, request: Request) -> Response {
     let Some((admin, _)) = console.admin(&request) else {
-        return door::page(&console, &request, Some("Your sign-in has ended.")).await;
+        return cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await;
     };
     let fields = match form::read(request, FORM_BYTES_MAX).await {
         Ok(fields) => fields,
@@ -43,9 +49,11 @@ pub(crate) async fn call(State(console): State<Console>, request: Request) -> Re
         Err(problem) => return Refused::invalid(problem).into_response(),
     };
     if said("_sure").is_empty() {
-        // What would have happened says more than how many calls there were.
+        // Prefer the preview, which is more informative than a request count.
         let question = match preview::before(&admin, &method, &path, &body).await {
-            None => question::before(&admin, &method, &path, &body).await.map(|question| html! { p { (question) } }),
+            None => {
+                confirmation::before(&admin, &method, &path, &body).await.map(|question| html! { p { (question) } })
+            }
             preview => preview,
         };
         if let Some(question) = question {
@@ -95,20 +103,24 @@ fn body(fields: &Fields) -> Result<Map<String, Value>, String> {
 
 fn typed(name: &str, kind: &str, value: &str) -> Result<Value, String> {
     const DAY_S: u64 = 86_400;
-    let number =
-        || typed_count(value).ok_or_else(|| format!("{}: `{value}` is no whole number", name.replace('_', " ")));
+    let number = || {
+        typed_count(value).ok_or_else(|| {
+            format!("`{value}` is not a whole number. Check the value of \"{}\".", name.replace('_', " "))
+        })
+    };
     Ok(match kind {
         "count" => number()?.into(),
         "days" => number()?.saturating_mul(DAY_S).into(),
         "dollars" if typed_count(value) == Some(0) => 0.into(),
         "dollars" => {
             let nano = nano_usd(value.trim_start_matches('$').trim());
-            nano.ok_or_else(|| format!("`{value}` are no dollars: write 25 or 0.5"))?.into()
+            nano.ok_or_else(|| format!("`{value}` is not a dollar amount. Enter a number, e.g. 25 or 0.5."))?.into()
         }
         "per_million" => {
             let nano = nano_usd(value.trim_start_matches('$').trim());
-            // Prices are kept for a thousand tokens.
-            (nano.ok_or_else(|| format!("`{value}` are no dollars: write 25 or 0.5"))? / 1_000).into()
+            // Prices are stored per 1,000 tokens.
+            (nano.ok_or_else(|| format!("`{value}` is not a dollar amount. Enter a number, e.g. 25 or 0.5."))? / 1_000)
+                .into()
         }
         "json" => serde_json::from_str(value).map_err(|error| format!("{name}: {error}"))?,
         "flag" => true.into(),
@@ -117,9 +129,9 @@ fn typed(name: &str, kind: &str, value: &str) -> Result<Value, String> {
     })
 }
 
-/// The question, with the form as it was.
+/// Renders the confirmation page, which carries the submitted fields.
 fn asked(question: &Markup, fields: &Fields, back: &str) -> impl IntoResponse {
-    frame::bare(
+    layout::bare(
         "Are you sure?",
         &html! {
             form.door method="post" action="/console/call" {
@@ -127,50 +139,50 @@ fn asked(question: &Markup, fields: &Fields, back: &str) -> impl IntoResponse {
                 (question)
                 @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
                 input type="hidden" name="_sure" value="yes";
-                div.row { button.main { "Yes, do it" } a.button href=(back) { "No, go back" } }
+                div.row { button.main { "Confirm" } a.button href=(back) { "Cancel" } }
                 output role="alert" {}
             }
         },
     )
 }
 
-/// A key in clear, which nobody will see again.
+/// Renders a new API key in plaintext. The key is never shown again.
 fn once(answer: &Value, is_own: bool) -> impl IntoResponse {
     let address = match is_own {
         true => "/console/me".to_owned(),
         false => format!("/console/people/{}", part(&format!("key:{}", text(&answer["id"])))),
     };
-    frame::bare(
-        "The key",
+    layout::bare(
+        "API key",
         &html! {
             div.door {
-                h1 { "The key of " (text(&answer["name"])) }
-                p { "Copy it now: it is shown this once." }
+                h1 { "API key for " (text(&answer["name"])) }
+                p { "Copy this key now. It will not be shown again." }
                 pre { code { (text(&answer["key"])) } }
-                p { a href=(address) { "I have it" } }
+                p { a href=(address) { "Done" } }
             }
         },
     )
 }
 
-/// What the providers of a model answered.
+/// Renders the results of testing a model's targets.
 fn tried(answer: &Value, back: &str) -> impl IntoResponse {
     let call = |call: &Value| -> Markup {
         let works = call["works"] == true;
         html! { li class=(if works { "good" } else { "bad" }) {
-            (text(&call["call"])) @if works { " works, in " (text(&call["took_ms"])) " ms" } @else { ": " (text(&call["why"])) }
+            (text(&call["call"])) @if works { " request succeeded in " (text(&call["took_ms"])) " ms" } @else { " request failed: " (text(&call["why"])) }
         } }
     };
-    frame::bare(
-        "The model was tried",
+    layout::bare(
+        "Model test results",
         &html! {
             div.door {
-                h1 { "The model was tried" }
+                h1 { "Model test results" }
                 @for target in entries(answer, "tried") {
                     h2 { (text(&target["target"])) }
                     ul.plain { @for one in entries(target, "calls") { (call(one)) } }
                 }
-                p { a href=(back) { "Go on" } }
+                p { a href=(back) { "Continue" } }
             }
         },
     )
@@ -204,7 +216,7 @@ mod tests {
         });
         assert_eq!(Value::from(said.unwrap()), expected);
         assert_eq!(Value::from(of(&[("_name", "rpm"), ("_value", "0")]).unwrap()), json!({ "rpm": 0 }));
-        assert!(of(&[("_name", "rpm"), ("_value", "1,5")]).unwrap_err().contains("`1,5` is no whole number"));
-        assert!(of(&[("_name", "budget_nano_usd"), ("_value", "2,50")]).unwrap_err().contains("write 25 or 0.5"));
+        assert!(of(&[("_name", "rpm"), ("_value", "1,5")]).unwrap_err().contains("`1,5` is not a whole number"));
+        assert!(of(&[("_name", "budget_nano_usd"), ("_value", "2,50")]).unwrap_err().contains("e.g. 25 or 0.5"));
     }
 }

@@ -1,58 +1,50 @@
-//! Numbers, money and times as people read them, and as they type them.
+//! Formats numbers, money and times for display, and parses numbers that users type.
 
 use maud::{Markup, html};
 use serde_json::Value;
-use store::written::moment;
+use store::format::moment;
 
-/// With a thin space between thousands.
-pub(crate) fn count(number: u64) -> String {
-    let digits = number.to_string();
-    let first = digits.len() % 3;
-    let mut text = digits[..first].to_owned();
-    for group in digits.as_bytes()[first..].chunks(3) {
-        text.push_str(if text.is_empty() { "" } else { "\u{202f}" });
-        text.extend(group.iter().map(|digit| char::from(*digit)));
-    }
-    text
+pub(crate) use base::format::{count, duration as took, money, plural, signed_money as cost};
+
+/// The rate and concurrency limits of a key, user or team, by field name, with their units.
+const RATE_LIMITS: [(&str, &str); 6] = [
+    ("rps", "requests per second"),
+    ("rpm", "RPM"),
+    ("tpm", "TPM"),
+    ("input_tpm", "input TPM"),
+    ("output_tpm", "output TPM"),
+    ("concurrency", "concurrent"),
+];
+
+/// Lists the rate limits that are set, e.g. `30 RPM, 1,000 TPM`.
+pub(crate) fn rate_limits(limit: impl Fn(&str) -> Option<u64>) -> Option<String> {
+    let describe =
+        |(name, unit)| limit(name).filter(|value| *value > 0).map(|value| format!("{} {unit}", count(value)));
+    let limits: Vec<String> = RATE_LIMITS.into_iter().filter_map(describe).collect();
+    (!limits.is_empty()).then(|| limits.join(", "))
 }
 
-/// Dollars with cents; less than a cent as exact as it is.
-pub(crate) fn money(nano_usd: u64) -> String {
-    const CENT: u64 = 10_000_000;
-    if nano_usd > 0 && nano_usd < CENT {
-        let digits = format!("{nano_usd:09}");
-        return format!("$0.{}", digits.trim_end_matches('0'));
-    }
-    let cents = nano_usd.saturating_add(CENT / 2) / CENT;
-    format!("${}.{:02}", count(cents / 100), cents % 100)
-}
-
-/// An amount of a quota: money by its name, else a number.
+/// Formats a quota amount as money if the quota's name indicates a budget, and as a count otherwise.
 pub(crate) fn amount(quota: &str, number: u64) -> String {
     if quota.contains("nano_usd") { money(number) } else { count(number) }
 }
 
-/// `requests_per_day` as `requests per day`, and budgets as money.
+/// Returns a quota's display name, e.g. `requests per day` for `requests_per_day`. Budget names omit their unit.
 pub(crate) fn quota_name(quota: &str) -> String {
     let name = match quota {
-        "budget_nano_usd" => "money per month".to_owned(),
-        other => other.replace("budget", "money").replace("_nano_usd", ""),
+        "budget_nano_usd" => "budget per month".to_owned(),
+        other => other.replace("_nano_usd", ""),
     };
     let name = name.replace('_', " ");
     ["hour", "day", "week", "total"].iter().fold(name, |name, window| {
-        name.replace(&format!("money {window}"), &format!("money per {window}")).replace("per total", "in all")
+        name.replace(&format!("budget {window}"), &format!("budget per {window}")).replace("per total", "total")
     })
 }
 
-/// The name of a quota of an answer, with its models if it is for some.
+/// Returns the display name of a quota in a response, with its models if it applies only to some.
 pub(crate) fn quota_title(quota: &Value) -> String {
     let name = quota_name(&text(&quota["quota"]));
     if quota["models"].is_array() { format!("{name} for {}", text(&quota["models"])) } else { name }
-}
-
-/// A cost of a report, which a correction may have brought below zero.
-pub(crate) fn cost(nano_usd: i64) -> String {
-    format!("{}{}", if nano_usd < 0 { "−" } else { "" }, money(nano_usd.unsigned_abs()))
 }
 
 /// Returns a time element, which the browser shows in `quotas.time_zone`.
@@ -60,23 +52,14 @@ pub(crate) fn time(at: &Value) -> Markup {
     let text = at.as_u64().map(moment).or_else(|| at.as_str().map(str::to_owned));
     html! {
         @if let Some(at) = text {
-            // Whole seconds: an answer that is worked out anew is a moment off, and nothing has changed.
+            // Truncate to seconds, because a recomputed time differs slightly even if nothing has changed.
             @let second = at.get(..19).unwrap_or(&at);
             time datetime=(format!("{second}Z")) { (second.replace('T', " ")) " UTC" }
         } @else { "–" }
     }
 }
 
-/// Microseconds as what people say.
-pub(crate) fn took(us: u64) -> String {
-    match us {
-        0..1_000 => format!("{us} µs"),
-        1_000..1_000_000 => format!("{} ms", us / 1_000),
-        _ => format!("{}.{} s", us / 1_000_000, us / 100_000 % 10),
-    }
-}
-
-/// Text of an answer; a dash where there is none.
+/// Formats a JSON value as text, with a dash for a missing value.
 pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::Null => "–".to_owned(),
@@ -87,7 +70,7 @@ pub(crate) fn text(value: &Value) -> String {
     }
 }
 
-/// A text in which commands stand between backticks.
+/// Renders text in which commands are enclosed in backticks.
 pub(crate) fn with_commands(text: &str) -> Markup {
     html! {
         @for (place, part) in text.split('`').enumerate() {
@@ -96,7 +79,7 @@ pub(crate) fn with_commands(text: &str) -> Markup {
     }
 }
 
-/// A whole number as people type it: `200 000`, `200,000` and `200_000` are one. What could mean two things is refused.
+/// Parses an integer as users type it. `200 000`, `200,000` and `200_000` are equivalent. Ambiguous input is rejected.
 pub(crate) fn typed_count(typed: &str) -> Option<u64> {
     let groups: Vec<&str> = typed.trim().split([' ', ',', '_', '\'', '\u{202f}', '\u{a0}']).collect();
     let are_thousands =
@@ -112,22 +95,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_money_are_written_for_people() {
-        assert_eq!(
-            (count(0), count(999), count(1_234_567)),
-            ("0".into(), "999".into(), "1\u{202f}234\u{202f}567".into())
-        );
-        let of = |nano_usd| money(nano_usd);
-        assert_eq!((of(0), of(12_500_000_000), of(1_200_000)), ("$0.00".into(), "$12.50".into(), "$0.0012".into()));
-        assert_eq!(money(1_999_999_999_999), format!("${}.00", count(2_000)));
+    fn limits_have_readable_names() {
+        let key = serde_json::json!({ "rps": 0, "rpm": 30, "tpm": 1_000, "tokens_per_day": 5 });
+        assert_eq!(rate_limits(|name| key[name].as_u64()).unwrap(), "30 RPM, 1,000 TPM");
+        assert_eq!(rate_limits(|_| Some(0)), None);
         let names =
             ["tokens_per_day", "budget_nano_usd", "budget_day_nano_usd", "budget_total_nano_usd", "requests_total"];
-        let shown = ["tokens per day", "money per month", "money per day", "money in all", "requests total"];
+        let shown = ["tokens per day", "budget per month", "budget per day", "budget total", "requests total"];
         assert_eq!(names.map(quota_name), shown);
     }
 
     #[test]
-    fn numbers_are_read_as_people_type_them() {
+    fn numbers_are_parsed_as_users_type_them() {
         for typed in ["200000", "200 000", "200,000", "200_000", " 200'000 "] {
             assert_eq!(typed_count(typed), Some(200_000), "{typed}");
         }

@@ -1,18 +1,19 @@
-//! *Damage*: who was refused or charged under one limit in some time, with a button that gives budgets back.
+//! The Impact page: the keys that were rejected or charged under one limit during a period, with a button to refund
+//! budgets.
 
 use crate::admin::part;
-use crate::frame::{Page, button, entries, table};
+use crate::formatting::{count, money, text, time};
+use crate::layout::{Page, button, entries, table};
 use crate::view::View;
-use crate::written::{count, money, text, time};
 use http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
 
 const FIELDS: [(&str, &str, &str); 4] = [
-    ("limit", "Limit of", "a model, or team:search"),
+    ("limit", "Limit scope", "a model, or team:search"),
     ("from", "From", "yesterday at 22:00"),
-    ("to", "Until before", "now"),
-    ("key", "Give back this key's alone", "its name"),
+    ("to", "To", "now"),
+    ("key", "Refund only this key", "key name"),
 ];
 
 pub(crate) async fn page(view: &View) -> Page {
@@ -24,7 +25,9 @@ pub(crate) async fn page(view: &View) -> Page {
     };
     let asked = FIELDS.iter().filter_map(|(name, ..)| Some(format!("{name}={}", part(view.asked(name)?))));
     let live = match view.asked("limit") {
-        None => html! { p.quiet { "After a loop or a wrong limit: say whose limit it was, and since when." } },
+        None => {
+            html! { p.quiet { "To see the impact of a retry loop or a wrong limit, enter the scope of the limit and a start time." } }
+        }
         Some(limit) => {
             match view.admin.call(Method::GET, &format!("/damage?{}", asked.collect::<Vec<_>>().join("&")), None).await
             {
@@ -33,7 +36,7 @@ pub(crate) async fn page(view: &View) -> Page {
             }
         }
     };
-    Page::new("Damage", live).below(search).every(0)
+    Page::new("Impact", live).below(search).every(0)
 }
 
 fn shown(view: &View, limit: &str, damage: &Value) -> Markup {
@@ -55,9 +58,9 @@ fn shown(view: &View, limit: &str, damage: &Value) -> Markup {
     let fields = [("limit", limit), ("from", &from), ("to", &to), ("key", view.asked("key").unwrap_or_default())];
     html! {
         p { "From " (time(&damage["from"])) " until " (time(&damage["to"])) ". " (text(&damage["summary"])) }
-        (table(&["Key", "Refused", "Calls", "Tokens", "Cost"], damage, &keys, &html! {}))
-        h2 { "What can be given back" }
-        (table(&["To", "Quota", "Amount"], damage, &quotas, &html! { "Nothing: no open quota counts any of it." }))
-        @if !quotas.is_empty() { (button(view, "post /damage", &fields, "Give it back")) }
+        (table(&["Key", "Rejected", "Requests", "Tokens", "Cost"], damage, &keys, &html! {}))
+        h2 { "Refundable usage" }
+        (table(&["Scope", "Quota", "Amount"], damage, &quotas, &html! { "None of this usage counts toward a current budget or quota." }))
+        @if !quotas.is_empty() { (button(view, "post /damage", &fields, "Refund")) }
     }
 }

@@ -1,4 +1,4 @@
-//! What all pages have in common: the frame, tables, and buttons that do something.
+//! The components that all pages share: the layout, tables, forms and buttons.
 
 use crate::admin::Refused;
 use crate::view::View;
@@ -7,15 +7,15 @@ use http::StatusCode;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
 
-/// A page: what goes on by itself, and below it what people type into.
+/// A page, which consists of a part that refreshes automatically and a static part with forms below it.
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) title: String,
-    /// What narrows the page.
+    /// The filter controls above the live part.
     above: Markup,
     pub(crate) live: Markup,
     pub(crate) still: Markup,
-    /// How often it looks again while it is open; 0 is never.
+    /// The refresh interval in seconds, or 0 for no refresh.
     pub(crate) every_s: u64,
 }
 
@@ -37,7 +37,7 @@ impl Page {
         Self { every_s, ..self }
     }
 
-    /// The live part, with what could not be had now.
+    /// Renders the live part, with notices about data that could not be fetched.
     pub(crate) fn live(&self, view: &View) -> Markup {
         html! {
             @for trouble in view.admin.troubles() { p.trouble role="status" { (trouble) } }
@@ -48,12 +48,12 @@ impl Page {
 
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
-        let title = if self.status == StatusCode::NOT_FOUND { "Not found" } else { "This was not done" };
+        let title = if self.status == StatusCode::NOT_FOUND { "Not found" } else { "Request failed" };
         let body = html! {
             div.door {
                 h1 { (title) }
                 p #refusal role="alert" { (self.message) }
-                p { a href="/console" { "To the first page" } }
+                p { a href="/console" { "Go to the overview" } }
             }
         };
         (self.status, bare(title, &body)).into_response()
@@ -79,7 +79,7 @@ fn document(title: &str, body: &Markup) -> Html<String> {
     Html(page.into_string())
 }
 
-/// A page without the menu.
+/// Renders a page without the menu.
 pub(crate) fn bare(title: &str, body: &Markup) -> Html<String> {
     document(title, &html! { main #main { (body) } })
 }
@@ -87,7 +87,7 @@ pub(crate) fn bare(title: &str, body: &Markup) -> Html<String> {
 pub(crate) fn whole(view: &View, page: Page) -> Html<String> {
     let here = view.parts.first().map_or("", String::as_str);
     let body = html! {
-        a.skip href="#main" { "To the content" }
+        a.skip href="#main" { "Skip to content" }
         nav aria-label="Pages" {
             strong { "Tokligence" }
             @if view.offers("people") {
@@ -104,7 +104,7 @@ pub(crate) fn whole(view: &View, page: Page) -> Html<String> {
         }
         main #main data-time-zone=(view.calendar.name()) {
             h1 { (page.title) }
-            p #lost role="status" hidden { "This node does not answer. What stands here is from before; the page goes on by itself." }
+            p #lost role="status" hidden { "This node is not responding. The data below may be out of date. The page will refresh automatically." }
             (page.above)
             div #live data-live=[(page.every_s > 0).then_some(page.every_s)] { (page.live(view)) }
             (page.still)
@@ -113,26 +113,25 @@ pub(crate) fn whole(view: &View, page: Page) -> Html<String> {
     document(&page.title, &body)
 }
 
-/// Heads of columns whose digits stand below each other.
-const NUMBERS: [&str; 12] = [
+/// The headings of numeric columns, whose digits are aligned.
+const NUMBERS: [&str; 11] = [
     "Succeeded",
-    "Provider errors",
+    "Upstream errors",
     "Interrupted",
     "Rejected",
     "Unreachable",
     "Cost",
     "Tokens",
-    "Calls",
-    "Took",
+    "Latency",
     "Waiting",
-    "Longest",
+    "Longest wait",
     "Requests",
 ];
 
-/// A table; without a row it says what to do first, and nothing where nothing is known.
+/// Renders a table. Without rows, it shows `empty`, or an unavailability notice if `from` is null.
 pub(crate) fn table(head: &[&str], from: &Value, rows: &[Vec<Markup>], empty: &Markup) -> Markup {
     let is_number = |name: &str| NUMBERS.contains(&name);
-    // A phone has no room for more texts side by side: there each row is a card.
+    // More text columns do not fit on a phone, so each row is shown there as a card.
     let has_cards = head.iter().filter(|name| !is_number(name)).count() > 3 || head.len() > 7;
     html! {
         @if !rows.is_empty() {
@@ -144,19 +143,20 @@ pub(crate) fn table(head: &[&str], from: &Value, rows: &[Vec<Markup>], empty: &M
                     td class=[is_number(name).then_some("number")] data-head=[has_cards.then_some(name)] { (cell) }
                 } } } }
             } }
-        } @else if from.is_null() { p.quiet { "Unknown for now." } }
+        } @else if from.is_null() { p.quiet { "This data is unavailable right now." } }
         @else { p.quiet { (empty) } }
     }
 }
 
-/// The entries of a list in an answer.
+/// Returns the entries of the list `name` in a response.
 pub(crate) fn entries<'a>(answer: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
     answer[name].as_array().into_iter().flatten()
 }
 
-/// A form that calls an admin route and comes back. A field's name says its kind behind a colon: see [`crate::call`].
+/// Renders a form that calls an admin route and returns to the page. A field's name gives its type after a colon: see
+/// [`crate::call`].
 ///
-/// Whoever only looks sees none, but of what is their own.
+/// Read-only users see only the forms that `View::may_call` allows, such as the forms for their own keys.
 pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
     if !view.may_call(call) {
         return html! {};
@@ -171,7 +171,7 @@ pub(crate) fn form(view: &View, call: &str, fields: &Markup) -> Markup {
     }
 }
 
-/// A button that calls an admin route.
+/// Renders a button that calls an admin route.
 pub(crate) fn button(view: &View, call: &str, fields: &[(&str, &str)], name: &str) -> Markup {
     form(
         view,
@@ -183,7 +183,7 @@ pub(crate) fn button(view: &View, call: &str, fields: &[(&str, &str)], name: &st
     )
 }
 
-/// A field with its label.
+/// Renders an input field with its label.
 pub(crate) fn field(label: &str, name: &str, hint: &str) -> Markup {
     html! { label { (label) input name=(name) placeholder=(hint) autocomplete="off"; } }
 }

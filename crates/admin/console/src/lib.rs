@@ -1,44 +1,46 @@
-//! The console: pages for people. It asks the admin routes as whoever is signed in, in this process, and knows nothing else: what a page shows or
-//! changes, a script can, by the same roles and with the same audit.
+//! The web console.
+//!
+//! The console gets all its data by calling the admin routes in-process as the signed-in user. A script can therefore
+//! do everything that a page does, with the same roles and the same audit log.
 
 mod admin;
-mod audit_words;
+mod audit_format;
+mod audit_log;
 mod batches;
 mod cache;
-mod call;
-mod changes;
 mod chart;
-mod damage;
+mod confirmation;
+mod cookie_auth;
 mod device;
-mod door;
-mod find;
+mod explanation;
 mod firewall;
 mod form;
-mod frame;
-mod ledger;
+mod form_submit;
+mod formatting;
+mod impact;
+mod layout;
+mod limit_history;
 mod live;
-mod me;
-mod model_now;
 mod model_price;
+mod model_status;
 mod models;
-mod money;
-mod now;
+mod my_usage;
 mod outcomes;
-mod people;
+mod overview;
 mod playground;
 mod preview;
-mod question;
 mod replicas;
 mod requests;
 mod scope_page;
+mod search;
 mod sign_in;
 mod sign_in_limit;
-mod story;
+mod spend;
+mod users;
 mod view;
-mod written;
 
 use crate::admin::{Admin, Known, Refused};
-use crate::frame::Page;
+use crate::layout::Page;
 use crate::view::View;
 use axum::Router;
 use axum::body::Body;
@@ -54,14 +56,14 @@ use http::{Extensions, HeaderName, HeaderValue, Method};
 use std::sync::Arc;
 use store::calendar::Calendar;
 
-pub use audit_words::change_in_words;
-pub use door::{Door, link};
+pub use audit_format::change_in_words;
+pub use cookie_auth::{Door, link};
 
-/// Nothing from elsewhere, no script in a page, and no page inside of another.
+/// The content security policy, which forbids external resources, inline scripts and framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// What pages are made of.
+/// The state that all pages share.
 #[derive(Clone, Debug)]
 pub(crate) struct Console {
     routes: Router,
@@ -71,11 +73,14 @@ pub(crate) struct Console {
     calendar: Calendar,
 }
 
-/// Who sent a request, as the admin routes are told it.
+/// The request extensions that tell the admin routes who sent a request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller(Extensions);
 
-/// The pages under `/console`, over these admin routes, which know by `C` where a request is from. Times are shown in the calendar's zone.
+/// Builds the router for the pages under `/console`, backed by the admin `routes`.
+///
+/// `C` is the request extension from which the admin routes learn a request's origin. Times are shown in the calendar's
+/// time zone.
 pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, door: Door, calendar: Calendar) -> Router {
     let console = Console { routes, door: Arc::new(door), known: Arc::default(), sign_ins: Arc::default(), calendar };
     Router::new()
@@ -84,12 +89,12 @@ pub fn router<C: Clone + Send + Sync + 'static>(routes: Router, door: Door, cale
         .route("/console/{*page}", get(shown))
         .route("/console/style.css", get(async || asset("text/css", include_str!("style.css"))))
         .route("/console/console.js", get(async || asset("text/javascript", include_str!("console.js"))))
-        .route("/console/enter/{ticket}", get(door::enter))
-        .route("/console/sign-in", post(door::sign_in))
+        .route("/console/enter/{ticket}", get(cookie_auth::enter))
+        .route("/console/sign-in", post(cookie_auth::sign_in))
         .route("/console/sign-in/{issuer}", get(sign_in::begin))
         .route("/console/signed-in", get(sign_in::end))
-        .route("/console/sign-out", post(door::sign_out))
-        .route("/console/call", post(call::call))
+        .route("/console/sign-out", post(cookie_auth::sign_out))
+        .route("/console/call", post(form_submit::call))
         .route("/console/files/{file}", get(file))
         .layer(from_fn(guarded::<C>))
         .with_state(console)
@@ -100,8 +105,8 @@ fn asset(kind: &'static str, text: &'static str) -> Response {
 }
 
 async fn guarded<C: Clone + Send + Sync + 'static>(mut request: Request, next: Next) -> Response {
-    if *request.method() != Method::GET && !door::is_own(request.headers(), request.uri()) {
-        return Refused::forbidden("this came from another site, and was not done").into_response();
+    if *request.method() != Method::GET && !cookie_auth::is_own(request.headers(), request.uri()) {
+        return Refused::forbidden("The request was blocked because it came from another site.").into_response();
     }
     let mut caller = Caller::default();
     if let Some(sender) = request.extensions().get::<C>() {
@@ -119,9 +124,9 @@ async fn guarded<C: Clone + Send + Sync + 'static>(mut request: Request, next: N
     response
 }
 
-/// A page, or what becomes of it as long as it is looked at.
+/// Serves a page, or a live update of a page that is open in a browser.
 async fn shown(State(console): State<Console>, request: Request) -> Response {
-    let Some((admin, role)) = console.admin(&request) else { return door::page(&console, &request, None).await };
+    let Some((admin, role)) = console.admin(&request) else { return cookie_auth::page(&console, &request, None).await };
     let view = View::of(admin, role, request.uri(), console.calendar.clone());
     if view.parts.is_empty() && !view.offers("") {
         return Redirect::to(&format!("/console/{}", view.menu().next().map_or("me", |(path, _)| path)))
@@ -130,45 +135,47 @@ async fn shown(State(console): State<Console>, request: Request) -> Response {
     let headers = request.headers();
     let is_live = headers.get(ACCEPT).is_some_and(|accept| accept == "text/event-stream");
     match page(&view).await {
-        _ if view.admin.is_out() => door::page(&console, &request, Some("Your sign-in has ended.")).await,
+        _ if view.admin.is_out() => {
+            cookie_auth::page(&console, &request, Some("Your session has expired. Sign in again.")).await
+        }
         Ok(page) if is_live => {
             let last_seen = headers.get("last-event-id").map_or(&[][..], |id| id.as_bytes());
             live::event(&view, &page, last_seen).into_response()
         }
-        Ok(page) => frame::whole(&view, page).into_response(),
+        Ok(page) => layout::whole(&view, page).into_response(),
         Err(refused) => refused.into_response(),
     }
 }
 
-/// Every page by its address.
+/// Renders the page for the view's path.
 pub(crate) async fn page(view: &View) -> Result<Page, Refused> {
     let parts: Vec<&str> = view.parts.iter().map(String::as_str).collect();
     match parts[..] {
-        [] => Ok(now::page(view).await),
-        ["people"] => Ok(people::page(view).await),
+        [] => Ok(overview::page(view).await),
+        ["people"] => Ok(users::page(view).await),
         ["people", scope] => scope_page::page(view, scope).await,
         ["models"] => Ok(models::page(view).await),
         ["models", ..] => models::one(view, &parts[1..].join("/")).await,
-        ["money"] => Ok(money::page(view).await),
+        ["money"] => Ok(spend::page(view).await),
         ["requests"] => Ok(requests::page(view).await),
         ["requests", "advice"] => Ok(preview::advice(view).await),
         ["requests", "batches"] => Ok(batches::page(view).await),
-        ["requests", "damage"] => Ok(damage::page(view).await),
+        ["requests", "damage"] => Ok(impact::page(view).await),
         ["requests", id] => Ok(requests::one(view, id).await),
         ["firewall"] => Ok(firewall::page(view).await),
-        ["changes"] => Ok(changes::page(view).await),
-        ["changes", "ledger"] => Ok(ledger::page(view).await),
+        ["changes"] => Ok(audit_log::page(view).await),
+        ["changes", "ledger"] => Ok(limit_history::page(view).await),
         ["playground"] => Ok(playground::page(view).await),
-        ["find"] => Ok(find::page(view).await),
+        ["find"] => Ok(search::page(view).await),
         ["device"] => Ok(device::page(view)),
-        ["me"] => Ok(me::page(view).await),
+        ["me"] => Ok(my_usage::page(view).await),
         _ => Err(Refused::not_found("There is no such page.")),
     }
 }
 
-/// Files as the admin routes give them.
+/// Serves a file download from the admin routes.
 async fn file(State(console): State<Console>, request: Request) -> Response {
-    let Some((admin, _)) = console.admin(&request) else { return door::page(&console, &request, None).await };
+    let Some((admin, _)) = console.admin(&request) else { return cookie_auth::page(&console, &request, None).await };
     let query = request.uri().query().unwrap_or_default();
     let (path, name) = match request.uri().path().trim_start_matches("/console/files/") {
         "usage.csv" if query.contains("by=") => (format!("/usage/summary?format=csv&{query}"), "usage.csv"),
@@ -188,7 +195,7 @@ async fn file(State(console): State<Console>, request: Request) -> Response {
 }
 
 impl Console {
-    /// The admin routes as whoever is signed in, and that one's role.
+    /// Returns an admin client for the signed-in user, and the user's role.
     fn admin(&self, request: &Request) -> Option<(Admin, Option<String>)> {
         let opened = self.door.opened(request.headers())?;
         let mut caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();

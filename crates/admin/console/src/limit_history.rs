@@ -1,33 +1,33 @@
-//! The ledger at a moment: what was used of each limit then, as far back as the node's log reaches.
+//! The Limit history page: the usage of each limit at a past time, as far back as the node's log reaches.
 
 use crate::admin::part;
-use crate::frame::{Page, entries, table};
+use crate::formatting::{amount, count, quota_name, text, time};
+use crate::layout::{Page, entries, table};
 use crate::view::View;
-use crate::written::{amount, count, quota_name, text, time};
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use serde_json::Value;
 
-/// So many limits are shown with the names of whose they are.
+/// The maximum number of limits that are shown, each with its owner's name.
 const SHOWN: usize = 200;
 
 pub(crate) async fn page(view: &View) -> Page {
     let search = html! {
         form.row method="get" action="/console/changes/ledger" data-plain role="search" {
-            label { "At" input name="at" type="datetime-local" step="1" required value=(view.asked("at").unwrap_or_default()); }
+            label { "Time" input name="at" type="datetime-local" step="1" required value=(view.asked("at").unwrap_or_default()); }
             button { "Show" }
         }
-        p.quiet { "In the time zone in which budgets begin anew." }
+        p.quiet { "Times are in the time zone that budgets use." }
     };
     let Some(at) = view.asked("at") else {
-        let live = html! { p.quiet { "Choose a moment: it shows what was used of each limit then." } };
-        return Page::new("The ledger as it was", live).below(search).every(0);
+        let live = html! { p.quiet { "Choose a time to see how much of each limit was in use." } };
+        return Page::new("Limit history", live).below(search).every(0);
     };
     let live = match view.admin.see(&format!("/events/{}", part(at))).await {
         Ok(ledger) => was(view, &ledger).await,
         Err(refused) => html! { p.trouble { (refused.message) } },
     };
-    Page::new("The ledger as it was", live).below(search).every(0)
+    Page::new("Limit history", live).below(search).every(0)
 }
 
 async fn was(view: &View, ledger: &Value) -> Markup {
@@ -67,10 +67,10 @@ async fn was(view: &View, ledger: &Value) -> Markup {
         })
         .collect();
     html! {
-        p { "After entry " (text(&ledger["index"])) " of the log, of " (time(&ledger["time"])) "." }
+        p { "State as of " (time(&ledger["time"])) " (log entry " (text(&ledger["index"])) ")." }
         h2 { "Limits" }
-        (table(&["Whose", "Limit", "Used", "Held by running requests", "Of"], ledger, &quotas, &html! { "Nothing was used of any limit by the day, week or month." }))
-        @if ledger["more_quotas"] == true || entries(ledger, "quotas").count() > SHOWN { p.quiet { "There were more: `gateway events at` has them." } }
+        (table(&["Scope", "Quota", "Used", "Reserved", "Limit"], ledger, &quotas, &html! { "No budgets or quotas had been used." }))
+        @if ledger["more_quotas"] == true || entries(ledger, "quotas").count() > SHOWN { p.quiet { "This list is incomplete. To see all entries, run " code { "gateway events at" } "." } }
         h2 { "Models" }
         (table(&["Model", "Running", "Limits"], ledger, &pools, &html! { "No model had a limit." }))
     }

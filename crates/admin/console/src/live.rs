@@ -1,7 +1,7 @@
-//! A page as it goes on: one look for each time that the browser asks, which it does as often as the page says. Nothing stays open, so that a node
-//! that stops waits for nobody who watches.
+//! Live page updates. The browser polls at the page's refresh interval and receives one event per request. No
+//! connection stays open, so a stopping node does not wait for viewers.
 
-use crate::frame::Page;
+use crate::layout::Page;
 use crate::view::View;
 use axum::response::sse::{Event, Sse};
 use futures_util::Stream;
@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-/// The live part, unless it is what the browser saw last.
+/// Returns an event with the page's live part, unless the browser already has the same content.
 pub(crate) fn event(
     view: &View,
     page: &Page,
@@ -24,7 +24,7 @@ pub(crate) fn event(
     let event = if id.as_bytes() == last_seen {
         event.comment("as it was")
     } else {
-        // JSON, since a line of an event has no line breaks.
+        // Encode as JSON, because an event's data line cannot contain line breaks.
         event.id(id).data(serde_json::json!(now).to_string())
     };
     Sse::new(once(async { Ok(event) }))

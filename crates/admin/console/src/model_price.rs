@@ -1,9 +1,9 @@
 //! The price on a model's page, and the forms that set it.
 
 use crate::admin::part;
-use crate::frame::{entries, field, form, required};
+use crate::formatting::text;
+use crate::layout::{entries, field, form, required};
 use crate::view::View;
-use crate::written::text;
 use maud::{Markup, html};
 use serde_json::Value;
 use store::identity::Dollars;
@@ -34,7 +34,7 @@ pub(crate) fn current(prices: &Value, name: &str) -> Markup {
         @if prices.is_null() { p.quiet { "Prices are unavailable right now." } }
         @else if entries(prices, "without_price").any(|model| model == name) {
             p.trouble { "This model has no price. Its requests cost $0, so budgets do not limit them." }
-        } @else if found.is_empty() { p.quiet { "The price depends on the upstream model or the target. Run `gateway price list` to see it." } }
+        } @else if found.is_empty() { p.quiet { "The price depends on the upstream model or the target. Run `gateway model price list` to see it." } }
         @for price in found {
             p {
                 "$" (per_million(&price["input_nano_usd_per_1k"])) " per million input tokens, $"
@@ -51,7 +51,7 @@ pub(crate) fn current(prices: &Value, name: &str) -> Markup {
     }
 }
 
-/// The forms that replace a model's price.
+/// Renders the forms that replace a model's price.
 pub(crate) fn forms(view: &View, name: &str) -> Markup {
     let call = format!("put /prices/{}", part(name));
     html! {
@@ -61,7 +61,7 @@ pub(crate) fn forms(view: &View, name: &str) -> Markup {
                 (required("Dollars per million output tokens", "output_nano_usd_per_1k:per_million", "15"))
                 (field("Start date, which can be in the past", "from", "now"))
             }
-            button { "Set it" }
+            button { "Save price" }
         })) }
         section { h2 { "Price with media, tools or other units" } (form(view, &call, &html! {
             div.fields {
@@ -71,7 +71,7 @@ pub(crate) fn forms(view: &View, name: &str) -> Markup {
                     (field(&format!("Dollars per {what}"), &format!("{}:{input}", price.name), "none"))
                 } }
             }
-            button { "Set these" }
+            button { "Save prices" }
         })) }
     }
 }

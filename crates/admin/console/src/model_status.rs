@@ -1,24 +1,24 @@
-//! How one model is doing: its limits in force, the circuits of its targets, and how long its requests wait.
+//! The status of one model: its limits in effect, its targets' circuit breakers and its queue times.
 
 use crate::admin::part;
-use crate::frame::{button, entries, table};
-use crate::now::waiting;
+use crate::formatting::{count, plural, text, took};
+use crate::layout::{button, entries, table};
+use crate::overview::waiting;
 use crate::view::View;
-use crate::written::{count, text, took};
 use maud::{Markup, html};
 use serde_json::Value;
 
-/// The calls whose waits are looked at.
+/// The number of recent calls that the queue times are computed from.
 const LAST_CALLS: usize = 200;
 
 const LIMITS: [(&str, &str); 7] = [
-    ("concurrent", "requests at once"),
-    ("rps", "requests a second"),
-    ("rpm", "requests a minute"),
-    ("tokens_per_sec", "tokens a second"),
-    ("tokens_per_min", "tokens a minute"),
-    ("input_tokens_per_min", "tokens of prompts a minute"),
-    ("output_tokens_per_min", "tokens of answers a minute"),
+    ("concurrent", "concurrent"),
+    ("rps", "requests per second"),
+    ("rpm", "RPM"),
+    ("tokens_per_sec", "tokens per second"),
+    ("tokens_per_min", "TPM"),
+    ("input_tokens_per_min", "input TPM"),
+    ("output_tokens_per_min", "output TPM"),
 ];
 
 /// A limit's name in `sources`, its label, and its fields with their units.
@@ -48,12 +48,12 @@ pub(crate) async fn part_of_page(view: &View, name: &str, model: &Value) -> Mark
     let limits: Vec<String> = limits.collect();
     html! {
         p {
-            @if limits.is_empty() { "It has no limits of its own." } @else { "At most " (limits.join(", ")) "." }
+            @if limits.is_empty() { "This model has no limits." } @else { "Limits: " (limits.join(", ")) "." }
             @if let Some(running) = pool["usage"]["in_flight"].as_u64() { " Running now: " (count(running)) "." }
         }
         (limit_sources(&pool))
         (targets(view, model, &circuits))
-        h2 { "Waiting time" }
+        h2 { "Queue time" }
         p { (waits(&calls)) }
         (waiting(&activity, Some(name)))
     }
@@ -65,7 +65,7 @@ fn limit_sources(pool: &Value) -> Markup {
         let source = match pool["sources"][limit].as_str()? {
             "file" => "Config file".to_owned(),
             "model" => "Model settings".to_owned(),
-            "override" => "Override (console, pool set or another node's file)".to_owned(),
+            "override" => "Override (console, CLI or another node's file)".to_owned(),
             _ => text(&pool["set_by"][limit]),
         };
         let value =
@@ -86,26 +86,26 @@ fn targets(view: &View, model: &Value, circuits: &Value) -> Markup {
         vec![
             html! { (name) },
             html! {
-                @if is_ill { span.badge.bad { "not called" } " " } @else if circuit.is_some() { span.badge.good { "is called" } " " }
-                span.small { "circuit " (state) }
+                @if is_ill { span.badge.bad { "Unavailable" } " " } @else if circuit.is_some() { span.badge.good { "Healthy" } " " }
+                span.small { "circuit breaker " (state.replace('_', "-")) }
             },
-            html! { @if is_ill { (button(view, &format!("put /circuits/{}", part(&name)), &[("state", "closed")], "Call it again now")) } },
+            html! { @if is_ill { (button(view, &format!("put /circuits/{}", part(&name)), &[("state", "closed")], "Reset circuit breaker")) } },
         ]
     };
     let rows: Vec<Vec<Markup>> = entries(model, "targets").map(row).collect();
-    table(&["Target", "State", ""], model, &rows, &html! { "It has no target." })
+    table(&["Target", "Status", ""], model, &rows, &html! { "This model has no targets." })
 }
 
 fn waits(calls: &Value) -> String {
     let mut waits: Vec<u64> = entries(calls, "usage").filter_map(|call| call["queue_wait_us"].as_u64()).collect();
     waits.sort_unstable();
     match waits.last() {
-        None if calls.is_null() => "How long its calls waited is unknown for now.".to_owned(),
-        None => "No call went to it lately.".to_owned(),
-        Some(0) => format!("None of its last {} calls had to wait.", waits.len()),
+        None if calls.is_null() => "Queue times are unavailable right now.".to_owned(),
+        None => "No recent requests.".to_owned(),
+        Some(0) => format!("No queueing in the last {}.", plural(waits.len() as u64, "request")),
         Some(longest) => {
             let half = took(waits[(waits.len() - 1) / 2]);
-            format!("Of its last {} calls half waited {half} at most, the longest {}.", waits.len(), took(*longest))
+            format!("Last {}: p50 {half}, max {}", plural(waits.len() as u64, "request"), took(*longest))
         }
     }
 }
@@ -116,13 +116,13 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn waits_are_told_by_their_middle_and_their_longest() {
+    fn waits_are_reported_as_median_and_maximum() {
         let of = |all: &[u64]| {
             waits(&json!({ "usage": all.iter().map(|us| json!({ "queue_wait_us": us })).collect::<Vec<_>>() }))
         };
-        assert_eq!(of(&[2_500_000, 0, 40_000]), "Of its last 3 calls half waited 40 ms at most, the longest 2.5 s.");
-        assert_eq!(of(&[0, 0]), "None of its last 2 calls had to wait.");
-        assert_eq!(of(&[]), "No call went to it lately.");
-        assert!(waits(&Value::Null).contains("unknown"));
+        assert_eq!(of(&[2_500_000, 0, 40_000]), "Last 3 requests: p50 40 ms, max 2.5 s");
+        assert_eq!(of(&[0, 0]), "No queueing in the last 2 requests.");
+        assert_eq!(of(&[]), "No recent requests.");
+        assert!(waits(&Value::Null).contains("unavailable"));
     }
 }

@@ -1,12 +1,13 @@
-//! *Me*: what I used and what is left, which models I may ask and at which price, and my own keys.
+//! The My usage page: the user's usage and remaining limits, available models and their prices, and the user's own
+//! keys.
 
 use crate::admin::part;
-use crate::frame::{Page, button, entries, field, form, table};
+use crate::explanation;
+use crate::formatting::{cost, count, rate_limits, text, time};
+use crate::layout::{Page, button, entries, field, form, table};
 use crate::outcomes;
 use crate::scope_page::levels;
-use crate::story;
 use crate::view::View;
-use crate::written::{cost, count, text, time};
 use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
@@ -20,21 +21,25 @@ pub(crate) async fn page(view: &View) -> Page {
     let keys = if makes_keys { view.admin.get("/me/keys").await } else { Value::Null };
     let said = |name: &str| me[name].as_str().map(str::to_owned);
     let live = html! {
-        p.quiet { @if let Some(user) = said("user") { (user) }
-            @if let Some(team) = said("team") { ". The team " strong { (team) } " pays for what you ask." } }
-        @if me["admin"] == true { p { "With the admin key nothing limits you." } }
-        @for (of, title) in [("key", "This key"), ("user", "You, with all your keys"), ("team", "The whole team")] {
-            @let limits: Vec<Value> = entries(&me, "limits").filter(|limit| limit["whose"]["of"] == of && limit["quota"].is_string()).cloned().collect();
-            @if !limits.is_empty() { h2 { (title) } (levels(&json!({ "quotas": limits }))) }
+        p.quiet { @if let Some(user) = said("user") { "Signed in as " (user) ". " }
+            @if let Some(team) = said("team") { "Your requests are charged to team " strong { (team) } "." } }
+        @if me["admin"] == true { p { "The admin key has no limits." } }
+        @for (of, title) in [("key", "This key"), ("user", "All your keys combined"), ("team", "Your team")] {
+            @let limits: Vec<&Value> = entries(&me, "limits").filter(|limit| limit["whose"]["of"] == of).collect();
+            @let quotas: Vec<&Value> = limits.iter().copied().filter(|limit| limit["quota"].is_string()).collect();
+            @let rates = rate_limits(|name| limits.iter().find(|limit| limit["limit_of"] == name)?["limit"].as_u64());
+            @if !limits.is_empty() { h2 { (title) } }
+            @if let Some(rates) = rates { p { "Rate limits: " (rates) } }
+            @if !quotas.is_empty() { (levels(&json!({ "quotas": quotas }))) }
         }
-        @if me["admin"] != true { h2 { "Used this month" } (used(&me["used"])) }
+        @if me["admin"] != true { h2 { "Usage this month" } (used(&me["used"])) }
         @if makes_keys { h2 { "Your keys" } (own_keys(view, &keys)) }
-        h2 { "Models that you may ask" } (models(&me))
+        h2 { "Available models" } (models(&me))
     };
-    Page::new("Me", live).with(html! { section { h2 { "Why was a request refused, or slow?" } (story::search("/console/me", None)) } (teams(view, &me)) @if makes_keys { (new_key(view, &keys)) } }).every(10)
+    Page::new("My usage", live).with(html! { section { h2 { "Explain a rejected or slow request" } (explanation::search("/console/me", None)) } (teams(view, &me)) @if makes_keys { (new_key(view, &keys)) } }).every(10)
 }
 
-/// The story of a request of one's own; a lead sees those of the team by their ids.
+/// Explains one of the user's own requests. A team lead can also look up the team's requests by ID.
 async fn why(view: &View, asked: &str) -> Page {
     let path = match asked.contains("req_") {
         true if view.is_lead() => format!("/why?id={}", part(asked)),
@@ -42,10 +47,10 @@ async fn why(view: &View, asked: &str) -> Page {
         false => format!("/me/why?at={}", part(asked)),
     };
     let live = match view.admin.call(Method::GET, &path, None).await {
-        Ok(told) => story::story(&told),
+        Ok(told) => explanation::story(&told),
         Err(refused) => html! { p.trouble { (refused.message) } },
     };
-    Page::new("What became of a request", live).below(story::search("/console/me", Some(asked))).every(0)
+    Page::new("Request details", live).below(explanation::search("/console/me", Some(asked))).every(0)
 }
 
 fn used(used: &Value) -> Markup {
@@ -60,7 +65,7 @@ fn used(used: &Value) -> Markup {
             outcomes::row(cells, one)
         })
         .collect();
-    table(&outcomes::head(&["Model", "Cost", "Tokens", "Calls"]), used, &rows, &html! { "Nothing yet." })
+    table(&outcomes::head(&["Model", "Cost", "Tokens", "Requests"]), used, &rows, &html! { "Nothing yet." })
 }
 
 fn own_keys(view: &View, keys: &Value) -> Markup {
@@ -71,22 +76,23 @@ fn own_keys(view: &View, keys: &Value) -> Markup {
             html! { code { (text(&key["prefix"])) "…" } },
             time(&key["created_at"]),
             time(&key["expires_at"]),
-            html! { div.row { (button(view, &format!("post {address}/rotate"), &[], "Renew")) (button(view, &format!("delete {address}"), &[], "End it")) } },
+            html! { div.row { (button(view, &format!("post {address}/rotate"), &[], "Rotate key")) (button(view, &format!("delete {address}"), &[], "Revoke key")) } },
         ]
     }).collect();
-    table(&["Name", "Begins with", "Made", "Ends", ""], keys, &rows, &html! { "You have none yet." })
+    table(&["Name", "Prefix", "Created", "Expires", ""], keys, &rows, &html! { "You have no keys yet." })
 }
 
 fn new_key(view: &View, keys: &Value) -> Markup {
-    let (had, most) = (entries(keys, "keys").count() as u64, keys["most"].as_u64().unwrap_or(0));
+    let had = entries(keys, "keys").count() as u64;
+    let most = keys["most"].as_u64().unwrap_or(0);
     html! { section { h2 { "New key" }
-        @if most == 0 { p.quiet { "Keys are made by whoever leads your team." } }
-        @else if had >= most { p.quiet { "You have as many as your team lets each member have: end one first." } }
+        @if most == 0 { p.quiet { "Ask your team lead to create a key for you." } }
+        @else if had >= most { p.quiet { "You have the maximum number of keys that your team allows. Revoke one first." } }
         @else { (form(view, "post /me/keys", &html! { div.fields {
             (field("Name", "name", "my-editor"))
-            (field("Models, with commas", "models:texts", "all that the team has"))
-            (field("Ends after days", "expires_in_s:days", "never"))
-        } button.main { "Make it" } })) }
+            (field("Allowed models (comma-separated)", "models:texts", "all of the team's models"))
+            (field("Expires after (days)", "expires_in_s:days", "never"))
+        } button.main { "Create key" } })) }
     } }
 }
 
@@ -103,16 +109,21 @@ fn models(me: &Value) -> Markup {
             ]
         })
         .collect();
-    table(&["Model", "A million tokens in", "Out"], me, &rows, &html! { "None yet." })
+    table(
+        &["Model", "Input price per million tokens", "Output price per million tokens"],
+        me,
+        &rows,
+        &html! { "None yet." },
+    )
 }
 
-/// Who is in several teams says which one pays.
+/// Renders the form with which a member of several teams chooses the team that pays.
 fn teams(view: &View, me: &Value) -> Markup {
     let all: Vec<String> = entries(me, "teams").map(text).collect();
     html! { @if all.len() > 1 && me["makes_keys"] == true {
-        section { h2 { "Who pays" } (form(view, "post /me/team", &html! { div.row {
+        section { h2 { "Billing team" } (form(view, "post /me/team", &html! { div.row {
             label { "Team" select name="team" { @for team in &all { option selected[me["team"] == **team] { (team) } } } }
-            button { "Choose" }
+            button { "Save" }
         } })) }
     } }
 }

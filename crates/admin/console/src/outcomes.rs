@@ -1,13 +1,13 @@
 //! The columns that usage tables have for the outcomes of requests.
 
-use crate::written::count;
+use crate::formatting::count;
 use maud::{Markup, html};
 use serde_json::Value;
 
 /// Column headings, and the fields of a usage total that they show.
 const COLUMNS: [(&str, &str); 5] = [
     ("Succeeded", "ok"),
-    ("Provider errors", "provider_errors"),
+    ("Upstream errors", "provider_errors"),
     ("Interrupted", "interrupted"),
     ("Rejected", "rejected"),
     ("Unreachable", "unreachable"),

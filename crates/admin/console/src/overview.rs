@@ -1,10 +1,11 @@
-//! *Now*: is all well, who waits, what is near its limit, which provider is ill, and what to do about it.
+//! The Overview page: active issues and their remedies, queued requests, quotas near their limit and unavailable
+//! targets.
 
 use crate::admin::part;
 use crate::chart::level;
-use crate::frame::{Page, button, entries, table};
+use crate::formatting::{amount, count, money, quota_title, text, time, took, with_commands};
+use crate::layout::{Page, button, entries, table};
 use crate::view::View;
-use crate::written::{amount, count, money, quota_title, text, time, took, with_commands};
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -20,41 +21,43 @@ pub(crate) async fn page(view: &View) -> Page {
     let live = html! {
         (findings(view, &found))
         (models(&pools, &circuits, &activity, view))
-        @if entries(&activity, "waiting").next().is_some() { h2 { "Who waits" } (waiting(&activity, None)) }
-        h2 { "Near their limit" }
+        @if entries(&activity, "waiting").next().is_some() { h2 { "Queued requests" } (waiting(&activity, None)) }
+        h2 { "Budgets and quotas near their limit" }
         (quotas(view, &near))
-        h2 { "Busy and refused" }
+        h2 { "Running and rejected requests" }
         (busy(&activity))
-        @for node in entries(&activity, "silent_nodes") { p.trouble { "Node " (text(node)) " does not say whom it serves." } }
+        @for node in entries(&activity, "silent_nodes") { p.trouble { "Node " (text(node)) " did not report its requests." } }
     };
-    Page::new("Now", live)
+    Page::new("Overview", live)
 }
 
 fn findings(view: &View, found: &Value) -> Markup {
     let all: Vec<&Value> = entries(found, "findings").collect();
     html! {
-        @if found.is_null() { p.verdict { "Whether all is well is unknown for now." } }
-        @else if all.is_empty() { p.verdict.good { "All is well." } }
-        @else { p.verdict { (all.len()) @if all.len() == 1 { " thing needs" } @else { " things need" } " you." } }
+        @if found.is_null() { p.verdict { "The cluster status is unavailable right now." } }
+        @else if all.is_empty() { p.verdict.good { "No active issues" } }
+        @else { p.verdict { (all.len()) @if all.len() == 1 { " active issue" } @else { " active issues" } } }
         ul.findings { @for one in all {
             li class=(text(&one["severity"])) {
                 strong { (with_commands(&text(&one["what"]))) }
-                p { "Hits " (text(&one["hits"])) ", since " (time(&one["since"])) "." }
-                p { "Next: " (with_commands(&text(&one["next"]))) }
+                p { "Impact: " (text(&one["hits"])) }
+                p { "Since: " (time(&one["since"])) }
+                p { "Next step: " (with_commands(&text(&one["next"]))) }
                 (remedy(view, one))
             }
         } }
     }
 }
 
-/// What can be done here about a finding.
+/// Renders the console action that can address an issue.
 fn remedy(view: &View, one: &Value) -> Markup {
-    let (about, kind) = (text(&one["about"]), text(&one["kind"]));
+    let about = text(&one["about"]);
+    let kind = text(&one["kind"]);
     let is_scope = ["key:", "user:", "team:"].iter().any(|kind| about.starts_with(kind));
     html! {
-        @if is_scope { a.button href=(format!("/console/people/{}", part(&about))) { "See its limits" } }
+        @if is_scope { a.button href=(format!("/console/people/{}", part(&about))) { "View limits" } }
         @else if kind == "provider_down" && about != "–" {
-            (button(view, &format!("put /circuits/{}", part(&about)), &[("state", "closed")], "Call it again now"))
+            (button(view, &format!("put /circuits/{}", part(&about)), &[("state", "closed")], "Reset circuit breaker"))
         }
     }
 }
@@ -62,10 +65,12 @@ fn remedy(view: &View, one: &Value) -> Markup {
 fn models(pools: &Value, circuits: &Value, activity: &Value, view: &View) -> Markup {
     let rows: Vec<Vec<Markup>> = entries(pools, "pools").map(|pool| {
         let of = |group: &str, name: &str| pool[group][name].as_u64().unwrap_or(0);
-        let (running, most) = (of("usage", "in_flight"), of("limits", "concurrent"));
-        let (tokens, burst) = (of("usage", "tokens_level"), of("limits", "burst_tokens"));
+        let running = of("usage", "in_flight");
+        let most = of("limits", "concurrent");
+        let tokens = of("usage", "tokens_level");
+        let burst = of("limits", "burst_tokens");
         let name = text(&pool["model"]);
-        // The pool knows of this node's queue alone.
+        // The pool's own count covers only this node's queue.
         let waiting = entries(activity, "waiting").filter(|one| one["model"] == pool["model"]);
         let waiting: u64 = waiting.filter_map(|one| one["waiting"].as_u64()).sum();
         vec![
@@ -78,25 +83,26 @@ fn models(pools: &Value, circuits: &Value, activity: &Value, view: &View) -> Mar
     let ill: Vec<&Value> = entries(circuits, "circuits").filter(|circuit| circuit["state"] != "closed").collect();
     html! {
         @if !ill.is_empty() {
-            h2 { "Providers that are not called" }
+            h2 { "Unavailable targets" }
             ul.plain { @for circuit in ill {
                 @let target = text(&circuit["target"]);
                 li {
                     strong { (target) } " " (text(&circuit["state"])) ", " (text(&circuit["failures"])) " failures "
-                    (button(view, &format!("put /circuits/{}", part(&target)), &[("state", "closed")], "Call it again now"))
+                    (button(view, &format!("put /circuits/{}", part(&target)), &[("state", "closed")], "Reset circuit breaker"))
                 }
             } }
         }
         h2 { "Models" }
-        (table(&["Model", "Running", "Tokens at once", "Waiting"], pools, &rows,
+        (table(&["Model", "Running", "Token burst capacity", "Waiting"], pools, &rows,
             &html! { "No model has a limit yet. " a href="/console/models" { "Add a model" } }))
     }
 }
 
-/// The keys whose requests wait, for any model or for one.
+/// Renders the keys that have queued requests, for all models or for one.
 pub(crate) fn waiting(activity: &Value, model: Option<&str>) -> Markup {
     let row = |one: &Value| {
-        let (id, of) = (text(&one["key_id"]), |name: &str| one[name].as_u64().unwrap_or(0));
+        let id = text(&one["key_id"]);
+        let of = |name: &str| one[name].as_u64().unwrap_or(0);
         vec![
             html! { a href=(format!("/console/people/key:{}", part(&id))) { (one["key"].as_str().unwrap_or(&id)) } },
             html! { (text(&one["model"])) },
@@ -106,10 +112,10 @@ pub(crate) fn waiting(activity: &Value, model: Option<&str>) -> Markup {
     };
     let all = entries(activity, "waiting").filter(|one| model.is_none_or(|model| one["model"] == model));
     table(
-        &["Key", "For", "Waiting", "Longest"],
+        &["Key", "Model", "Waiting", "Longest wait"],
         activity,
         &all.map(row).collect::<Vec<_>>(),
-        &html! { "Nobody waits now." },
+        &html! { "No requests are queued." },
     )
 }
 
@@ -131,12 +137,18 @@ fn quotas(view: &View, near: &Value) -> Markup {
             ])
         })
     }).collect();
-    table(&["Who", "Used", "Limit", "Begins anew", ""], near, &rows, &html! { "Nobody has used 80 % of a limit." })
+    table(
+        &["Name", "Used", "Limit", "Resets", ""],
+        near,
+        &rows,
+        &html! { "No key, user or team has used 80% of a budget or quota." },
+    )
 }
 
-/// One click for a quarter more of a budget, until the week begins.
+/// Renders a button that raises a budget by a quarter until Monday.
 fn more(view: &View, scope: &Value, quota: &Value) -> Markup {
-    let (name, more) = (text(&quota["quota"]), taken(quota).2.div_ceil(4));
+    let name = text(&quota["quota"]);
+    let more = taken(quota).2.div_ceil(4);
     if !name.contains("nano_usd") || quota["models"].is_array() {
         return html! {};
     }
@@ -146,11 +158,11 @@ fn more(view: &View, scope: &Value, quota: &Value) -> Markup {
         view,
         &format!("put /quotas/{}/extra", text(&scope["scope"])),
         &fields,
-        &format!("{} more until Monday", money(more)),
+        &format!("Add {} until Monday", money(more)),
     )
 }
 
-/// What is used and held of a quota, and what it allows.
+/// Returns a quota's used amount, reserved amount and limit.
 pub(crate) fn taken(quota: &Value) -> (u64, u64, u64) {
     let of = |name: &str| quota[name].as_u64().unwrap_or(0);
     (of("used"), of("pending"), of("limit"))
@@ -162,8 +174,13 @@ fn busy(activity: &Value) -> Markup {
         .map(|one| vec![html! { (who(one)) }, html! { (text(&one["running"])) " running on " (text(&one["model"])) }]);
     let refused = entries(activity, "refused").map(|one| {
         let reason = text(&one["reason"]).replace('_', " ");
-        vec![html! { (who(one)) }, html! { (text(&one["refused"])) " refused in the last five minutes: " (reason) }]
+        vec![html! { (who(one)) }, html! { (text(&one["refused"])) " rejected in the last five minutes: " (reason) }]
     });
     let rows: Vec<Vec<Markup>> = running.chain(refused).collect();
-    table(&["Key", "What"], activity, &rows, &html! { "No request runs, and none was refused." })
+    table(
+        &["Key", "Activity"],
+        activity,
+        &rows,
+        &html! { "No requests are running, and none were rejected in the last five minutes." },
+    )
 }

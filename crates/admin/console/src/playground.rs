@@ -1,8 +1,9 @@
-//! The playground: a prompt to any model, as a client would send it, and the same as code. The browser calls the gateway itself, with an API key.
+//! The Playground page: sends a prompt to any model as a client would, and shows equivalent code. The browser calls the
+//! gateway directly with an API key.
 
-use crate::frame::{Page, entries, field, form};
+use crate::formatting::text;
+use crate::layout::{Page, entries, field, form};
 use crate::view::View;
-use crate::written::text;
 use maud::html;
 
 pub(crate) async fn page(view: &View) -> Page {
@@ -21,13 +22,13 @@ pub(crate) async fn page(view: &View) -> Page {
             button.main { "Send" }
             output #answer aria-live="polite" {}
         }
-        noscript { p.trouble { "The browser sends this prompt, and needs JavaScript for it." } }
-        h2 { "The same as code" }
+        noscript { p.trouble { "The playground requires JavaScript." } }
+        h2 { "Code samples" }
         @for (id, title) in [("curl", "curl"), ("python", "Python"), ("javascript", "JavaScript")] { h3 { (title) } pre { code id=(id) {} } }
     };
     let key = html! {
-        section { h2 { "No key at hand?" } (form(view, "post /keys", &html! {
-            div.row { (field("Name", "name", "my-playground")) input type="hidden" name="expires_in_s:days" value="1"; button { "Make one for a day" } }
+        section { h2 { "Need an API key?" } (form(view, "post /keys", &html! {
+            div.row { (field("Name", "name", "my-playground")) input type="hidden" name="expires_in_s:days" value="1"; button { "Create a one-day key" } }
         })) }
     };
     Page::new("Playground", live).with(key).every(0)

@@ -1,20 +1,22 @@
-//! What a change of a limit would have done to the latest requests, shown before it is saved; and *Advice*, from the same replay.
+//! Previews the effect of a limit change on recent requests before it is saved. The Limit recommendations page uses the
+//! same replay.
 
 use crate::admin::Admin;
-use crate::frame::{Page, entries, table};
+use crate::formatting::{count, money, text, time, took};
+use crate::layout::{Page, entries, table};
 use crate::view::View;
-use crate::written::{count, money, text, time, took};
 use http::Method;
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
 use store::identity::LIMITS;
 
-/// The latest requests that a page waits for, of the last seven days; the command takes them all.
+/// The maximum number of requests from the last seven days that a page replays. The CLI replays all of them.
 const REQUESTS_MAX: u64 = 300_000;
-/// Keys that have a line.
+/// The maximum number of keys in a preview.
 const LINES_MAX: usize = 8;
 
-/// The preview of a call that changes a limit under which some recorded request came; none of any other, and where none is to be had.
+/// Renders the preview of a call that changes a limit. Returns `None` for other calls, if the limit applied to no
+/// recorded request, or if the preview request is rejected.
 pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Map<String, Value>) -> Option<Markup> {
     let (list, which) = path.strip_prefix('/')?.split_once('/')?;
     let is_limit = |name: &String| {
@@ -33,11 +35,9 @@ pub(crate) async fn before(admin: &Admin, method: &Method, path: &str, body: &Ma
         json!({ "changes": [{ "method": method.as_str(), "path": path, "body": body }], "requests_max": REQUESTS_MAX });
     match admin.call(Method::POST, "/preview", Some(&asked)).await {
         Ok(preview) => (preview["requests_touched"] != 0).then(|| shown(&preview)),
-        // What is wrong with the change, the change itself will say.
+        // If the change is invalid, the real call reports the error.
         Err(refused) if refused.status.is_client_error() => None,
-        Err(refused) => {
-            Some(html! { p.trouble { "What this would have done is unknown for now: " (refused.message) } })
-        }
+        Err(refused) => Some(html! { p.trouble { "The preview is unavailable right now. " (refused.message) } }),
     }
 }
 
@@ -62,8 +62,8 @@ fn shown(preview: &Value) -> Markup {
     html! {
         h2 { "Since " (time(&preview["from"])) }
         p { (text(&preview["summary"])) }
-        (table(&["Key", "Refused", "Waiting", "Cost"], preview, &rows, &html! {}))
-        p.small { "Under today's limits → with this one; waiting is the median." }
+        (table(&["Key", "Rejected", "Waiting", "Cost"], preview, &rows, &html! {}))
+        p.small { "Values show current limits → proposed limits. Waiting is the median queue time." }
         (notes(preview))
     }
 }
@@ -72,19 +72,19 @@ fn notes(answer: &Value) -> Markup {
     html! { @for note in entries(answer, "notes") { p.small { (text(note)) } } }
 }
 
-/// *Advice*.
+/// Renders the Limit recommendations page.
 pub(crate) async fn advice(view: &View) -> Page {
     const PARTS: [(&str, &str); 5] = [
-        ("binds_daily", "Limits that bind daily"),
-        ("binds_sometimes", "Limits that bind now and then"),
-        ("waits_behind", "Who waits behind whom"),
-        ("would_save", "What would help"),
-        ("never_binds", "Limits that never bind"),
+        ("binds_daily", "Limits reached daily"),
+        ("binds_sometimes", "Limits reached occasionally"),
+        ("waits_behind", "Queue contention"),
+        ("would_save", "Suggested changes"),
+        ("never_binds", "Limits never reached"),
     ];
     let live = match view.admin.call(Method::GET, &format!("/advice?requests_max={REQUESTS_MAX}"), None).await {
         Err(refused) => html! { p.trouble { (refused.message) } },
         Ok(advice) => html! {
-            p { (count(advice["requests"].as_u64().unwrap_or(0))) " requests since " (time(&advice["from"])) ", decided again under today's limits." }
+            p { (count(advice["requests"].as_u64().unwrap_or(0))) " requests since " (time(&advice["from"])) ", replayed against the current limits." }
             @for (list, title) in PARTS { @if entries(&advice, list).next().is_some() {
                 h2 { (title) }
                 ul { @for one in entries(&advice, list) {
@@ -94,5 +94,5 @@ pub(crate) async fn advice(view: &View) -> Page {
             (notes(&advice))
         },
     };
-    Page::new("Advice", live).every(0)
+    Page::new("Limit recommendations", live).every(0)
 }

@@ -1,13 +1,13 @@
-//! The replicas of a model, and the parts of it that belong to teams, on its page.
+//! The sections of a model's page that show its replicas and the capacity reserved for teams.
 
 use crate::admin::part;
-use crate::frame::{button, entries, field, form, table};
+use crate::formatting::{count, text, time};
+use crate::layout::{button, entries, field, form, table};
 use crate::view::View;
-use crate::written::{count, text, time};
 use maud::{Markup, html};
 use serde_json::Value;
 
-/// What goes on by itself, and what people type into; nothing of a model without replicas.
+/// Renders the live part and the form. Both are empty for a model without replicas.
 pub(crate) async fn parts(view: &View, name: &str, model: &Value) -> (Markup, Markup) {
     if model["set"]["replicas"].is_null() {
         return (html! {}, html! {});
@@ -16,35 +16,36 @@ pub(crate) async fn parts(view: &View, name: &str, model: &Value) -> (Markup, Ma
     let call = format!("put /guarantees/{}", part(name));
     let replicas: Vec<Vec<Markup>> = entries(&set, "replicas").map(replica).collect();
     let guarantee = |one: &Value| {
-        let (team, from) = (text(&one["team"]), one["from"].as_str().unwrap_or_default());
+        let team = text(&one["team"]);
+        let from = one["from"].as_str().unwrap_or_default();
         vec![
             html! { (team) },
-            html! { (text(&one["percent"])) " %" },
+            html! { (text(&one["percent"])) "%" },
             html! { @if from.is_empty() { "always" } @else { (time(&one["from"])) " to " (time(&one["until"])) } },
             html! { (text(&one["running"])) },
-            button(view, &call, &[("team", &team), ("percent:count", "0"), ("from", from)], "End it"),
+            button(view, &call, &[("team", &team), ("percent:count", "0"), ("from", from)], "Cancel reservation"),
         ]
     };
     let guarantees: Vec<Vec<Markup>> = entries(&set, "guarantees").map(guarantee).collect();
     let live = html! {
         h2 { "Replicas" }
-        @if !set.is_null() { p { (text(&set["ready"])) " ready, " (text(&set["wanted"])) " wanted. Waiting requests: " (text(&set["waiting"])) "." } }
+        @if !set.is_null() { p { (text(&set["ready"])) " ready, " (text(&set["wanted"])) " desired. Queued requests: " (text(&set["waiting"])) "." } }
         @if let Some(problem) = set["problem"].as_str() { p.trouble { "The list may be outdated: " (problem) } }
-        (table(&["Address", "State", "Requests", "KV memory"], &set, &replicas, &html! { "None is there." }))
-        h2 { "Shares and bookings" }
-        (table(&["Team", "Part", "When", "Requests", ""], &set, &guarantees, &html! { "Nothing of it belongs to a team." }))
+        (table(&["Address", "Status", "Requests", "KV memory"], &set, &replicas, &html! { "No replicas found." }))
+        h2 { "Reserved capacity" }
+        (table(&["Team", "Share", "Period", "Requests", ""], &set, &guarantees, &html! { "No capacity is reserved for a team." }))
     };
     let still = html! {
-        section { h2 { "Give a team a part" }
+        section { h2 { "Reserve capacity for a team" }
             (form(view, &call, &html! {
                 div.fields {
-                    (field("Team", "team", "its name"))
+                    (field("Team", "team", "team name"))
                     (field("Percent", "percent:count", "50"))
-                    (field("From, for a booking", "from", "tuesday 22:00"))
+                    (field("From (optional)", "from", "tuesday 22:00"))
                     (field("Until", "until", "06:00"))
                 }
-                button { "Guarantee it" }
-                p.quiet { "Others use it while the team does not. It is refused unless it can be kept." }
+                button { "Reserve capacity" }
+                p.quiet { "Other teams can use the capacity while it is idle. A reservation that cannot be guaranteed is rejected." }
             }))
         }
     };

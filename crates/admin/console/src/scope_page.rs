@@ -1,12 +1,12 @@
-//! A key, a person or a team: what it has used of each limit, and that limit where it can be changed.
+//! The page of a key, user or team: its usage of each limit, and forms to change the limits.
 
 use crate::admin::{Refused, part};
 use crate::chart::level;
-use crate::frame::{Page, button, entries, field, form};
-use crate::now::taken;
-use crate::question::{LISTS, used_lately};
+use crate::confirmation::{LISTS, used_lately};
+use crate::formatting::{amount, quota_name, quota_title, rate_limits, text, time};
+use crate::layout::{Page, button, entries, field, form};
+use crate::overview::taken;
 use crate::view::View;
-use crate::written::{amount, quota_name, quota_title, text, time};
 use maud::{Markup, html};
 use serde_json::Value;
 use store::identity::{Dollars, LIMITS, Role};
@@ -15,7 +15,7 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, Refused> {
     let found = scope.split_once(':').and_then(|(kind, which)| {
         LISTS.iter().find(|list| list.0 == kind).map(|(kind, list, _)| (*kind, *list, which))
     });
-    let (kind, list, which) = found.ok_or_else(|| Refused::not_found("There is no such key, person or team."))?;
+    let (kind, list, which) = found.ok_or_else(|| Refused::not_found("There is no such key, user or team."))?;
     let one = view.admin.see(&format!("/{list}/{}", part(which))).await?;
     let id = text(&one["id"]);
     let address = format!("/{list}/{id}");
@@ -26,11 +26,12 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, Refused> {
     let is_out = !one["suspended_at"].is_null();
     let live = html! {
         p.quiet { (said_of(kind, &one)) }
-        p { (text(&lately.map_or(Value::Null, Value::from))) " calls in the last hour. "
-            @if kind == "key" && view.offers("requests") { a href=(format!("/console/requests?key={id}")) { "See them" } } }
-        @if is_over { p.trouble { "It has ended, for ever: make a new one." } }
-        @else if is_out { p.trouble { "It is suspended: all its requests are refused." } }
+        p { (text(&lately.map_or(Value::Null, Value::from))) " requests in the last hour. "
+            @if kind == "key" && view.offers("requests") { a href=(format!("/console/requests?key={id}")) { "View logs" } } }
+        @if is_over { p.trouble { "This " (kind) " was permanently " (if kind == "key" { "revoked" } else { "deleted" }) "." } }
+        @else if is_out { p.trouble { "This " (kind) " is suspended. All of its requests are rejected." } }
         h2 { "Limits" }
+        @if let Some(rates) = rate_limits(|name| one[name].as_u64()) { p { "Rate limits: " (rates) } }
         (levels(&quotas))
         @for note in entries(&quotas, "notes") { p.trouble { (text(note)) } }
     };
@@ -43,57 +44,57 @@ pub(crate) async fn page(view: &View, scope: &str) -> Result<Page, Refused> {
         }
         (settings(view, kind, &address, &one, &profiles))
         (cache)
-        section { h2 { "End or renew" } div.row {
+        section { h2 { "Manage access" } div.row {
             @if kind == "key" {
-                (button(view, &format!("post {address}/rotate"), &[], "Renew its secret"))
-                p.quiet { "The present secret stays good for a day." }
+                (button(view, &format!("post {address}/rotate"), &[], "Rotate key"))
+                p.quiet { "The current secret keeps working for one day." }
             }
             (button(view, &format!("patch {address}"), &[("suspended:json", if is_out { "false" } else { "true" })],
-                if is_out { "Let it in again" } else { "Suspend it" }))
-            (button(view, &format!("delete {address}"), &[("_then", "/console/people")], "End it for ever"))
-            @if kind == "user" && view.is_root() { (button(view, &format!("post {address}/forget"), &[], "End and forget")) }
+                &format!("{} {kind}", if is_out { "Resume" } else { "Suspend" })))
+            (button(view, &format!("delete {address}"), &[("_then", "/console/people")], &format!("{} {kind}", if kind == "key" { "Revoke" } else { "Delete" })))
+            @if kind == "user" && view.is_root() { (button(view, &format!("post {address}/forget"), &[], "Delete user and erase personal data")) }
         } }
     } };
-    // It sums up the last hour each time.
+    // Refresh less often, because each refresh aggregates the last hour's usage.
     Ok(Page::new(&text(&one["name"]), live).with(still).every(10))
 }
 
 fn said_of(kind: &str, one: &Value) -> Markup {
     let owned = ["team", "user", "email"].into_iter().filter(|field| one[*field].is_string());
     html! {
-        @match kind { "key" => { "A key, " code { (text(&one["prefix"])) "…" } }, "user" => "A person", _ => "A team" }
-        @if one["profile"].is_string() { ", limits of the profile " (text(&one["profile"])) }
-        @for field in owned { ", " (if field == "user" { "person" } else { field }) " " (text(&one[field])) }
-        ", made " (time(&one["created_at"]))
-        @if one["expires_at"].is_string() { ", ends " (time(&one["expires_at"])) }
+        @match kind { "key" => { "API key " code { (text(&one["prefix"])) "…" } }, "user" => "User", _ => "Team" }
+        @if one["profile"].is_string() { ", profile " (text(&one["profile"])) }
+        @for field in owned { ", " (field) " " (text(&one[field])) }
+        ", created " (time(&one["created_at"]))
+        @if one["expires_at"].is_string() { ", expires " (time(&one["expires_at"])) }
     }
 }
 
-/// Bars of what is used, held and left.
+/// Renders gauges of the used, reserved and remaining amounts of each quota.
 pub(crate) fn levels(quotas: &Value) -> Markup {
     let all: Vec<&Value> = entries(quotas, "quotas").chain(entries(quotas, "model_quotas")).collect();
     html! {
-        @if quotas.is_null() { p.quiet { "What is used is unknown for now." } }
-        @else if all.is_empty() { p.quiet { "No limit by the hour, day, week or month: set one below." } }
+        @if quotas.is_null() { p.quiet { "Usage is unavailable right now." } }
+        @else if all.is_empty() { p.quiet { "No budgets or quotas are set." } }
         ul.levels { @for quota in all {
             @let name = text(&quota["quota"]);
             @let (used, held, most) = taken(quota);
             li {
                 strong { (quota_title(quota)) }
                 (level(used, held, most))
-                span { (amount(&name, used)) " used, " (amount(&name, held)) " held by running requests, "
+                span { (amount(&name, used)) " used, " (amount(&name, held)) " reserved by running requests, "
                     (amount(&name, most.saturating_sub(used).saturating_sub(held))) " left of " (amount(&name, most)) }
-                span.small { "begins anew " (time(&quota["resets_at"])) }
-                @if quota["spent_at_this_pace"].is_string() { span.small.warn { "at this pace it is spent by " (time(&quota["spent_at_this_pace"])) } }
+                span.small { "resets " (time(&quota["resets_at"])) }
+                @if quota["spent_at_this_pace"].is_string() { span.small.warn { "at the current rate, exhausted by " (time(&quota["spent_at_this_pace"])) } }
                 @if quota["extra"].is_object() {
-                    span.small { (amount(&name, quota["extra"]["amount"].as_u64().unwrap_or(0))) " of it until " (time(&quota["extra"]["until"])) }
+                    span.small { (amount(&name, quota["extra"]["amount"].as_u64().unwrap_or(0))) " of the limit is temporary, until " (time(&quota["extra"]["until"])) }
                 }
             }
         } }
     }
 }
 
-/// Every limit that is set has its field; the others are chosen from a list.
+/// Renders a form for each limit that is set, and a form that adds a limit from a list.
 fn changes(view: &View, address: &str, one: &Value) -> Markup {
     let set = LIMITS.iter().filter_map(|row| Some((row.name, one[row.name].as_u64().filter(|limit| *limit > 0)?)));
     let call = format!("patch {address}");
@@ -105,44 +106,45 @@ fn changes(view: &View, address: &str, one: &Value) -> Markup {
             (form(view, &call, &html! { div.row {
                 input type="hidden" name="_name" value=(name);
                 label { (limit_name(name)) input name="_value" inputmode="decimal" value=(typed(name, limit)); }
-                button { "Change" }
+                button { "Save limit" }
             } }))
         }
         (form(view, &call, &html! { div.row {
-            label { "Another limit" select name="_name" { @for row in LISTED { option value=(row) { (limit_name(row)) } } } }
-            label { "At most" input name="_value" inputmode="decimal" placeholder="0 is no limit" required; }
-            button { "Set" }
+            label { "New limit" select name="_name" { @for row in LISTED { option value=(row) { (limit_name(row)) } } } }
+            label { "Value" input name="_value" inputmode="decimal" placeholder="0 for no limit" required; }
+            button { "Add limit" }
         } }))
     }
 }
 
-/// More money for a while.
+/// Renders the form for a temporary budget increase.
 fn extra(view: &View, kind: &str, id: &str) -> Markup {
     form(
         view,
         &format!("put /quotas/{kind}:{id}/extra"),
         &html! { div.row {
-            label { "Dollars more" input name="amount:dollars" inputmode="decimal" placeholder="50" required; }
+            label { "Temporary increase ($)" input name="amount:dollars" inputmode="decimal" placeholder="50" required; }
             label { "Until" input name="until" placeholder="monday, or 2026-12-28" required; }
-            button { "Give it for a while" }
+            button { "Increase budget" }
         } },
     )
 }
 
-/// A budget for one model, or for a group of them.
+/// Renders the form that sets a budget for one model or a group of models.
 fn for_models(view: &View, kind: &str, id: &str) -> Markup {
     form(
         view,
         &format!("put /quotas/{kind}:{id}"),
         &html! { div.row {
-            label { "For these models alone" input name="models:texts" placeholder="claude-opus-*, gpt-5" required; }
-            label { "Dollars a month" input name="budget_nano_usd:dollars" inputmode="decimal" placeholder="0 is no limit" required; }
-            button { "Limit them" }
+            label { "Budget for specific models" input name="models:texts" placeholder="claude-opus-*, gpt-5" required; }
+            label { "Monthly budget ($)" input name="budget_nano_usd:dollars" inputmode="decimal" placeholder="0 for no limit" required; }
+            button { "Set model budget" }
         } },
     )
 }
 
-/// What only a key, a person or a team has: people behind it, a role, what its members get.
+/// Renders the settings that are specific to the scope type: a key's end users, a user's role or a team's member
+/// settings.
 fn settings(view: &View, kind: &str, address: &str, one: &Value, profiles: &Value) -> Markup {
     let choice = |label: &str, name: &str| {
         html! { label { (label) select name=(format!("{name}:json")) {
@@ -154,51 +156,51 @@ fn settings(view: &View, kind: &str, address: &str, one: &Value, profiles: &Valu
     };
     let (title, fields) = match kind {
         "key" if one["user"].is_null() => (
-            "People behind this key",
+            "End users of this key",
             html! {
-                label { "Named by a header, or by user" input name="people_by" value=[one["people_by"].as_str()] placeholder="X-OpenWebUI-User-Email"; }
-                (choice("Each gets the profile", "people_profile"))
+                label { "Identified by a header, or by the user field" input name="people_by" value=[one["people_by"].as_str()] placeholder="X-OpenWebUI-User-Email"; }
+                (choice("Profile for each end user", "people_profile"))
             },
         ),
         "user" if !view.is_lead() => (
             "Role",
-            html! { label { "May do what a" select name="role" {
-                @for role in Role::ALL.map(Role::as_str) { option value=(role) selected[one["role"] == role] { (role.replace('_', " ")) " may" } }
+            html! { label { "Role" select name="role" {
+                @for role in Role::ALL.map(Role::as_str) { option value=(role) selected[one["role"] == role] { (role.replace('_', " ")) } }
             } } },
         ),
         "team" => (
-            "Keys of its members",
+            "Member keys",
             html! {
-                (choice("Get the profile", "member_profile"))
-                (field("May ask the models", "member_models:texts", &text(&one["member_models"])))
-                (field("Have the priority", "member_priority:count", &text(&one["member_priority"])))
-                (field("Each may make", "member_keys:count", &text(&one["member_keys"])))
-                (field("Stay in the regions", "regions:texts", &text(&one["regions"])))
+                (choice("Profile", "member_profile"))
+                (field("Allowed models", "member_models:texts", &text(&one["member_models"])))
+                (field("Priority", "member_priority:count", &text(&one["member_priority"])))
+                (field("Keys per member", "member_keys:count", &text(&one["member_keys"])))
+                (field("Allowed regions", "regions:texts", &text(&one["regions"])))
             },
         ),
         _ => return html! {},
     };
     let call = format!("patch {address}");
     html! { section { h2 { (title) } (form(view, &call, &html! { div.row { (fields) button { "Save" } } }))
-        @if !one["regions"][0].is_null() { (button(view, &call, &[("regions:json", "[]")], "Let it go to any region")) }
+        @if !one["regions"][0].is_null() { (button(view, &call, &[("regions:json", "[]")], "Allow all regions")) }
     } }
 }
 
-/// The profiles to choose from, where there are any.
+/// Renders the form for choosing a limit profile, if any profiles exist.
 fn profile(view: &View, address: &str, one: &Value, profiles: &Value) -> Markup {
     let names: Vec<&Value> = entries(profiles, "profiles").map(|profile| &profile["name"]).collect();
     html! { @if !names.is_empty() {
         (form(view, &format!("patch {address}"), &html! { div.row {
-            label { "Limits of a profile" select name="profile:json" {
+            label { "Limit profile" select name="profile:json" {
                 option value="null" { "none" }
                 @for name in names { option value=(name) selected[one["profile"] == *name] { (text(name)) } }
             } }
-            button { "Take them" }
+            button { "Apply profile" }
         } }))
     } }
 }
 
-/// The limits that most people set; the command line has them all.
+/// The most commonly used limits. The CLI supports all limits.
 const LISTED: [&str; 10] = [
     "tokens_per_day",
     "budget_nano_usd",
@@ -217,7 +219,7 @@ fn limit_name(name: &str) -> String {
         "rpm" => "requests per minute".to_owned(),
         "rps" => "requests per second".to_owned(),
         "tpm" => "tokens per minute".to_owned(),
-        "concurrency" => "requests at once".to_owned(),
+        "concurrency" => "concurrent requests".to_owned(),
         other if other.contains("nano_usd") => format!("{}, in dollars", quota_name(other)),
         other => quota_name(other),
     }
@@ -228,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limits_of_the_list_are_known() {
+    fn every_listed_limit_is_known() {
         assert!(LISTED.iter().all(|name| LIMITS.iter().any(|row| row.name == *name)));
     }
 }

@@ -1,21 +1,21 @@
-//! One search for all that has a name or an id: keys, people, teams, models and requests.
+//! The Search page, which finds keys, users, teams, models and requests by name or ID.
 
 use crate::admin::part;
-use crate::frame::{Page, entries, table};
-use crate::question::LISTS;
+use crate::confirmation::LISTS;
+use crate::formatting::text;
+use crate::layout::{Page, entries, table};
 use crate::requests;
 use crate::view::View;
-use crate::written::text;
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use serde_json::Value;
 
-/// Lines of each kind; its own page has them all.
+/// The maximum number of results per type. The type's own page lists all results.
 const SHOWN: usize = 10;
 
 pub(crate) async fn page(view: &View) -> Page {
     let Some(asked) = view.asked("q") else {
-        return Page::new("Search", html! { p.quiet { "Type a part of a name, or the id of a request." } }).every(0);
+        return Page::new("Search", html! { p.quiet { "Enter part of a name, or a request ID." } }).every(0);
     };
     if asked.starts_with("req_") && view.offers("requests") {
         return requests::one(view, asked).await;
@@ -26,18 +26,17 @@ pub(crate) async fn page(view: &View) -> Page {
     let (lists, models) = tokio::join!(lists, models);
     let mut rows: Vec<Vec<Markup>> = Vec::new();
     for ((kind, list, _), found) in LISTS.iter().zip(&lists) {
-        let called = if *kind == "user" { "person" } else { kind };
         for one in entries(found, list).take(SHOWN) {
             let address = format!("/console/people/{}", part(&format!("{kind}:{}", text(&one["id"]))));
             rows.push(vec![
                 html! { a href=(address) { (text(&one["name"])) } },
-                html! { (called) },
+                html! { (kind) },
                 html! { (text(&one["team"])) },
             ]);
         }
         if entries(found, list).count() > SHOWN {
             let address = format!("/console/people?show={list}&find={}", part(asked));
-            rows.push(vec![html! { a href=(address) { "All that are called so" } }, html! { (called) }, html! {}]);
+            rows.push(vec![html! { a href=(address) { "Show all matches" } }, html! { (kind) }, html! {}]);
         }
     }
     let names = entries(&models, "models").map(|model| text(&model["name"]));
@@ -46,6 +45,6 @@ pub(crate) async fn page(view: &View) -> Page {
         let link = html! { a href=(format!("/console/models/{}", part(&name))) { (name) } };
         rows.push(vec![link, html! { "model" }, html! { "–" }]);
     }
-    let empty = html! { "No key, person, team or model has " strong { (asked) } " in its name." };
-    Page::new("Search", table(&["Name", "Is a", "Team"], &lists[0], &rows, &empty)).every(0)
+    let empty = html! { "No key, user, team or model has " strong { (asked) } " in its name." };
+    Page::new("Search", table(&["Name", "Type", "Team"], &lists[0], &rows, &empty)).every(0)
 }

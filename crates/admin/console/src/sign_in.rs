@@ -1,10 +1,13 @@
-//! People sign in at their company: the browser goes there with a question of which only this console knows the answer, and comes back with a code,
-//! which the gateway exchanges for a key that ends with the sign-in.
+//! Single sign-on through the company's identity provider.
 //!
-//! Source: OpenID Connect Core 1.0, 3.1; RFC 7636 (PKCE). What belongs to one sign-in stands sealed in a cookie, so that any node can end it.
+//! The browser is sent to the provider with a challenge that only this console can answer, and returns with a code. The
+//! gateway exchanges the code for a key that expires with the session.
+//!
+//! Source: OpenID Connect Core 1.0, 3.1, and RFC 7636 (PKCE). The state of a sign-in is stored in an encrypted cookie,
+//! so that any node can complete it.
 
 use crate::admin::part;
-use crate::door::{self, own_page, random};
+use crate::cookie_auth::{self, own_page, random};
 use crate::{Caller, Console};
 use axum::extract::{Extension, Path, Request, State};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -19,10 +22,10 @@ use sha2::{Digest, Sha256};
 use store::config::seen_address;
 
 const COOKIE_NAME: &str = "tokligence_sign_in";
-/// Somebody may look for a password for so long.
+/// The time that a user has to complete a sign-in, in seconds.
 const WITHIN_S: u64 = 900;
 
-/// What belongs to one sign-in.
+/// The state of a sign-in in progress.
 #[derive(Debug, Serialize, Deserialize)]
 struct Begun {
     issuer: String,
@@ -34,12 +37,13 @@ struct Begun {
     until_s: u64,
 }
 
-/// Sends the browser to the issuer.
+/// Redirects the browser to the issuer.
 pub(crate) async fn begin(State(console): State<Console>, Path(issuer): Path<String>, request: Request) -> Response {
     let known = console.issuers().await;
     let answers = |known: &&Value| known["name"] == *issuer && known["authorization_endpoint"].is_string();
     let Some(found) = known.iter().find(answers) else {
-        return door::page(&console, &request, Some("This sign-in does not answer now.")).await;
+        return cookie_auth::page(&console, &request, Some("This identity provider is unavailable. Try again later."))
+            .await;
     };
     let text = |name: &str| found[name].as_str().unwrap_or_default();
     let address = match text("address") {
@@ -74,12 +78,12 @@ pub(crate) async fn begin(State(console): State<Console>, Path(issuer): Path<Str
     let sign = if endpoint.contains('?') { '&' } else { '?' };
     let sealed = console.door.seal(&json!(begun).to_string());
     let secure = if address.starts_with("https:") { "; Secure" } else { "" };
-    // Lax: the browser comes back from another site.
+    // Use `SameSite=Lax`, because the browser returns from another site.
     let cookie = format!("{COOKIE_NAME}={sealed}; Path=/console; HttpOnly; SameSite=Lax; Max-Age={WITHIN_S}{secure}");
     ([(SET_COOKIE, cookie)], Redirect::to(&format!("{endpoint}{sign}{}", asked.join("&")))).into_response()
 }
 
-/// The browser comes back, with a code or with what went wrong.
+/// Completes a sign-in when the browser returns with a code or an error.
 pub(crate) async fn end(
     State(console): State<Console>,
     Extension(caller): Extension<Caller>,
@@ -94,16 +98,17 @@ pub(crate) async fn end(
     let begun = of_cookie(&console, request.headers()).filter(|begun| begun.until_s > wall_us() / 1_000_000);
     let begun = begun.filter(|begun| asked("state").as_deref() == Some(&begun.state));
     let Some(begun) = begun else {
-        return door::page(
+        return cookie_auth::page(
             &console,
             &request,
-            Some("This sign-in took too long, or was begun elsewhere: begin again."),
+            Some("This sign-in has expired or was started in another browser. Try again."),
         )
         .await;
     };
     let Some(code) = asked("code") else {
         let why = asked("error_description").or_else(|| asked("error")).unwrap_or_default();
-        return door::page(&console, &request, Some(&format!("{} did not sign you in: {why}", begun.issuer))).await;
+        return cookie_auth::page(&console, &request, Some(&format!("{} did not sign you in: {why}", begun.issuer)))
+            .await;
     };
     let body = json!({
         "issuer": begun.issuer, "code": code, "verifier": begun.verifier, "redirect_uri": begun.redirect_uri, "nonce": begun.nonce,
@@ -111,12 +116,13 @@ pub(crate) async fn end(
     let nobody = crate::admin::Admin::new(console.routes.clone(), console.known.clone(), String::new(), caller);
     match nobody.call(Method::POST, "/sign-in", Some(&body)).await {
         Ok(answer) => {
-            let (key, role) = (answer["key"].as_str().unwrap_or_default(), answer["role"].as_str());
-            // Who is in several teams sees first which one pays, and chooses there.
+            let key = answer["key"].as_str().unwrap_or_default();
+            let role = answer["role"].as_str();
+            // A member of several teams first sees which team pays, and can change it there.
             let to = if begun.to == "/console" && answer["teams"].get(1).is_some() { "/console/me" } else { &begun.to };
             console.door.let_in(key, role, begun.redirect_uri.starts_with("https:"), to)
         }
-        Err(refused) => door::page(&console, &request, Some(&refused.message)).await,
+        Err(refused) => cookie_auth::page(&console, &request, Some(&refused.message)).await,
     }
 }
 
@@ -127,7 +133,7 @@ fn of_cookie(console: &Console, headers: &HeaderMap) -> Option<Begun> {
 }
 
 impl Console {
-    /// With whom people sign in.
+    /// Returns the identity providers that users can sign in with.
     pub(crate) async fn issuers(&self) -> Vec<Value> {
         let nobody =
             crate::admin::Admin::new(self.routes.clone(), self.known.clone(), String::new(), Caller::default());
@@ -141,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_browser_comes_back_to_where_it_was() {
+    fn the_browser_returns_to_its_original_page() {
         let of = |sent: &[(&'static str, &'static str)]| {
             seen_address(
                 &sent.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect(),

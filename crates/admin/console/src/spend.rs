@@ -1,10 +1,11 @@
-//! *Money*: who spent how much, by month, day, team, model or tag, and the same as a file. A month opens its days, a day its teams.
+//! The Usage and spend page: spend by month, day, team, model or tag, with file downloads. A month drills down to its
+//! days, and a day to its teams.
 
 use crate::chart::{Column, bar, columns};
-use crate::frame::{Page, entries, form, table};
+use crate::formatting::{cost, count, money, plural, text, time};
+use crate::layout::{Page, entries, form, table};
 use crate::outcomes;
 use crate::view::View;
-use crate::written::{cost, count, money, text, time};
 use base::clock::wall_us;
 use jiff::civil::Date;
 use jiff::{Span, ToSpan};
@@ -13,25 +14,25 @@ use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// What use is summed by, as people call it.
+/// The dimensions that usage can be grouped by, with their labels.
 const BY: [(&str, &str); 8] = [
     ("month", "Months"),
     ("day", "Days"),
     ("team", "Teams"),
-    ("user", "People"),
+    ("user", "Users"),
     ("key", "Keys"),
     ("model", "Models"),
     ("provider", "Providers"),
     ("tag", "Tags"),
 ];
 
-/// What the page can be narrowed to, and what each opens next.
+/// The dimensions that the page can be filtered by, each with the grouping that it drills down to.
 const NARROWED: [(&str, &str); 6] =
     [("team", "key"), ("user", "key"), ("key", "model"), ("model", "team"), ("provider", "model"), ("tag", "team")];
 
-/// The first of them are shown, and the file has them all.
+/// The maximum number of rows on the page. Downloads contain all rows.
 const ROWS_MAX: usize = 400;
-/// Fewer would be blocks.
+/// The minimum number of chart columns. Fewer columns would be too wide.
 const COLUMNS_MIN: usize = 12;
 
 pub(crate) async fn page(view: &View) -> Page {
@@ -46,14 +47,14 @@ pub(crate) async fn page(view: &View) -> Page {
     let cost_of = |one: &Value| one["cost_nano_usd"].as_i64().unwrap_or(0);
     let mut all: Vec<&Value> = entries(&found, "sums").collect();
     let has_more = all.len() > ROWS_MAX;
-    // What all of them come to is the same by anything, and providers are few.
+    // The total is the same for every grouping, and grouping by provider has few rows.
     let of_providers = format!("/usage/summary{}", view.query_with(&[("by", "provider"), ("top", "")]));
     let whole = if has_more && !is_time { &view.admin.get(&of_providers).await } else { &found };
     let total = |of: fn(&Value) -> u64| entries(whole, "sums").map(of).fold(0, u64::saturating_add);
     let costs = entries(whole, "sums").map(cost_of).fold(0, i64::saturating_add);
-    // Without prices, tokens say who uses most.
+    // Without prices, rank by tokens.
     let size = sum(if costs != 0 { "cost_nano_usd" } else { "charged_tokens" });
-    // The latest day first, else who uses most.
+    // Sort periods newest first, and everything else by highest usage.
     match by {
         "month" | "day" => all.sort_by_cached_key(|one| Reverse(text(&one["of"]))),
         _ => all.sort_by_cached_key(|one| Reverse(size(one))),
@@ -63,7 +64,8 @@ pub(crate) async fn page(view: &View) -> Page {
         .iter()
         .take(ROWS_MAX)
         .map(|one| {
-            let (name, address) = (name(one), opened(view, by, one));
+            let name = name(one);
+            let address = opened(view, by, one);
             let cells = vec![
                 html! { @if let Some(address) = &address { a href=(address) { (name) } } @else { (name) } },
                 html! { a href=[&address] tabindex="-1" aria-hidden="true" { (bar(size(one), longest)) } },
@@ -75,53 +77,54 @@ pub(crate) async fn page(view: &View) -> Page {
         })
         .collect();
     let live = html! {
-        div.tabs role="group" aria-label="Sums by" { @for (other, title) in BY {
+        div.tabs role="group" aria-label="Group by" { @for (other, title) in BY {
             a href=(tab(view, other)) aria-current=[(other == by).then_some("true")] { (title) }
         } }
         @for (narrowed, _) in NARROWED { @if let Some(to) = view.asked(narrowed) {
-            p { "Only " (if narrowed == "user" { "person" } else { narrowed }) " " strong { (to) } ". " a href=(view.with(&[(narrowed, "")])) { "All again" } }
+            p { "Filtered by " (narrowed) " " strong { (to) } ". " a href=(view.with(&[(narrowed, "")])) { "Clear filter" } }
         } }
         form.row method="get" action="/console/money" data-plain {
             input type="hidden" name="by" value=(by);
             @for (narrowed, _) in NARROWED { @if let Some(to) = view.asked(narrowed) { input type="hidden" name=(narrowed) value=(to); } }
             label { "From" input type="date" name="from" value=(view.asked("from").unwrap_or_default()); }
-            label { "Until before" input type="date" name="to" value=(view.asked("to").unwrap_or_default()); }
+            label { "To" input type="date" name="to" value=(view.asked("to").unwrap_or_default()); }
             button { "Show" }
-            @for (file, name) in [("usage.xlsx", "As a spreadsheet"), ("usage.csv", "CSV"), ("focus.csv", "FOCUS")] {
+            @for (file, name) in [("usage.xlsx", "Excel"), ("usage.csv", "CSV"), ("focus.csv", "FOCUS")] {
                 a.button href=(format!("/console/files/{file}{query}")) download { (name) }
             }
         }
-        @if !whole.is_null() { p.verdict { (cost(costs)) span.small { " for " (count(total(|one| one["calls"].as_u64().unwrap_or(0)))) " calls" } } }
+        @if !whole.is_null() { p.verdict { (cost(costs)) span.small { " for " (plural(total(|one| one["calls"].as_u64().unwrap_or(0)), "request")) } } }
         (columns(&over_time(view, by, &all, costs != 0)))
-        (table(&outcomes::head(&["", "", "Cost", "Tokens", "Calls"]), &found, &rows, &html! { "No call was made in this time." }))
-        @if has_more { p.quiet { "These are the first " (ROWS_MAX) "; the files have them all." } }
+        (table(&outcomes::head(&["", "", "Cost", "Tokens", "Requests"]), &found, &rows, &html! { "No requests in this period." }))
+        @if has_more { p.quiet { "Showing the first " (ROWS_MAX) " rows. Downloads contain all rows." } }
     };
-    Page::new("Money", live).with(html! { @if !books.is_null() { (corrections(view, &books)) } }).every(0)
+    Page::new("Usage and spend", live).with(html! { @if !books.is_null() { (corrections(view, &books)) } }).every(0)
 }
 
-/// What prices from a past day have changed, and which months nothing changes any more.
+/// Renders the corrections caused by backdated prices, and the closed months.
 fn corrections(view: &View, books: &Value) -> Markup {
     let rows: Vec<Vec<Markup>> = entries(books, "corrections").flat_map(|one| entries(one, "months").map(|month| {
         let [before, after] = ["before_nano_usd", "after_nano_usd"].map(|name| month[name].as_i64().unwrap_or(0));
         vec![
             time(&one["at"]),
             html! { (text(&one["by"])) },
-            html! { (text(&one["model"])) ", " (text(&month["month"])) @if one["done"] != true { " " span.small { "so far" } } },
+            html! { (text(&one["model"])) ", " (text(&month["month"])) @if one["done"] != true { " " span.small { "in progress" } } },
             html! { (cost(before)) " → " (cost(after)) },
             html! { (text(&month["booked_in"])) },
         ]
     })).take(ROWS_MAX).collect();
     html! { section { h2 { "Corrections and closed months" }
-        (table(&["At", "By", "Calls of", "Cost", "Booked in"], books, &rows, &html! { "No price from a past day has changed anything." }))
+        (table(&["Time", "Actor", "Model and month", "Cost", "Recorded in"], books, &rows, &html! { "No backdated prices have changed any costs." }))
         p { @match books["closed_through"].as_str() { Some(month) => { "Closed through " strong { (month) } "." }, None => "No month is closed." } }
         (form(view, "put /usage/closed", &html! { div.row {
-            label { "Month" input name="month" placeholder="2026-11" required; } button { "Close it" }
+            label { "Month" input name="month" placeholder="2026-11" required; } button { "Close month" }
         } }))
-        p.quiet { "A provider's bill is held against these numbers by " code { "gateway usage reconcile openai costs.csv" } "." }
+        p.quiet { "To compare a provider's invoice with these totals, run " code { "gateway usage reconcile openai costs.csv" } "." }
     } }
 }
 
-/// The page by something else. No sums have the days of one team or model ready, so that these begin with the last three months.
+/// Returns the URL of the page with another grouping. Daily totals are not precomputed for one team or model, so such
+/// views default to the last three months.
 fn tab(view: &View, by: &str) -> String {
     const LATELY_US: u64 = 92 * 86_400_000_000;
     let is_narrowed = NARROWED.iter().any(|(narrowed, _)| view.asked(narrowed).is_some());
@@ -136,7 +139,7 @@ fn name(one: &Value) -> &str {
     one["name"].as_str().or(one["of"].as_str()).filter(|name| !name.is_empty()).unwrap_or("(none)")
 }
 
-/// The first day of a month or a day as reports write it, and how long that is.
+/// Returns the first day and the length of the month or day that a total covers.
 fn period(by: &str, one: &Value) -> Option<(Date, Span)> {
     let of = one["of"].as_str()?;
     match by {
@@ -146,24 +149,25 @@ fn period(by: &str, one: &Value) -> Option<(Date, Span)> {
     }
 }
 
-/// The page that a sum opens.
+/// Returns the URL that a total drills down to.
 fn opened(view: &View, by: &str, one: &Value) -> Option<String> {
     if let Some((from, long)) = period(by, one) {
-        let (next, to) = (if by == "month" { "day" } else { "team" }, from.checked_add(long).ok()?);
+        let next = if by == "month" { "day" } else { "team" };
+        let to = from.checked_add(long).ok()?;
         return Some(view.with(&[("by", next), ("from", &from.to_string()), ("to", &to.to_string())]));
     }
     let (_, next) = NARROWED.iter().find(|(narrowed, _)| *narrowed == by)?;
     one["of"].as_str().filter(|of| !of.is_empty()).map(|_| view.with(&[("by", next), (by, name(one))]))
 }
 
-/// A column for each month or day up to the last with a call, also for those without one.
+/// Returns a column for each month or day up to the last one with requests, including periods without requests.
 fn over_time(view: &View, by: &str, all: &[&Value], is_money: bool) -> Vec<Column> {
     let known: BTreeMap<Date, &Value> = all.iter().filter_map(|one| Some((period(by, one)?.0, *one))).collect();
     let (Some((first, _)), Some((last, long))) = (known.first_key_value(), all.first().and_then(|one| period(by, one)))
     else {
         return Vec::new();
     };
-    // Of the time before the one that was asked for nothing is known.
+    // There is no data from before the requested period.
     let is_asked =
         |day: &Date| view.asked("from").is_none_or(|from| from.parse::<Date>().is_ok_and(|from| *day >= from));
     let days = last.series(-long).enumerate();

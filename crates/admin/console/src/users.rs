@@ -1,17 +1,17 @@
-//! *People and keys*: who there is, and how somebody new gets in.
+//! The Users and keys page: lists of keys, users and teams, with forms to create them.
 
 use crate::admin::part;
 use crate::chart::level;
-use crate::frame::{Page, entries, field, form, table};
-use crate::now::taken;
+use crate::formatting::{amount, quota_title, rate_limits, text, time};
+use crate::layout::{Page, entries, field, form, table};
+use crate::overview::taken;
 use crate::view::View;
-use crate::written::{amount, quota_title, text, time};
 use maud::{Markup, html};
 use serde_json::Value;
 
-/// The lists, by the parameter that chooses one, with the name of a row's scope.
+/// The lists, each with its query parameter value, its title and the scope type of its rows.
 const LISTS: [(&str, &str, &str); 3] =
-    [("keys", "Keys", "key"), ("users", "People", "user"), ("teams", "Teams", "team")];
+    [("keys", "Keys", "key"), ("users", "Users", "user"), ("teams", "Teams", "team")];
 
 pub(crate) async fn page(view: &View) -> Page {
     let shown = view.asked("show").and_then(|name| LISTS.iter().find(|list| list.0 == name)).unwrap_or(&LISTS[0]);
@@ -19,7 +19,7 @@ pub(crate) async fn page(view: &View) -> Page {
     let asked = |name: &str| view.asked(name).map(|value| format!("{name}={}", part(value)));
     let query: Vec<String> = ["after", "find"].into_iter().filter_map(asked).collect();
     let mut found = view.admin.get(&format!("/{list}?used=true&{}", query.join("&"))).await;
-    // An id or an address is no part of a name.
+    // The name filter does not match IDs or email addresses, so try a direct lookup.
     if let (Some(name), Some([])) = (view.asked("find"), found[list].as_array().map(Vec::as_slice))
         && let Ok(one) = view.admin.see(&format!("/{list}/{}", part(name))).await
     {
@@ -27,29 +27,29 @@ pub(crate) async fn page(view: &View) -> Page {
     }
     let rows: Vec<Vec<Markup>> = entries(&found, list).map(|one| row(kind, one)).collect();
     let head: &[&str] = match kind {
-        "key" => &["Name", "Whose", "Nearest limit", "Last used", "Ends"],
-        "user" => &["Name", "Mail", "Team", "Role", "Nearest limit"],
-        _ => &["Name", "Nearest limit", "Made"],
+        "key" => &["Name", "Owner", "Limits", "Last used", "Expires"],
+        "user" => &["Name", "Email", "Team", "Role", "Limits"],
+        _ => &["Name", "Limits", "Created"],
     };
     let empty = match view.asked("find") {
-        Some(name) => html! { "No name here has " (name) " in it." },
-        None => html! { "There is none yet. Make the first one below." },
+        Some(name) => html! { "No name contains " (name) "." },
+        None => html! { "No " (list) " yet. Create one below." },
     };
     let may_make = !(view.only_looks() || view.is_lead() && kind == "team");
     let live = html! {
-        div.tabs role="group" aria-label="What is listed" { @for (other, title, _) in LISTS {
+        div.tabs role="group" aria-label="Lists" { @for (other, title, _) in LISTS {
             a href=(format!("/console/people?show={other}")) aria-current=[(other == list).then_some("true")] { (title) }
         } }
         form.row method="get" action="/console/people" data-plain role="search" {
             input type="hidden" name="show" value=(list);
-            label { "Part of a name, or an id" input name="find" value=(view.asked("find").unwrap_or_default()); }
-            button { "Find" }
-            @if may_make { a.button href="#new" { "New " (if kind == "user" { "person" } else { kind }) } }
+            label { "Filter by name or ID" input name="find" value=(view.asked("find").unwrap_or_default()); }
+            button { "Search" }
+            @if may_make { a.button href="#new" { "New " (kind) } }
         }
         (table(head, &found, &rows, &empty))
         @if let Some(next) = found["next"].as_str() { p { a href=(view.with(&[("after", next)])) { "More " (title.to_lowercase()) } } }
     };
-    Page::new("People and keys", live).with(html! { @if may_make { (new(view, kind)) } }).every(0)
+    Page::new("Users and keys", live).with(html! { @if may_make { (new(view, kind)) } }).every(0)
 }
 
 fn row(kind: &str, one: &Value) -> Vec<Markup> {
@@ -64,38 +64,45 @@ fn row(kind: &str, one: &Value) -> Vec<Markup> {
             let end = if one["revoked_at"].is_null() {
                 time(&one["expires_at"])
             } else {
-                html! { "ended" }
+                html! { "revoked" }
             };
             let owners: Vec<&str> = ["user", "team"].iter().filter_map(|field| one[field].as_str()).collect();
             vec![
                 html! { (name) div { code.quiet { (text(&one["prefix"])) "…" } } },
                 html! { @if owners.is_empty() { "–" } @else { (owners.join(", ")) } },
-                nearest(&one["fullest_quota"]),
+                limits(one),
                 said("last_used_on"),
                 end,
             ]
         }
         "user" => {
             let role = html! { (text(&one["role"]).replace('_', " ")) };
-            vec![name, said("email"), said("team"), role, nearest(&one["fullest_quota"])]
+            vec![name, said("email"), said("team"), role, limits(one)]
         }
-        _ => vec![name, nearest(&one["fullest_quota"]), time(&one["created_at"])],
+        _ => vec![name, limits(one), time(&one["created_at"])],
     }
 }
 
-/// The quota of which least is left.
-fn nearest(quota: &Value) -> Markup {
-    let ((used, held, most), name) = (taken(quota), text(&quota["quota"]));
-    html! { @if quota.is_null() { "–" } @else {
-        (level(used, held, most))
-        span.small { (amount(&name, used.saturating_add(held))) " of " (amount(&name, most)) ", " (quota_title(quota)) }
-    } }
+/// Shows the most used quota and the rate limits of a key, user or team.
+fn limits(one: &Value) -> Markup {
+    let quota = &one["fullest_quota"];
+    let rates = rate_limits(|name| one[name].as_u64());
+    let (used, held, most) = taken(quota);
+    let name = text(&quota["quota"]);
+    html! {
+        @if quota.is_null() && rates.is_none() { "–" }
+        @if !quota.is_null() {
+            (level(used, held, most))
+            span.small { (amount(&name, used.saturating_add(held))) " of " (amount(&name, most)) ", " (quota_title(quota)) }
+        }
+        @if let Some(rates) = rates { div.small { (rates) } }
+    }
 }
 
 fn new(view: &View, kind: &str) -> Markup {
     let limits = html! {
-        (field("Tokens a day", "tokens_per_day:count", "no limit"))
-        (field("Dollars a month", "budget_nano_usd:dollars", "no limit"))
+        (field("Tokens per day", "tokens_per_day:count", "no limit"))
+        (field("Monthly budget ($)", "budget_nano_usd:dollars", "no limit"))
     };
     let (call, title, fields) = match kind {
         "key" => (
@@ -103,24 +110,24 @@ fn new(view: &View, kind: &str) -> Markup {
             "New key",
             html! {
                 (field("Name", "name", "search-prod"))
-                (field("Team", "team", "nobody's"))
-                (field("Person", "user", "nobody's"))
+                (field("Team", "team", "none"))
+                (field("User", "user", "none"))
                 (limits)
-                (field("Models, with commas", "models:texts", "all"))
-                (field("Ends after days", "expires_in_s:days", "never"))
+                (field("Allowed models (comma-separated)", "models:texts", "all"))
+                (field("Expires after (days)", "expires_in_s:days", "never"))
             },
         ),
         "user" => (
             "post /users",
-            "New person",
+            "New user",
             html! {
                 (field("Name", "name", "ann"))
-                (field("Mail", "email", "ann@example.com"))
+                (field("Email", "email", "ann@example.com"))
                 (field("Team", "team", "none"))
                 (limits)
             },
         ),
         _ => ("post /teams", "New team", html! { (field("Name", "name", "search")) (limits) }),
     };
-    html! { section #new { h2 { (title) } (form(view, call, &html! { div.fields { (fields) } button.main { "Make it" } })) } }
+    html! { section #new { h2 { (title) } (form(view, call, &html! { div.fields { (fields) } button.main { "Create " (kind) } })) } }
 }

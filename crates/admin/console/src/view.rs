@@ -1,4 +1,4 @@
-//! What a page is asked for: by whom, at which address.
+//! The context of a page request: the signed-in user and the URL.
 
 use crate::admin::{Admin, part};
 use http::Uri;
@@ -9,26 +9,26 @@ use store::calendar::Calendar;
 #[derive(Debug)]
 pub(crate) struct View {
     pub(crate) admin: Admin,
-    /// The address behind `/console`, without its question mark.
+    /// The path segments after `/console`, without the query string.
     pub(crate) parts: Vec<String>,
     query: BTreeMap<String, String>,
-    /// None with the configured admin key.
+    /// The user's role, or `None` for the configured admin key.
     role: Option<String>,
     /// The calendar of `quotas.time_zone`.
     pub(crate) calendar: Calendar,
 }
 
-/// The pages, as the menu has them.
+/// The menu's pages, each with its path and title.
 const MENU: [(&str, &str); 9] = [
-    ("", "Now"),
-    ("people", "People and keys"),
+    ("", "Overview"),
+    ("people", "Users and keys"),
     ("models", "Models"),
-    ("money", "Money"),
-    ("requests", "Requests"),
-    ("firewall", "Firewall"),
-    ("changes", "Changes and cluster"),
+    ("money", "Usage and spend"),
+    ("requests", "Logs"),
+    ("firewall", "Guardrails"),
+    ("changes", "Audit log and cluster"),
     ("playground", "Playground"),
-    ("me", "Me"),
+    ("me", "My usage"),
 ];
 
 impl View {
@@ -41,12 +41,12 @@ impl View {
         Self { admin, parts, role, calendar, query: query.filter(|(_, value)| !value.is_empty()).collect() }
     }
 
-    /// The pages that whoever looks can use.
+    /// Returns the menu entries that the user can use.
     pub(crate) fn menu(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         MENU.into_iter().filter(|(path, _)| self.offers(path))
     }
 
-    /// Whether a page is of use to whoever looks. What it shows, the admin routes decide.
+    /// Returns whether a page is useful to the user. The admin routes decide which data the page may show.
     pub(crate) fn offers(&self, path: &str) -> bool {
         match self.role.as_deref() {
             None => path != "me",
@@ -58,45 +58,45 @@ impl View {
         }
     }
 
-    /// Whether whoever looks changes nothing but what is their own.
+    /// Returns whether the user has a read-only role, which can change only its own data.
     pub(crate) fn only_looks(&self) -> bool {
         matches!(self.role.as_deref(), Some("auditor" | "finance" | "gateway_user"))
     }
 
-    /// Whether a form is of use to whoever looks.
+    /// Returns whether the user should be offered the form for `call`.
     pub(crate) fn may_call(&self, call: &str) -> bool {
         !self.only_looks()
             || call.contains(" /me/")
             || self.role.as_deref() == Some("finance") && call == "put /usage/closed"
     }
 
-    /// Whether whoever looks sees one team alone.
+    /// Returns whether the user is a team lead, who sees only one team.
     pub(crate) fn is_lead(&self) -> bool {
         self.role.as_deref() == Some("team_lead")
     }
 
-    /// Whether whoever looks may do everything.
+    /// Returns whether the user has full permissions.
     pub(crate) fn is_root(&self) -> bool {
         matches!(self.role.as_deref(), None | Some("root_admin"))
     }
 
-    /// A parameter that says something.
+    /// Returns the value of a query parameter, unless it is missing or empty.
     pub(crate) fn asked(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str)
     }
 
-    /// The address of this page.
+    /// Returns the URL of this page.
     pub(crate) fn address(&self) -> String {
         self.with(&[])
     }
 
-    /// The address of this page with other parameters; an empty one is left out.
+    /// Returns the URL of this page with changed query parameters. Empty parameters are omitted.
     pub(crate) fn with(&self, changes: &[(&str, &str)]) -> String {
         let path: String = self.parts.iter().map(|one| format!("/{}", part(one))).collect();
         format!("/console{path}{}", self.query_with(changes))
     }
 
-    /// The parameters, from their question mark on.
+    /// Returns the query string with changed parameters, including the leading question mark.
     pub(crate) fn query_with(&self, changes: &[(&str, &str)]) -> String {
         let mut query = self.query.clone();
         query.extend(changes.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));

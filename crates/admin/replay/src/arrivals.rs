@@ -1,102 +1,103 @@
-//! From recorded decisions to requests that ask again, in the order of time; and what really became of them.
+//! Converts recorded decisions into requests to replay in time order, and tallies their actual outcomes.
 
-use crate::guess::{Asked, ByPrompt, Leeway, Usual};
 use crate::rounds::Rounds;
 use crate::tally::Tally;
+use crate::usage_estimate::{Asked, ByPrompt, Leeway, Usual};
 use ledger::model::{Dimension, Priority, Spend};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use store::usage::decisions::{End, Entry, Head, SLOT_US, Size, Slot, Waited, Who};
 
-/// So many calls of a stream say more of it than those of its whole model.
+/// The number of calls from which a stream's own statistics are used instead of the statistics of the whole model.
 const CALLS_MIN: f64 = 10.0;
 
 /// The requests of one caller for one model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stream {
-    /// Whose they are.
+    /// The caller that sent the requests.
     pub who: Who,
-    /// The model, by the name that the client gave.
+    /// The model name that the client requested.
     pub model: Arc<str>,
-    /// The label of its pool.
+    /// The label of the model's pool.
     pub pool: Arc<str>,
 }
 
-/// A request that asks for capacity.
+/// A request for capacity in a replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Arrival {
-    /// When, by the wall clock.
+    /// The wall-clock time of arrival.
     pub at_us: u64,
-    /// The place of its stream.
+    /// The index of the request's stream.
     pub stream: usize,
-    /// Where it waits.
+    /// The node on which the request is queued.
     pub node: u64,
-    /// The priority that it chose itself, if it did.
+    /// The priority that the request specified, if any.
     pub chosen_priority: Option<u8>,
-    /// The priority that it had.
+    /// The priority that the request actually had.
     pub priority: u8,
-    /// How long it may wait.
+    /// The maximum time that the request can wait.
     pub wait_us_max: u64,
-    /// What it asks for.
+    /// The capacity that the request needs.
     pub size: Size,
-    /// What it is charged once it is served.
+    /// The usage that is charged if the request is served.
     pub used: Spend,
-    /// For how long it then runs.
+    /// The duration of the request if it is served.
     pub took_us: u64,
-    /// By how much both may be off, where it was never served.
+    /// The uncertainty of `used` and `took_us`, if they are estimates because the request was never served.
     pub leeway: Option<Leeway>,
-    /// Whether it is within the time that is asked about; those before only fill the queues of pools.
+    /// Whether the request is within the analyzed period. Earlier requests only fill the pools' queues.
     pub is_inside: bool,
-    /// Whether it is the first try of its request: later ones take capacity and money, and are no further requests. Nor are
-    /// lines of batches.
+    /// Whether this is the first attempt of its request. Retries and batch lines use capacity and budget, but are not
+    /// counted as requests.
     pub is_first: bool,
 }
 
-/// The arrivals of some time.
+/// The arrivals during one span of time.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// In their order.
+    /// The arrivals in time order.
     pub arrivals: Vec<Arrival>,
-    /// How long a round of the leader took then.
+    /// The duration of a leader round during this span.
     pub round_us: u64,
 }
 
-/// What really happened to the requests that ask again.
+/// The actual outcomes of the replayed requests.
 #[derive(Clone, Debug, Default)]
 pub struct Recorded {
-    /// Every stream, by its place.
+    /// All streams, in index order.
     pub streams: Vec<Stream>,
-    /// What became of each.
+    /// The outcomes for each stream.
     pub tallies: Vec<Tally>,
-    /// Requests that were not served, so that their answers are guessed.
+    /// The number of requests that were not served, and whose responses are therefore estimated.
     pub guessed: u64,
-    /// Of these, those for a model of which no answer had been seen.
+    /// The number of estimated requests for a model for which no response had been observed.
     pub guessed_blindly: u64,
-    /// Requests that something else refused than a limit of a model, a key, a user or a team. They do not ask again.
+    /// The number of requests that were rejected for a reason other than a model, key, user or team limit. These
+    /// requests are not replayed.
     pub refused_otherwise: u64,
-    /// Requests for a model without a price.
+    /// The number of requests for a model without a price.
     pub unpriced: u64,
 }
 
-/// Reads slots of decisions, in their order.
+/// A reader that converts consecutive slots of recorded decisions into arrivals.
 #[derive(Debug)]
 pub struct Arrivals {
-    /// The time that is asked about.
+    /// The analyzed period.
     inside: Range<u64>,
     recorded: Recorded,
     places: HashMap<Stream, usize>,
-    /// Of each stream: what is usual, and the place of what is usual in its pool.
+    /// For each stream, its usage statistics and the index of its pool's statistics.
     usual: Vec<(Usual, usize)>,
     pools: HashMap<Arc<str>, usize>,
     usual_of_pools: Vec<(Usual, ByPrompt)>,
     rounds: Rounds,
-    /// Tries that ask after the slots that were read.
+    /// The attempts that arrive after the slots that have been read so far.
     later: Vec<Arrival>,
 }
 
 impl Arrivals {
-    /// For the requests of a time, by the wall clock.
+    /// Creates a reader for the requests in the wall-clock period `inside`.
     pub fn new(inside: Range<u64>) -> Self {
         Self {
             inside,
@@ -110,12 +111,12 @@ impl Arrivals {
         }
     }
 
-    /// The streams that were seen so far.
+    /// Returns the streams that have been seen so far.
     pub fn streams(&self) -> &[Stream] {
         &self.recorded.streams
     }
 
-    /// Reads the next slots. Without any it gives the rest.
+    /// Reads the next slots and returns their arrivals. If `slots` is empty, returns all remaining arrivals.
     pub fn batch(&mut self, slots: &[Slot]) -> Batch {
         let mut arrivals = std::mem::take(&mut self.later);
         slots.iter().for_each(|slot| self.read(slot, &mut arrivals));
@@ -125,7 +126,7 @@ impl Arrivals {
         Batch { arrivals, round_us: self.rounds.usual_us() }
     }
 
-    /// What really happened.
+    /// Consumes the reader and returns the actual outcomes.
     pub fn end(self) -> Recorded {
         self.recorded
     }
@@ -150,7 +151,8 @@ impl Arrivals {
             let mut is_first = true;
             for entry in request.iter().filter(|entry| entry.at_us < end_us) {
                 let head = &slot.heads[entry.head];
-                // A line of a batch asks until it is served: its call takes capacity and money, and it is nobody's request.
+                // A batch line retries until it is served. Its upstream request uses capacity and budget, but does not
+                // count as a client request.
                 let is_line = head.terms.priority == Priority::GAPS.0;
                 is_first &= !is_line;
                 match (streams[entry.head], entry.facts.size) {
@@ -168,7 +170,8 @@ impl Arrivals {
         }
     }
 
-    /// The place of the stream of decisions that can be made again.
+    /// Returns the index of the stream for `head`, adding the stream if it is new. Returns `None` if the decisions
+    /// cannot be replayed.
     fn stream(&mut self, head: &Head) -> Option<usize> {
         let limit = head.limit.as_deref();
         let is_replayed = limit.is_some_and(|limit| limit.scope().is_none_or(|of| head.who.owner_of(of).is_some()));
@@ -179,7 +182,8 @@ impl Arrivals {
         if let Some(place) = self.places.get(&stream) {
             return Some(*place);
         }
-        let (place, next_pool) = (self.usual.len(), self.pools.len());
+        let place = self.usual.len();
+        let next_pool = self.pools.len();
         let pool = *self.pools.entry(stream.pool.clone()).or_insert(next_pool);
         self.usual_of_pools.resize_with(self.pools.len(), Default::default);
         self.usual.push((Usual::default(), pool));
@@ -196,7 +200,9 @@ impl Arrivals {
         is_first: bool,
         arrivals: &mut Vec<Arrival>,
     ) {
-        let (facts, terms, is_inside) = (&entry.facts, &head.terms, self.inside.contains(&entry.at_us));
+        let facts = &entry.facts;
+        let terms = &head.terms;
+        let is_inside = self.inside.contains(&entry.at_us);
         if facts.wait.for_what == Waited::Leader {
             self.rounds.waits_us.push(facts.wait.us);
         }
@@ -224,7 +230,7 @@ impl Arrivals {
             node: entry.node,
             chosen_priority: terms.chose_priority.then_some(terms.priority),
             priority: terms.priority,
-            // A client that left would do so again.
+            // Assume that a client that disconnected would give up after the same wait again.
             wait_us_max: if facts.end == End::Left { facts.wait.us } else { terms.wait_ms_max.saturating_mul(1_000) },
             size,
             used,
@@ -241,7 +247,8 @@ impl Arrivals {
         if !is_inside {
             return;
         }
-        let (recorded, count) = (&mut self.recorded, if is_first { facts.count() } else { 0 });
+        let recorded = &mut self.recorded;
+        let count = if is_first { facts.count() } else { 0 };
         recorded.unpriced += if terms.price.is_none() { count } else { 0 };
         let tally = &mut recorded.tallies[stream];
         if matches!(facts.end, End::Called(_)) {

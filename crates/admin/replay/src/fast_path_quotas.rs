@@ -1,17 +1,19 @@
-//! Quotas that are far from their end refuse nobody, and are half of the ledger's work on a request. A run in steps adds them up here, and
-//! hands a tenant over to the ledger for good once half of one is used or held.
+//! Tracks quotas that are far from exhaustion outside the ledger, to speed up a stepped run.
+//!
+//! Such quotas reject nothing, but account for half of the ledger's work per request. A tenant is permanently handed
+//! over to the ledger once half of any of its quotas is used or reserved.
 
-use crate::party::UsedBefore;
+use crate::stream_limits::UsedBefore;
 use ledger::entry::Op;
 use ledger::model::{QuotaKind, QuotaWindow, Scope, Spend, TenantLimits, Windows};
 use std::collections::BTreeMap;
 
-/// The tenants that have nothing but quotas.
+/// The usage of the tenants whose only limits are quotas.
 #[derive(Debug, Default)]
 pub(crate) struct FarQuotas {
     tenants: Vec<Tenant>,
     places: BTreeMap<Scope, usize>,
-    /// How many were handed over.
+    /// The number of tenants that have been handed over to the ledger.
     pub(crate) handed_over: u64,
 }
 
@@ -27,15 +29,15 @@ struct Quota {
     kind: QuotaKind,
     half: u64,
     window: u64,
-    /// Used in that window: before the run, which the ledger knows, and since.
+    /// The usage in `window` before the run, which the ledger already has. `since` is the usage during the run.
     before: u64,
     since: u64,
-    /// By requests that wait or run, at worst.
+    /// The worst-case usage that waiting and running requests have reserved.
     held: u64,
 }
 
 impl FarQuotas {
-    /// Takes a tenant, unless it has other limits, or a quota whose window slides.
+    /// Adds a tenant, unless it has limits other than quotas or has a quota with a sliding window.
     pub(crate) fn add(&mut self, limits: &TenantLimits) {
         let has_others = limits.concurrent.is_some() || limits.rates().iter().any(Option::is_some);
         let slides = limits.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
@@ -56,12 +58,13 @@ impl FarQuotas {
         }
     }
 
-    /// The place of a tenant that the ledger need not hear of.
+    /// Returns the index of a tenant that is tracked here instead of in the ledger.
     pub(crate) fn place(&self, scope: Scope) -> Option<usize> {
         self.places.get(&scope).copied().filter(|place| self.tenants[*place].is_far)
     }
 
-    /// Hands over those of these tenants that such a request brings near a quota's end; gives what the ledger is to be told.
+    /// Hands over the tenants in `places` for which a request of size `worst` would exceed half of a quota. Returns the
+    /// operations to apply to the ledger.
     pub(crate) fn hand_over_near(&mut self, places: &[usize], worst: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
         for &place in places {
@@ -77,14 +80,16 @@ impl FarQuotas {
         ops
     }
 
-    /// A request holds so much of these tenants' quotas, or does so no more: `work` adds or subtracts.
+    /// Reserves or releases `worst` in the quotas of the tenants in `places`, depending on whether `work` adds or
+    /// subtracts.
     pub(crate) fn hold(&mut self, places: &[usize], worst: Spend, work: fn(u64, u64) -> u64) {
         for &place in places {
             self.tenants[place].quotas.iter_mut().for_each(|quota| quota.held = work(quota.held, quota.kind.of(worst)));
         }
     }
 
-    /// A request is served that the ledger has decided on without these tenants; gives the charges of those that are the ledger's by now.
+    /// Charges a request that the ledger admitted without these tenants. Returns the ledger operations for the tenants
+    /// that have been handed over in the meantime.
     pub(crate) fn charge(&mut self, places: &[usize], used: Spend, windows: Windows) -> Vec<Op> {
         let mut ops = Vec::new();
         for &place in places {

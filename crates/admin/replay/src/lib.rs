@@ -1,25 +1,28 @@
-//! Decides again over recorded requests, under other limits or the same: the shipped lease holder, policy and ledger, in a time of their own
-//! (decision 0041). Nothing here reads a clock or a database.
+//! Replays recorded requests under the same or different limits (decision 0041).
 //!
-//! [`Arrivals`] makes [`Batch`]es of recorded decisions. A [`Run`] takes them in their order, and ends with a [`Tally`] for each stream.
+//! A replay runs the production lease holder, policy and ledger in simulated time. This crate reads no clock and no
+//! database.
+//!
+//! [`Arrivals`] converts recorded decisions into [`Batch`]es. A [`Run`] processes the batches in order, and produces a
+//! [`Tally`] for each stream.
 
 mod arrivals;
-mod bindings;
-mod far_quotas;
-mod group;
-mod guess;
-mod party;
+mod fast_path_quotas;
+mod limit_effects;
 mod rounds;
 mod run;
+mod simulated_cluster;
+mod stream_limits;
 mod tally;
+mod usage_estimate;
 
 pub use arrivals::{Arrival, Arrivals, Batch, Recorded, Stream};
-pub use bindings::{Bindings, LimitUse};
-pub use group::{STEPS_MAX, Setup};
-pub use guess::{Guesses, Leeway};
-pub use party::{KeyPriority, Party, UsedBefore};
+pub use limit_effects::{Bindings, LimitUse};
 pub use run::{Replayed, Run};
+pub use simulated_cluster::{STEPS_MAX, Setup};
+pub use stream_limits::{KeyPriority, Party, UsedBefore};
 pub use tally::Tally;
+pub use usage_estimate::{Guesses, Leeway};
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,8 @@
-//! What each limit does in a run: how near requests come to it, on how many days it holds them up, and who waits behind whom.
+//! Tracks the effect of each limit in a run: its peak utilization, the days on which it delays or rejects requests, and
+//! which keys wait behind which other keys.
 
 use crate::arrivals::Arrival;
-use crate::party::Party;
+use crate::stream_limits::Party;
 use ledger::model::{Dimension, LocalClock, PoolId, PoolLimits, QuotaKind, Scope, TenantLimits, Windows};
 use std::collections::BTreeMap;
 use store::usage::decisions::{LimitMet, LimitOf, dimension_number};
@@ -9,42 +10,44 @@ use store::usage::decisions::{LimitMet, LimitOf, dimension_number};
 const MINUTE_US: u64 = 60_000_000;
 const RATES: [Dimension; 4] = [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens];
 
-/// Who has waited for less waits for the leader, and behind nobody.
+/// The minimum wait for a key to count as waiting behind other requests. A shorter wait is attributed to the leader.
 const WAITS_AFTER_US: u64 = 50_000;
-/// Of more keys that wait at once only so many are looked at with each request on average.
+/// The average number of waiting keys that are examined per request. If more keys are waiting, requests are sampled.
 const KEYS_AT_ONCE: u64 = 16;
 
-/// What the limits of a run do.
+/// The effects of the limits in a run.
 #[derive(Debug, Default)]
 pub struct Bindings {
-    /// Every limit that a request came under.
+    /// Every limit that applied to a request.
     pub limits: Vec<LimitUse>,
-    /// How often a request of the second key began or ended at a model while the first key waited for it.
+    /// For each pair of keys, the number of times that a request of the second key started or finished while the first
+    /// key was waiting for the same model.
     pub behind: BTreeMap<(Scope, Scope), u64>,
     places: BTreeMap<(LimitOf, u8), usize>,
-    /// Of each stream: its key, its pool, and the places of its limits.
+    /// For each stream, its key, its pool and the indexes of its limits.
     streams: Vec<(Scope, PoolId, Vec<usize>)>,
-    /// How many requests of each key wait for a pool, and since when some do.
+    /// For each pool and key, the number of waiting requests and the time since which the key has been waiting.
     waiting: BTreeMap<PoolId, BTreeMap<Scope, (u64, u64)>>,
     moves: u64,
 }
 
-/// What one limit did.
+/// The usage and effects of one limit.
 #[derive(Clone, Debug)]
 pub struct LimitUse {
-    /// The limit, where no rule by time says otherwise.
+    /// The limit that applies when no schedule overrides it.
     pub limit: LimitMet,
-    /// The most that was taken of it: at once, in a minute, or in one of its windows.
+    /// The peak usage: concurrent requests, usage in one minute or usage in one quota period, depending on the type of
+    /// limit.
     pub peak: u64,
-    /// Requests that it refused.
+    /// The number of requests that the limit rejected.
     pub refused: u64,
-    /// Requests that waited for it, and were served.
+    /// The number of requests that waited for the limit and were then served.
     pub waited: u64,
-    /// How long these waited together.
+    /// The total wait time of the served requests.
     pub wait_us: u64,
-    /// Days on which it did either.
+    /// The number of days on which the limit rejected or delayed a request.
     pub days_bound: u64,
-    /// Days on which any request came under it.
+    /// The number of days on which the limit applied to any request.
     pub days_used: u64,
     last_days: [u64; 2],
     clock: Option<LocalClock>,
@@ -53,9 +56,10 @@ pub struct LimitUse {
 }
 
 impl LimitUse {
-    /// The part of the limit that was taken at the most, in percent.
+    /// Returns the peak usage as a percentage of the limit.
     pub fn peak_percent(&self) -> u64 {
-        let (most, per_us) = (u128::from(self.limit.most), u128::from(self.limit.per_us));
+        let most = u128::from(self.limit.most);
+        let per_us = u128::from(self.limit.per_us);
         let most = (most * u128::from(MINUTE_US)).checked_div(per_us).unwrap_or(most);
         u64::try_from((u128::from(self.peak) * 100).div_ceil(most.max(1))).unwrap_or(u64::MAX)
     }
@@ -78,7 +82,7 @@ impl LimitUse {
 
 impl Bindings {
     pub(crate) fn add(&mut self, party: &Party, pool: PoolId) {
-        // A pool has the limits that a tenant has, without quotas.
+        // A pool has the same types of limits as a tenant, except for quotas.
         let PoolLimits { tokens, requests, concurrent, input_tokens, output_tokens } = party.pool_limits;
         let none = TenantLimits::unlimited(party.key, 0);
         let of_pool = TenantLimits { requests, tokens, concurrent, input_tokens, output_tokens, ..none };
@@ -147,9 +151,9 @@ impl Bindings {
         self.moved(stream, now_us);
     }
 
-    /// A limit has made a request wait for so long, or has refused it.
+    /// Records that a limit delayed a request by `wait_us`, or rejected it if `wait_us` is `None`.
     pub(crate) fn bound(&mut self, (of, dimension): (LimitOf, Dimension), wait_us: Option<u64>, day: u64) {
-        // One that only a rule by time sets is new here.
+        // A limit that only a schedule sets has not been registered yet.
         let place = self.place(LimitMet::unknown(of, dimension), None);
         let one = &mut self.limits[place];
         match wait_us {
@@ -173,7 +177,8 @@ impl Bindings {
         }
     }
 
-    /// A request of a stream has begun or ended: whoever waits for its pool has waited behind it.
+    /// Records that a request of `stream` started or finished. Every key that is waiting for the same pool counts as
+    /// having waited behind it.
     fn moved(&mut self, stream: usize, now_us: u64) {
         let (key, pool, _) = self.streams[stream];
         let Some(keys) = self.waiting.get(&pool).filter(|keys| !keys.is_empty()) else { return };

@@ -1,33 +1,36 @@
-//! How long a round of the leader took, by what records show of it. Under a limit of requests in flight each call's permit lies idle for so long.
+//! Estimates the duration of a leader round from the recorded decisions. Under a concurrency limit, each permit is idle
+//! for this long between two calls.
 
-/// Until records say otherwise, and the most that they are believed.
+/// The default duration, which is used until there is an estimate. `MOST_US` is the maximum plausible duration.
 const USUAL_US: u64 = 2_000;
 const MOST_US: u64 = 100_000;
 
-/// So many rounds say what is usual.
+/// The minimum number of observations for an estimate.
 const SEEN_MIN: usize = 20;
 
-/// What was seen of rounds since they were last asked for. Moments come with the place of their pool.
+/// The observations since the last estimate. Times are paired with the index of their pool.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
-    /// How long requests waited for nothing but the leader.
+    /// The wait times of requests that waited only for the leader.
     pub(crate) waits_us: Vec<u64>,
-    /// When calls ended.
+    /// The times at which calls finished.
     pub(crate) ends: Vec<(usize, u64)>,
-    /// When requests went that had waited for a permit, and when they had asked.
+    /// The admission time and the arrival time of each request that waited for a permit.
     pub(crate) grants: Vec<((usize, u64), u64)>,
     known_us: Option<u64>,
 }
 
 impl Rounds {
-    /// How long they took lately: from the end of a call until its permit was another's, where that was seen.
+    /// Returns the recent duration of a round. If there are enough observations, this is the mean time from the end of
+    /// a call until its permit was granted again.
     pub(crate) fn usual_us(&mut self) -> u64 {
         if !self.grants.is_empty() {
             self.ends.sort_unstable();
         }
         let since_end = |(grant, asked_us): &((usize, u64), u64)| {
             let end = self.ends[..self.ends.partition_point(|end| end <= grant)].last()?;
-            // Who came after the last end has waited for something else: a permit that a node had kept.
+            // A request that arrived after the last call finished was waiting for something else, namely a permit that
+            // a node had kept.
             (end.0 == grant.0 && end.1 >= *asked_us).then(|| grant.1 - end.1).filter(|idle_us| *idle_us <= MOST_US)
         };
         let idle_us: Vec<u64> = self.grants.iter().filter_map(since_end).collect();
@@ -35,7 +38,7 @@ impl Rounds {
             self.known_us = Some(idle_us.iter().sum::<u64>() / idle_us.len() as u64);
             self.waits_us.clear();
         } else if self.waits_us.len() >= SEEN_MIN {
-            // The slower ones have waited for the round before theirs, too.
+            // Use the lower quartile, because the slower requests also waited for the previous round.
             let quarter = self.waits_us.len() / 4;
             self.known_us = Some((*self.waits_us.select_nth_unstable(quarter).1).min(MOST_US));
             self.waits_us.clear();
@@ -51,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn permits_that_changed_hands_say_more_than_a_few_slow_waits() {
+    fn permit_handovers_outweigh_a_few_slow_waits() {
         let mut rounds = Rounds::default();
         assert_eq!(rounds.usual_us(), USUAL_US);
         rounds.waits_us = (1..=40).map(|ms| ms * 1_000).collect();

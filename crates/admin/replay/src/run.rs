@@ -1,10 +1,11 @@
-//! One run over recorded requests: each asks, waits and ends as it would at a node, and the ledger decides.
+//! Runs one replay of recorded requests. Each request arrives, waits and finishes as it would on a node, and the ledger
+//! makes the decisions.
 
 use crate::arrivals::{Arrival, Batch};
-use crate::bindings::Bindings;
-use crate::far_quotas::FarQuotas;
-use crate::group::{Group, Setup};
-use crate::party::{KeyPriority, Party, UsedBefore};
+use crate::fast_path_quotas::FarQuotas;
+use crate::limit_effects::Bindings;
+use crate::simulated_cluster::{Group, Setup};
+use crate::stream_limits::{KeyPriority, Party, UsedBefore};
 use crate::tally::Tally;
 use ledger::entry::{Op, Request};
 use ledger::holder::{Decision, Ticket, WaitId, WaitOutcome};
@@ -13,58 +14,59 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use store::usage::decisions::{LimitMet, LimitOf};
 
-/// How soon a request looks again whether those that run have left enough of a quota.
+/// The interval at which a request rechecks whether running requests have left enough of a quota.
 const LOOK_AGAIN_US: u64 = 50_000;
 
-/// A run.
+/// The state of one replay.
 #[derive(Debug)]
 pub struct Run {
     group: Group,
     seats: Vec<Seat>,
     far: FarQuotas,
     waiting: BTreeMap<WaitId, Box<Try>>,
-    /// How many wait, by node, pool and priority.
+    /// The number of waiting requests by node, pool and priority.
     depths: BTreeMap<(u64, PoolId, u8), usize>,
-    /// What is to happen, by its time and a number of its own.
+    /// The pending events, keyed by their time and a unique sequence number.
     timers: BTreeMap<(u64, u64), Timer>,
     next_timer: u64,
     tallies: Vec<Tally>,
     bindings: Option<Bindings>,
 }
 
-/// What a run came to.
+/// The results of a run.
 #[derive(Debug)]
 pub struct Replayed {
-    /// For each stream.
+    /// The outcomes for each stream.
     pub tallies: Vec<Tally>,
-    /// What its limits did, where that was asked for.
+    /// The effects of the limits, if the run tracked them.
     pub bindings: Option<Bindings>,
 }
 
-/// A party, as it stands while some version of the rules by time is in force, and so many tenants were handed over to the ledger.
+/// A party with its effective limits, cached for one version of the schedules and one count of tenants handed over to
+/// the ledger.
 #[derive(Debug)]
 struct Seat {
     party: Party,
     pool: PoolId,
     versions: Option<(u64, u64)>,
     tenants: Tenants,
-    /// The places of its other tenants among the [`FarQuotas`].
+    /// The indexes of the party's remaining tenants, which [`FarQuotas`] tracks.
     far: Rc<[usize]>,
     priority: Option<KeyPriority>,
 }
 
-/// A request that is not decided on.
+/// A request that is waiting for a decision.
 #[derive(Debug)]
 struct Try {
     arrival: Arrival,
-    /// What it asks for by now.
+    /// The amount that the request currently tries to reserve.
     spend: Spend,
     priority: u8,
-    /// Whether it has waited for what others hold of a quota.
+    /// Whether the request has waited for quota that other requests had reserved.
     was_held_up: bool,
-    /// The tenants that it has asked without.
+    /// The tenants in [`FarQuotas`] that were omitted from the admission request.
     far: Option<Rc<[usize]>>,
-    /// The end of its wait among the timers.
+    /// The key of the request's timeout in `timers`.
     timer: (u64, u64),
 }
 
@@ -73,22 +75,23 @@ struct Call {
     ticket: Ticket,
     used: Spend,
     stream: usize,
-    /// What it holds of quotas that are far from their end.
+    /// The call's reservation in the quotas that are far from exhaustion.
     far: Option<(Rc<[usize]>, Spend)>,
 }
 
 #[derive(Debug)]
 enum Timer {
-    /// A call of a stream ends.
+    /// A call finishes.
     End(Box<Call>),
-    /// A request has waited as long as it may.
+    /// A request reaches its maximum wait time.
     Timeout(WaitId),
-    /// A request looks at a quota again.
+    /// A request rechecks a quota.
     Look(Box<Try>, Scope, QuotaKind),
 }
 
 impl Run {
-    /// A run that begins at this moment of the wall clock; with `is_watched` it notes what each limit does.
+    /// Creates a run that starts at the wall-clock time `begins_us`. If `is_watched` is set, the run tracks the effects
+    /// of each limit.
     pub fn new(setup: Setup, begins_us: u64, is_watched: bool) -> Self {
         Self {
             group: Group::new(setup, begins_us),
@@ -103,7 +106,7 @@ impl Run {
         }
     }
 
-    /// Learns what binds the next stream.
+    /// Registers the limits and priority of the next stream.
     pub fn add(&mut self, party: Party) {
         let pool = self.group.pool(&party.pool, party.pool_limits);
         party.tenants.iter().for_each(|own| self.group.introduce(own));
@@ -130,7 +133,7 @@ impl Run {
         self.tallies.push(Tally::default());
     }
 
-    /// Has the next requests ask; their parties must be known.
+    /// Replays the next batch of arrivals. The parties of their streams must already have been added.
     pub fn take(&mut self, batch: &Batch) {
         self.group.round_us = self.group.setup.guesses.round_us(batch.round_us);
         for arrival in &batch.arrivals {
@@ -141,15 +144,16 @@ impl Run {
         }
     }
 
-    /// Goes on until every request has ended.
+    /// Runs until every request has finished, and returns the results.
     pub fn end(mut self) -> Replayed {
         while !self.timers.is_empty() && self.step(u64::MAX) {}
         Replayed { tallies: self.tallies, bindings: self.bindings }
     }
 
-    /// Does the next thing, unless it is later than this.
+    /// Processes the next event. Returns `false` without doing anything if that event is later than `until_us`.
     fn step(&mut self, until_us: u64) -> bool {
-        let (of_group, of_timer) = (self.group.next_us(), self.timers.keys().next().map_or(u64::MAX, |timer| timer.0));
+        let of_group = self.group.next_us();
+        let of_timer = self.timers.keys().next().map_or(u64::MAX, |timer| timer.0);
         if of_group.min(of_timer) > until_us {
             return false;
         }
@@ -177,7 +181,8 @@ impl Run {
     }
 
     fn ask(&mut self, mut one: Try) {
-        let (arrival, last) = (&one.arrival, self.group.setup.order.levels.saturating_sub(1));
+        let arrival = &one.arrival;
+        let last = self.group.setup.order.levels.saturating_sub(1);
         let seat = &mut self.seats[arrival.stream];
         seat.follow(&self.group, &self.far);
         if arrival.is_inside && !seat.far.is_empty() {
@@ -195,7 +200,7 @@ impl Run {
             spend: one.spend,
             weight: arrival.size.prompt_tokens.saturating_add(one.spend.output_tokens.saturating_mul(2)),
             tenant: Some(seat.party.key),
-            // What a caller had used before is known otherwise.
+            // Earlier requests skip tenant limits, because the caller's earlier usage is supplied separately.
             tenants: if arrival.is_inside { seat.tenants.clone() } else { Tenants::default() },
             replica: None,
         };
@@ -247,13 +252,15 @@ impl Run {
         }
     }
 
-    /// A request that a quota has no room for at worst holds less, waits for those that run, or is refused, as in `api/src/quota_room.rs`.
+    /// Handles a request whose worst-case usage does not fit in a quota. As in `api/src/quota_shortfall.rs`, the request
+    /// reserves less, waits for running requests or is rejected.
     fn make_room(&mut self, mut one: Try, scope: Scope, kind: QuotaKind) {
-        let (size, now_us) = (one.arrival.size, self.group.now_us);
+        let size = one.arrival.size;
+        let now_us = self.group.now_us;
         let limits = self.seats[one.arrival.stream].tenants.iter().find(|limits| limits.scope == scope);
         let room = limits.and_then(|limits| self.group.state.quota_room(limits, kind));
-        let (held, needed) =
-            (kind.of(one.spend), if kind.is_money() { size.least_nano_usd } else { size.least_tokens });
+        let held = kind.of(one.spend);
+        let needed = if kind.is_money() { size.least_nano_usd } else { size.least_tokens };
         let is_late = now_us >= one.arrival.at_us.saturating_add(one.arrival.wait_us_max);
         let Some(room) = room.filter(|room| needed <= room.unused && !is_late) else {
             return self.refuse(&one, Some((scope.into(), kind.dimension())));
@@ -273,7 +280,8 @@ impl Run {
     }
 
     fn serve(&mut self, one: &Try, ticket: Ticket, was_queued: bool) {
-        let (arrival, now_us) = (&one.arrival, self.group.now_us);
+        let arrival = &one.arrival;
+        let now_us = self.group.now_us;
         let wait_us = if was_queued || one.was_held_up { now_us.saturating_sub(arrival.at_us) } else { 0 };
         let (used, took_us) =
             self.group.setup.guesses.of(arrival.used, arrival.took_us, arrival.leeway.unwrap_or_default());
@@ -294,7 +302,7 @@ impl Run {
             bindings.served(arrival, now_us, windows);
             limit.into_iter().for_each(|limit| bindings.bound(limit, Some(wait_us), windows.day));
         }
-        // The leader hears of its end half a step late, on average.
+        // Compensate for the leader learning of the call's end half a step late on average.
         let took_us = took_us.saturating_sub(self.group.step_us() / 2);
         if let Some(far) = &one.far {
             self.far.hold(far, one.spend, u64::saturating_add);
@@ -319,7 +327,7 @@ impl Run {
         }
     }
 
-    /// The limit of its pool that holds a request up, where anybody wants to know.
+    /// Returns the pool limit that is blocking a request, if the run tracks the effects of limits.
     fn tightest(&self, one: &Try, dimension: Option<Dimension>) -> Option<(LimitOf, Dimension)> {
         self.bindings.as_ref()?;
         let pool = self.group.state.pool(&self.seats[one.arrival.stream].party.pool, self.group.state.stamp())?;
@@ -334,7 +342,8 @@ impl Run {
 }
 
 impl Seat {
-    /// Takes over what rules by time make of its limits, and which of these the ledger has, when that has changed.
+    /// Refreshes the effective limits and priority if the schedules have changed or tenants have been handed over to
+    /// the ledger.
     fn follow(&mut self, group: &Group, far: &FarQuotas) {
         let rules = group.state.time_rules();
         let versions = (rules.version(), far.handed_over);

@@ -1,7 +1,9 @@
-//! A group of one node without network, disk or clock: the shipped lease holder, policy and ledger, and the messages between them. It holds
-//! no rule of admission.
+//! Simulates a single-node cluster without network, disk or clock.
+//!
+//! The simulation runs the production lease holder, policy and ledger, and passes the messages between them. It
+//! contains no admission logic itself.
 
-use crate::guess::Guesses;
+use crate::usage_estimate::Guesses;
 use ledger::entry::{Applied, Contact, Entry, LogPos, Op, Outcome, Reply};
 use ledger::holder::{LeaseHolder, WaitId, WaitOutcome};
 use ledger::model::{NodeId, PoolId, PoolLimits, TenantLimits, TimeRule, TimeRuleChange, TimedSubject};
@@ -16,41 +18,44 @@ use store::calendar::hours::Hours;
 const NODE: NodeId = NodeId(1);
 const TERM: u64 = 1;
 const MINUTE_US: u64 = 60_000_000;
-/// What the node's clock shows when the run begins.
+/// The time on the node's boot clock at the start of a run.
 const UP_FOR_US: u64 = 10_000_000;
 
-/// As a node does it: how soon it looks after its lease again, at the earliest and at the latest.
+/// The minimum delay until the next lease check, as on a real node. `REST_US_MAX` is the maximum delay.
 const LOOK_US: u64 = 20_000;
 const REST_US_MAX: u64 = 100_000;
-/// The leader rests for so long after a round with nothing in it.
+/// The time that the leader pauses after an empty round.
 const EMPTY_ROUND_US: u64 = 1_000;
-/// An entry with so many operations may have left others for the next one.
+/// The number of operations at which an entry might have left further operations for the next entry.
 const FULL_ENTRY: usize = 100;
-/// A step is longer by itself for each so many who wait.
+/// The number of waiting requests for which a step grows by one base step length.
 const WAITING_FOR_STEP: u64 = 150;
-/// The longest step of a run is so many times [`Setup::step_us`].
+/// The maximum length of a step, as a multiple of [`Setup::step_us`].
 pub const STEPS_MAX: u64 = 5;
-/// Only the permits of lost processes go by it, and none is lost here.
+/// The maximum request duration. It affects only the permits of lost processes, and a replay never loses a process.
 const REQUEST_US_MAX: u64 = 3_600_000_000;
 
-/// What holds for all of a run.
+/// The settings for a whole run.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// How the leader schedules.
+    /// The leader's scheduling configuration.
     pub order: Config,
-    /// Most requests that wait, per node, pool and priority.
+    /// The maximum number of waiting requests per node, pool and priority.
     pub queue_depth: usize,
-    /// The rules by time, with their hours.
+    /// The schedules and their active hours.
     pub rules: Vec<(TimeRule, Hours)>,
-    /// By which quotas begin anew.
+    /// The calendar that determines when quotas reset.
     pub calendar: Calendar,
-    /// Node and leader talk only so often, and less often while many wait, since their messages are most of the work; 0: as often as they do.
+    /// The minimum interval between exchanges of the node and the leader, or 0 to exchange messages as often as in
+    /// production.
+    ///
+    /// These messages are most of the work of a run. The interval grows while many requests are waiting.
     pub step_us: u64,
-    /// What is made of all that is not known exactly.
+    /// The assumption that is used for all uncertain values.
     pub guesses: Guesses,
 }
 
-/// The group. Its times are those of the wall clock of the records.
+/// The simulated cluster. Its times are on the wall clock of the recorded requests.
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) setup: Setup,
@@ -60,26 +65,27 @@ pub(crate) struct Group {
     clock: LedgerClock,
     origin_us: u64,
     pub(crate) now_us: u64,
-    /// How long a round takes.
+    /// The duration of a leader round.
     pub(crate) round_us: u64,
-    /// How many requests wait.
+    /// The number of waiting requests.
     pub(crate) waiting: usize,
-    /// How many of them would have gone by the end of a step, where the run goes in steps: as many as went after the last one.
+    /// In a stepped run, the number of waiting requests that would have left the queue by the end of the step. It is
+    /// estimated as the number decided after the previous step.
     pub(crate) behind: usize,
-    /// Messages that the leader has not taken up.
+    /// The contacts that the leader has not processed yet.
     contacts: Vec<Contact>,
-    /// The replies of the round in flight, and when they come.
+    /// The replies of the round in progress, which arrive at `replied_us`.
     replies: Vec<Reply>,
     replied_us: u64,
-    /// Until when the node sends nothing, where the run goes in steps.
+    /// In a stepped run, the time until which the node sends no messages.
     silent_us: u64,
-    /// From when on the leader may begin a round.
+    /// The earliest time at which the leader can start a round.
     free_us: u64,
-    /// When a round is due without any message.
+    /// The time at which a round is due even without a message.
     wake_us: u64,
-    /// When the node looks after its lease.
+    /// The time of the node's next lease check.
     look_us: u64,
-    /// When the calendar is looked at.
+    /// The time of the next calendar check.
     minute_us: u64,
     pools_version: u64,
 }
@@ -123,12 +129,12 @@ impl Group {
         group
     }
 
-    /// What the node's own clock shows.
+    /// Returns the time on the node's boot clock.
     pub(crate) fn boot(&self) -> Boot {
         Boot(self.now_us - self.origin_us)
     }
 
-    /// The pool of a label, which is made with these limits when it is new.
+    /// Returns the ID of the pool `name`, creating the pool with `limits` if it does not exist.
     pub(crate) fn pool(&mut self, name: &Arc<str>, limits: PoolLimits) -> PoolId {
         if self.state.pool(name, self.state.stamp()).is_none() {
             self.apply(vec![Op::SetPool { name: name.clone(), limits, request_us_max: REQUEST_US_MAX }]);
@@ -139,7 +145,7 @@ impl Group {
         pool.id
     }
 
-    /// Lets rules by time know what a tenant has by itself, if they name it.
+    /// Registers a tenant's base limits with the schedules, if any schedule refers to the tenant.
     pub(crate) fn introduce(&mut self, own: &TenantLimits) {
         let known = self.state.time_rules().limits_of(own.scope);
         if known.is_some_and(|known| known.store_version() < own.version) {
@@ -148,24 +154,28 @@ impl Group {
         }
     }
 
-    /// For how long node and leader are silent after a round. Each round looks at all who wait, and a long queue changes slowly.
+    /// Returns the time for which the node and the leader pause after a round.
+    ///
+    /// The pause grows with the queue, because each round examines all waiting requests and a long queue changes
+    /// slowly.
     pub(crate) fn step_us(&self) -> u64 {
         self.setup.step_us * (self.waiting as u64 / WAITING_FOR_STEP).clamp(1, STEPS_MAX)
     }
 
-    /// When the next thing happens by itself.
+    /// Returns the time of the cluster's next internal event.
     pub(crate) fn next_us(&self) -> u64 {
         let round_us = if self.contacts.is_empty() { self.wake_us.max(self.free_us) } else { self.free_us };
         let replied_us = if self.replies.is_empty() { u64::MAX } else { self.replied_us };
         round_us.min(replied_us).min(self.look_us.max(self.silent_us)).min(self.minute_us)
     }
 
-    /// Does what is due now; gives the leader's decisions on requests that wait.
+    /// Processes the events that are due, and returns the leader's decisions on waiting requests.
     pub(crate) fn step(&mut self) -> Vec<(WaitId, WaitOutcome)> {
         if self.now_us >= self.minute_us {
             self.look_at_calendar();
         }
-        let (now, mut decided) = (self.boot(), Vec::new());
+        let now = self.boot();
+        let mut decided = Vec::new();
         if self.now_us >= self.replied_us && !self.replies.is_empty() {
             for reply in std::mem::take(&mut self.replies) {
                 decided.extend(self.holder.reply(now, &reply));
@@ -184,7 +194,7 @@ impl Group {
         decided
     }
 
-    /// Sends what has become urgent at the node; to be called after all work on the lease holder.
+    /// Sends the node's urgent messages. Call this after every operation on the lease holder.
     pub(crate) fn send(&mut self) {
         if self.now_us < self.silent_us {
             self.look_us = self.look_us.min(self.silent_us);
@@ -199,7 +209,8 @@ impl Group {
         let mut plan = self.policy.plan(now, self.clock.stamp(now), &self.state, std::mem::take(&mut self.contacts));
         self.free_us = self.now_us + EMPTY_ROUND_US;
         if !plan.ops.is_empty() {
-            // An entry has room for only so many, and a step must not be what limits them.
+            // The size of an entry is limited. Skip the pause after a full entry, so that stepping does not limit the
+            // throughput.
             let step_us = if plan.ops.len() < FULL_ENTRY { self.step_us() } else { 0 };
             let applied = self.apply(std::mem::take(&mut plan.ops));
             self.replies = self.policy.finish(&self.state, plan, &applied);
@@ -210,13 +221,13 @@ impl Group {
         self.wake_us = wake.map_or(u64::MAX, |wake| wake.0.saturating_add(self.origin_us));
     }
 
-    /// Commits an entry.
+    /// Commits an entry with `ops`.
     pub(crate) fn apply(&mut self, ops: Vec<Op>) -> Applied {
         let at = LogPos { term: TERM, index: self.state.at().index + 1 };
         self.state.apply(at, &Entry { proposer_term: TERM, stamp: self.clock.stamp(self.boot()), ops })
     }
 
-    /// Commits these, if there are any.
+    /// Commits an entry with `ops`, unless `ops` is empty.
     pub(crate) fn tell(&mut self, ops: Vec<Op>) {
         if !ops.is_empty() {
             self.apply(ops);
@@ -227,13 +238,16 @@ impl Group {
         self.apply(vec![Op::TimeRules { change, by: "".into() }]);
     }
 
-    /// Begins the windows of quotas and the hours of rules that are due: all of them begin with a minute.
+    /// Starts the quota periods and schedules that are due. All of them start on a minute boundary.
     fn look_at_calendar(&mut self) {
         self.minute_us = (self.now_us / MINUTE_US + 1) * MINUTE_US;
-        let (shown, known) = (self.setup.calendar.windows(self.now_us), self.state.windows());
-        let (day, month, quarter) = (shown.day, shown.month, shown.quarter);
+        let shown = self.setup.calendar.windows(self.now_us);
+        let known = self.state.windows();
+        let day = shown.day;
+        let month = shown.month;
+        let quarter = shown.quarter;
         if shown != known {
-            // The ledger takes only what is next, and leaves the others.
+            // The ledger applies only the operations that advance a period, and ignores the others.
             self.apply(vec![Op::RollDay { day }, Op::RollMonth { month }, Op::RollQuarter { quarter }]);
             self.holder.set_windows(shown, self.state.windows());
         }

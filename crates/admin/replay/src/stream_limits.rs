@@ -5,49 +5,53 @@ use ledger::state::TimeRules;
 use std::sync::Arc;
 use store::identity::Tier;
 
-/// What binds one stream.
+/// The limits and priority that apply to one stream.
 #[derive(Clone, Debug)]
 pub struct Party {
-    /// The label of its pool.
+    /// The label of the stream's pool.
     pub pool: Arc<str>,
-    /// The limits of that pool where no rule by time says otherwise.
+    /// The limits of the pool when no schedule overrides them.
     pub pool_limits: PoolLimits,
-    /// Its key.
+    /// The stream's API key.
     pub key: Scope,
-    /// The same of its key, user and team, and their quotas for its model; also those that limit nothing.
+    /// The base limits of the stream's key, user and team, and their quotas for the stream's model. Tenants without any
+    /// limits are included.
     pub tenants: Vec<TenantLimits>,
-    /// None: each request is as urgent as it was.
+    /// The priority settings of the key. If this is `None`, each request keeps its recorded priority.
     pub priority: Option<KeyPriority>,
-    /// What was used of quotas when the run began, of those tenants that no party before it has.
+    /// The quota usage at the start of the run, for the tenants that no earlier party includes.
     pub used_before: Vec<UsedBefore>,
 }
 
-/// How urgent the requests of a key are.
+/// The priority settings of an API key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyPriority {
-    /// Where they do not say.
+    /// The default priority, for requests that do not specify a priority.
     pub own: u8,
-    /// How far they may raise themselves.
+    /// The highest priority that a request can choose.
     pub ceiling: u8,
-    /// The key's class.
+    /// The tier of the key.
     pub tier: Tier,
 }
 
-/// What was used of a quota when a run began.
+/// The usage of a quota at the start of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct UsedBefore {
-    /// Whose it is.
+    /// The limits of the tenant that owns the quota.
     pub limits: TenantLimits,
-    /// Which.
+    /// The type of the quota.
     pub kind: QuotaKind,
-    /// In which window.
+    /// The quota period in which the usage occurred.
     pub window: u64,
-    /// How much.
+    /// The amount used.
     pub used: u64,
 }
 
 impl KeyPriority {
-    /// The same while these rules are in force: the key's own rule counts, else that of its tier unless it has another priority than that.
+    /// Returns the settings after applying the active schedules.
+    ///
+    /// A schedule for the key takes precedence. Otherwise, a schedule for the key's tier applies, unless the key's
+    /// priority differs from the tier's.
     pub(crate) fn under(self, rules: &TimeRules, key: Scope) -> Self {
         let set = |of: TimedSubject| match rules.value(&of, TimedKind::Priority) {
             Some((TimedValue::Priority(priority), _)) => Some(priority),
@@ -58,7 +62,7 @@ impl KeyPriority {
         Self { own: set(TimedSubject::Tenant(key)).or_else(of_tier).unwrap_or(self.own), ..self }
     }
 
-    /// That of a request, which may have chosen one.
+    /// Returns the effective priority of a request, given the priority that it chose, if any.
     pub(crate) fn of(self, chosen: Option<u8>) -> u8 {
         chosen.unwrap_or(self.own).max(self.ceiling.min(self.own))
     }

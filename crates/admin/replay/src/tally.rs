@@ -1,41 +1,41 @@
-//! What became of some requests, added up.
+//! Aggregates the outcomes of requests.
 
 use std::collections::BTreeMap;
 
-/// Waits are counted in steps of so many binary digits: within one part in 128.
+/// The binary precision of the wait time histogram, which is accurate to one part in 128.
 const DIGITS: u32 = 7;
 
-/// How many requests were served, how long they waited, and what they cost.
+/// The counts, wait times and cost of a set of requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// All of them.
+    /// The total number of requests.
     pub requests: u64,
-    /// Those that a limit refused, or whose client left while they waited for one.
+    /// The number of requests that a limit rejected, or whose client disconnected while they waited for a limit.
     pub refused: u64,
-    /// Those that were served after a wait.
+    /// The number of requests that were served after waiting.
     pub waited: u64,
-    /// How long these waited together.
+    /// The total wait time of the served requests.
     pub wait_us: u64,
-    /// Those that were served with an answer that is guessed.
+    /// The number of requests that were served with an estimated response.
     pub guessed: u64,
-    /// Those that waited under a limit of requests in flight, or were refused by one.
+    /// The number of requests that waited under a concurrency limit or were rejected by such a limit.
     pub met_permits: u64,
-    /// Tokens that were charged.
+    /// The number of tokens charged.
     pub tokens: u64,
-    /// What they cost.
+    /// The total cost charged.
     pub cost_nano_usd: u64,
-    /// How many waited about so long.
+    /// A histogram that maps rounded wait times to numbers of requests.
     waits: BTreeMap<u64, u64>,
 }
 
 impl Tally {
-    /// Counts one that is refused.
+    /// Counts a rejected request.
     pub fn refuse(&mut self) {
         self.requests += 1;
         self.refused += 1;
     }
 
-    /// Counts one that is served after so long.
+    /// Counts a request that was served after waiting for `wait_us`.
     pub fn serve(&mut self, wait_us: u64) {
         self.requests += 1;
         if wait_us > 0 {
@@ -51,7 +51,7 @@ impl Tally {
         self.cost_nano_usd = self.cost_nano_usd.saturating_add(used.cost_nano_usd);
     }
 
-    /// Takes in other requests.
+    /// Merges another tally into this tally.
     pub fn add(&mut self, other: &Self) {
         self.requests += other.requests;
         self.refused += other.refused;
@@ -64,7 +64,7 @@ impl Tally {
         other.waits.iter().for_each(|(wait_us, count)| *self.waits.entry(*wait_us).or_default() += count);
     }
 
-    /// How long so many percent of the served requests waited at the most.
+    /// Returns the given percentile of the wait times of the served requests.
     pub fn wait_us_of(&self, percent: u64) -> u64 {
         let served = self.requests - self.refused;
         let mut left = (served * percent).div_ceil(100).saturating_sub(served - self.waited);
@@ -84,8 +84,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_are_those_of_served_requests() {
-        let (mut tally, mut more) = (Tally::default(), Tally::default());
+    fn wait_times_cover_only_served_requests() {
+        let mut tally = Tally::default();
+        let mut more = Tally::default();
         (0..40).for_each(|_| tally.serve(0));
         (0..500).for_each(|_| tally.refuse());
         (1..=60).for_each(|seconds| more.serve(seconds * 1_000_000));

@@ -1,4 +1,4 @@
-//! Runs over requests whose outcome can be worked out by hand.
+//! Tests replays of requests whose outcomes can be calculated by hand.
 
 use super::*;
 use ledger::model::{
@@ -16,7 +16,7 @@ use store::usage::decisions::{
 
 const SECOND_US: u64 = 1_000_000;
 const HOUR_US: u64 = 3_600 * SECOND_US;
-/// 2026-12-24 begins.
+/// The start of 2026-12-24.
 const MIDNIGHT_US: u64 = 20_811 * 24 * HOUR_US;
 
 fn setup() -> Setup {
@@ -54,7 +54,8 @@ const AMOUNTS: Amounts = Amounts { tokens: 100, output_tokens: 50, extra_tokens:
 const SIZE: Size =
     Size { prompt_tokens: 50, reserved: AMOUNTS, expected_nano_usd: 7, least_tokens: 100, least_nano_usd: 7 };
 
-/// So many requests of 100 tokens, each of a second, which wait for ten.
+/// Returns `count` evenly spaced requests, each of which uses 100 tokens, runs for one second and waits for up to ten
+/// seconds.
 fn steady(stream: usize, every_us: u64, count: u64) -> impl Iterator<Item = Arrival> {
     (0..count).map(move |nth| Arrival {
         at_us: MIDNIGHT_US + nth * every_us,
@@ -70,7 +71,8 @@ fn steady(stream: usize, every_us: u64, count: u64) -> impl Iterator<Item = Arri
 }
 
 fn run(setup: Setup, parties: Vec<Party>, arrivals: impl Iterator<Item = Arrival>) -> Replayed {
-    let (mut run, mut arrivals) = (Run::new(setup, MIDNIGHT_US, true), arrivals.collect::<Vec<_>>());
+    let mut run = Run::new(setup, MIDNIGHT_US, true);
+    let mut arrivals = arrivals.collect::<Vec<_>>();
     parties.into_iter().for_each(|party| run.add(party));
     arrivals.sort_by_key(|arrival| arrival.at_us);
     run.take(&Batch { arrivals, round_us: 1_000 });
@@ -86,7 +88,7 @@ fn a_rate_serves_what_it_allows_and_no_less() {
     let under = |limits| run(setup(), vec![party(1, 5, limits)], steady(0, SECOND_US / 10, 1_000)).tallies.remove(0);
     let free = under(rate(2_000));
     assert_eq!((free.requests, free.refused, free.waited, free.cost_nano_usd), (1_000, 0, 0, 7_000));
-    // Five a second for 110 s, and the five of the burst.
+    // The limit admits five requests per second for 110 s, plus a burst of five.
     let half = under(rate(500));
     assert!((550..=555).contains(&(half.requests - half.refused)), "{half:?}");
     assert!(half.wait_us_of(50).abs_diff(10 * SECOND_US) < SECOND_US / 4, "{half:?}");
@@ -94,13 +96,13 @@ fn a_rate_serves_what_it_allows_and_no_less() {
 }
 
 #[test]
-fn the_urgent_go_first_and_the_others_wait_behind_them() {
+fn urgent_requests_are_served_before_the_others() {
     let parties = vec![party(1, 1, concurrent(4)), party(2, 7, concurrent(4))];
     let replayed = run(setup(), parties, steady(0, SECOND_US / 3, 300).chain(steady(1, SECOND_US / 2, 200)));
     let [urgent, other] = &replayed.tallies[..] else { panic!() };
     assert_eq!(urgent.refused, 0);
     assert!(urgent.wait_us_of(95) < SECOND_US && other.wait_us_of(50) > 8 * SECOND_US, "{urgent:?} {other:?}");
-    // One of the four is left for it, and all four once the urgent have ended.
+    // The second key gets one of the four permits, and all four once the urgent requests have finished.
     assert!((115..=125).contains(&(other.requests - other.refused)), "{other:?}");
     let bindings = replayed.bindings.unwrap();
     let [only] = &bindings.limits[..] else { panic!("{:?}", bindings.limits) };
@@ -109,7 +111,7 @@ fn the_urgent_go_first_and_the_others_wait_behind_them() {
 }
 
 #[test]
-fn a_run_in_steps_serves_as_many_as_one_without() {
+fn a_stepped_run_serves_as_many_requests_as_an_unstepped_one() {
     let tokens = Some(BucketLimit { rate: Rate::per_sec(4_000), burst: 4_000 });
     for limits in [concurrent(40), PoolLimits { tokens, ..PoolLimits::default() }] {
         let [exact, stepped] = [0, 100_000].map(|step_us| {
@@ -124,7 +126,7 @@ fn a_run_in_steps_serves_as_many_as_one_without() {
 }
 
 #[test]
-fn a_full_queue_refuses_at_each_node_by_itself() {
+fn a_full_queue_rejects_per_node() {
     let at_once = |nodes: u64| {
         let arrivals = steady(0, 1, 9).zip(0..).map(|(arrival, nth)| Arrival { node: nth % nodes, ..arrival });
         run(Setup { queue_depth: 3, ..setup() }, vec![party(1, 5, concurrent(1))], arrivals).tallies[0].refused
@@ -133,13 +135,13 @@ fn a_full_queue_refuses_at_each_node_by_itself() {
 }
 
 #[test]
-fn a_quota_begins_with_what_was_used_and_anew_each_day() {
+fn a_quota_starts_from_prior_usage_and_resets_daily() {
     let kind = QuotaWindow::Day.tokens();
     let quotas = Quotas::default().with(kind, Some(QuotaLimit::hard(1_000)));
     let limits = TenantLimits { quotas, ..TenantLimits::unlimited(key(1), 1) };
     let used_before = vec![UsedBefore { limits, kind, window: 20_811, used: 600 }];
     let party = Party { tenants: vec![limits], used_before, ..party(1, 5, PoolLimits::default()) };
-    // Each would hold more than the whole quota at worst, and makes do with less.
+    // Each request's worst case exceeds the whole quota, so it has to reserve less.
     let size = Size { reserved: Amounts { extra_tokens: 32_000, ..AMOUNTS }, ..SIZE };
     let replayed = run(setup(), vec![party], steady(0, HOUR_US, 72).map(|arrival| Arrival { size, ..arrival }));
     assert_eq!(replayed.tallies[0].refused, 72 - 4 - 10 - 10);
@@ -148,7 +150,7 @@ fn a_quota_begins_with_what_was_used_and_anew_each_day() {
 }
 
 #[test]
-fn rules_by_time_hold_in_their_hours() {
+fn schedules_apply_during_their_hours() {
     let rule = |of, value| {
         let hours = Hours::of(&[], "01:00", "02:00", "UTC").unwrap();
         Setup {
@@ -163,7 +165,7 @@ fn rules_by_time_hold_in_their_hours() {
         tally.refused
     };
     assert_eq!(under(setup()), 0);
-    // Of the 180 of that hour, every third or fourth finds the bucket full again.
+    // Of the 180 requests in that hour, every third or fourth finds the bucket refilled.
     for of in [TimedSubject::Tenant(key(1)), TimedSubject::Pool("m".into())] {
         let refused = under(rule(of.clone(), TimedValue::Requests(one)));
         assert!((119..=136).contains(&refused), "{of:?}: {refused}");
@@ -179,7 +181,7 @@ fn rules_by_time_hold_in_their_hours() {
 }
 
 #[test]
-fn what_a_limit_refused_asks_again_and_what_else_was_refused_does_not() {
+fn only_requests_rejected_by_a_limit_are_resubmitted() {
     let who = Who { key: Some([1; 16]), ..Who::default() };
     let terms = Terms { model: Some("m".into()), pool: Some("m".into()), wait_ms_max: 5_000, ..Terms::default() };
     let served = Head { who, terms, limit: None, refusal: None };
@@ -226,10 +228,10 @@ fn what_a_limit_refused_asks_again_and_what_else_was_refused_does_not() {
     assert_eq!((guessed, refused_otherwise), (3, 2));
 }
 
-/// Two keys ask a hundred times a slot each, for answers of which the second key's are three times as long. That key is refused from the
-/// twentieth slot on, while all answers become longer by a half.
+/// Two keys each send 100 requests per slot, and the second key's responses are three times as long. From slot 20 on,
+/// the second key is rejected while all responses grow by 50%.
 #[test]
-fn a_key_that_is_refused_for_long_follows_what_others_show_of_that_time() {
+fn a_long_rejected_key_is_estimated_from_other_keys_in_the_same_period() {
     let terms = Terms { model: Some("m".into()), pool: Some("m".into()), wait_ms_max: 5_000, ..Terms::default() };
     let head =
         |key| Head { who: Who { key: Some([key; 16]), ..Who::default() }, terms: terms.clone(), ..Head::default() };
@@ -269,7 +271,7 @@ fn a_key_that_is_refused_for_long_follows_what_others_show_of_that_time() {
 }
 
 #[test]
-fn where_permits_just_do_the_waits_are_a_range_though_no_answer_is_guessed() {
+fn barely_enough_permits_give_a_wait_range_even_without_estimated_responses() {
     let [short, likely, long] = [Guesses::Shorter, Guesses::Likely, Guesses::Longer].map(|guesses| {
         let arrivals = steady(0, SECOND_US / 10, 2_000);
         run(Setup { guesses, ..setup() }, vec![party(1, 5, concurrent(10))], arrivals).tallies.remove(0)
@@ -280,10 +282,10 @@ fn where_permits_just_do_the_waits_are_a_range_though_no_answer_is_guessed() {
 }
 
 #[test]
-fn steps_hold_nobody_up_where_more_come_in_one_than_an_entry_takes() {
-    // The ledger decides on each request of such a quota.
+fn steps_add_no_delay_when_arrivals_exceed_one_entry() {
+    // An hourly quota makes the ledger decide on each request.
     let quotas = Quotas::default().with(QuotaWindow::Hour.tokens(), Some(QuotaLimit::hard(1 << 40)));
-    // Ten thousand a second for 15 s, of which nine thousand may pass.
+    // 10,000 requests arrive per second for 15 s, and the limit admits 9,000 per second.
     let tokens = Some(BucketLimit { rate: Rate::per_sec(900_000), burst: 900_000 });
     let limits = TenantLimits { quotas, ..TenantLimits::unlimited(key(1), 1) };
     let party = Party { tenants: vec![limits], ..party(1, 5, PoolLimits { tokens, ..PoolLimits::default() }) };
@@ -294,14 +296,16 @@ fn steps_hold_nobody_up_where_more_come_in_one_than_an_entry_takes() {
 }
 
 #[test]
-fn in_steps_quotas_refuse_as_many_though_the_ledger_hears_of_them_late() {
-    let (kind, team) = (QuotaWindow::Day.tokens(), Scope { kind: ScopeKind::Team, id: [9; 16] });
+fn stepped_quotas_reject_as_many_requests_despite_late_ledger_updates() {
+    let kind = QuotaWindow::Day.tokens();
+    let team = Scope { kind: ScopeKind::Team, id: [9; 16] };
     let of = |scope, most| TenantLimits {
         quotas: Quotas::default().with(kind, Some(QuotaLimit::hard(most))),
         ..TenantLimits::unlimited(scope, 1)
     };
     let served = |step_us| {
-        // The first key has a quota of its own, of which some was used. The others end with that of the team; the last one has a rate too.
+        // The first key has its own quota, which is partly used. The other keys are limited by the team's quota, and
+        // the last key also has a rate limit.
         let rate = Some(BucketLimit { rate: Rate::per_sec(1_000), burst: 1_000 });
         let own = [of(key(1), 30_000), of(key(2), 1 << 40), TenantLimits { requests: rate, ..of(key(3), 1 << 40) }];
         let party = |(number, own)| Party { tenants: vec![own, of(team, 200_000)], ..party(number, 5, concurrent(20)) };

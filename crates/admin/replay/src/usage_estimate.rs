@@ -1,47 +1,56 @@
-//! What a request would have used that was never served: as those of its kind did that were, the latest ones most. The length of its answer is
-//! what is usual in its model for prompts of its size, times how its stream differs from others. So a stream that is refused for hours still
-//! follows what the others show of those hours.
+//! Estimates the usage of a request that was never served from similar served requests, with the most weight on recent
+//! requests.
+//!
+//! The estimated response length is the model's typical length for prompts of that size, multiplied by a factor for the
+//! request's stream. A stream that is rejected for hours therefore still follows the trend of the other streams during
+//! those hours.
 
 use ledger::model::Spend;
 use store::usage::decisions::{Amounts, Called, Size};
 
-/// What is left of the weight of all earlier calls with each new one: of a stream, of a class of prompts, and of a whole model.
+/// The factor by which the weight of earlier calls decays with each new call. The three constants apply to a stream, a
+/// prompt class and a whole model.
 const KEPT: f64 = 0.999;
 const KEPT_OF_CLASS: f64 = 0.99;
 const KEPT_LATELY: f64 = 0.995;
 
-/// By how much guessed answers may be off, all in one direction. On the Azure trace of 2023 their sum is 2 % off as a rule.
+/// The assumed systematic error of estimated responses. On the Azure trace of 2023, their sum is typically off by 2%.
 const LEEWAY: f64 = 0.05;
 
-/// Calls take as long again within one part in so many. Where permits run out, that moves the waits of a key that just gets its share by a fifth.
+/// The reciprocal of the relative uncertainty of request durations. When permits are exhausted, this uncertainty
+/// changes the wait times of a key that barely gets its share by 20%.
 const TIME_PARTS: u64 = 200;
 
-/// Prompts fall into so many classes by their size, four for each doubling; a class says little until it has so many calls.
+/// The number of prompt size classes, with four classes per doubling. A class has little influence until it has
+/// `CLASS_CALLS` calls.
 const CLASSES: usize = 96;
 const CLASS_CALLS: f64 = 2.0;
 
-/// A stream is taken to be as all others unless it differs by more than chance does: by so many times the variance of its mean.
+/// The multiple of the variance of a stream's mean that is attributed to chance. A stream is treated like all others
+/// unless it differs by more than that.
 const CHANCE: f64 = 2.0;
 
-/// How long a call is taken to last where none of its model was seen.
+/// The assumed duration of a call to a model for which no call has been observed.
 const BLIND_US: u64 = 1_000_000;
 
-/// A request, as far as a guess goes by it.
+/// The properties of a request that an estimate depends on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asked {
     pub(crate) size: Size,
-    /// A thousand tokens that are read, and that are written.
+    /// The prices of 1,000 input tokens and 1,000 output tokens.
     pub(crate) price: Option<[u64; 2]>,
-    /// How much of what is reserved answers to such prompts use; see [`ByPrompt`].
+    /// The fraction of the reserved output tokens that responses to similar prompts use. See [`ByPrompt`].
     pub(crate) share: f64,
 }
 
-/// How much of what they reserve the answers of a model use, by the size of their prompts: these tell one kind of work from another.
+/// The fraction of the reserved output tokens that a model's responses use, by prompt size. The prompt size
+/// distinguishes different workloads.
 #[derive(Clone, Debug)]
 pub(crate) struct ByPrompt {
-    /// Calls, tokens of answers as reserved, and as used; the last are those of all classes.
+    /// For each class, the weighted sums of calls, reserved output tokens and used output tokens. The last element
+    /// covers all classes.
     sums: Vec<[f64; 3]>,
-    /// Tokens of the latest answers as they were expected, and as used.
+    /// The expected and the actual output tokens of recent responses.
     lately: [f64; 2],
 }
 
@@ -49,42 +58,44 @@ pub(crate) struct ByPrompt {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usual {
     calls: f64,
-    /// Prompt tokens, answer tokens and money: as they would be without anything known of these calls, and as they were charged.
+    /// The input tokens, output tokens and cost that were expected without knowledge of these calls. `charged` has the
+    /// actual values.
     expected: [f64; 3],
     charged: [f64; 3],
-    /// Squares of how far the length of each answer was from that of the stream.
+    /// The weighted sum of the squared deviations of the response lengths from the stream's expected length.
     scatter: f64,
-    /// For a line from the length of an answer to its time.
+    /// The sum of the durations. This and the next two sums feed a linear regression of duration on response length.
     took: f64,
     output_squared: f64,
     output_by_took: f64,
 }
 
-/// By how much the use of a request that was never served may be off.
+/// The uncertainty of the estimated usage of a request that was never served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leeway {
-    /// Tokens of its answer.
+    /// The uncertainty of the number of output tokens.
     pub output_tokens: u64,
-    /// What these cost.
+    /// The cost of those output tokens.
     pub cost_nano_usd: u64,
-    /// How long they take.
+    /// The time to generate those output tokens.
     pub took_us: u64,
 }
 
-/// What a run makes of all that it does not know exactly: answers that are guessed, and how long permits are taken.
+/// The assumption that a run makes about uncertain values, which are the estimated responses and the time for which
+/// permits are held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Guesses {
-    /// It takes them as they are.
+    /// The estimates are used unchanged.
     #[default]
     Likely,
-    /// Each answer is shorter by its leeway, each call a little quicker, and the leader twice as quick.
+    /// Each estimated response is shorter by its leeway, each call is slightly faster, and the leader is twice as fast.
     Shorter,
-    /// Each is longer, and slower.
+    /// Each estimated response is longer by its leeway, each call is slightly slower, and the leader is half as fast.
     Longer,
 }
 
 impl Guesses {
-    /// What a request uses, and for how long it runs.
+    /// Returns the usage and duration of a request under this assumption.
     pub(crate) fn of(self, used: Spend, took_us: u64, leeway: Leeway) -> (Spend, u64) {
         let moved = match self {
             Self::Likely => return (used, took_us),
@@ -100,7 +111,8 @@ impl Guesses {
         (used, moved(took_us, leeway.took_us + took_us / TIME_PARTS))
     }
 
-    /// How long a round of the leader takes. Under other limits it has other work than when it was seen.
+    /// Returns the duration of a leader round under this assumption. With different limits, the leader's load differs
+    /// from the recorded load.
     pub(crate) fn round_us(self, seen_us: u64) -> u64 {
         match self {
             Self::Likely => seen_us,
@@ -121,9 +133,11 @@ impl ByPrompt {
         (((size.prompt_tokens.max(1) as f64).log2() * 4.0) as usize).min(CLASSES - 1)
     }
 
-    /// Learns from a call of a stream whose answers are `own` times as long as those of others.
+    /// Updates the statistics with a call from a stream whose responses are `own` times as long as those of other
+    /// streams.
     pub(crate) fn note(&mut self, size: &Size, own: f64, called: &Called) {
-        let (reserved, used) = (size.reserved.output_tokens as f64 * own, called.charged.output_tokens as f64);
+        let reserved = size.reserved.output_tokens as f64 * own;
+        let used = called.charged.output_tokens as f64;
         let expected = reserved * self.of_class(size);
         for place in [Self::class(size), CLASSES] {
             let sums = self.sums[place].iter_mut().zip([1.0, reserved, used]);
@@ -133,13 +147,14 @@ impl ByPrompt {
         lately.for_each(|(sum, more)| *sum = *sum * KEPT_LATELY + more);
     }
 
-    /// How much of what is reserved for them the answers to prompts of this size use.
+    /// Returns the fraction of the reserved output tokens that responses to prompts of this size use.
     pub(crate) fn share(&self, size: &Size) -> f64 {
         self.of_class(size) * self.drift()
     }
 
     fn of_class(&self, size: &Size) -> f64 {
-        let ([calls, reserved, used], [_, all_reserved, all_used]) = (self.sums[Self::class(size)], self.sums[CLASSES]);
+        let [calls, reserved, used] = self.sums[Self::class(size)];
+        let [_, all_reserved, all_used] = self.sums[CLASSES];
         if all_reserved == 0.0 || all_used == 0.0 {
             return 1.0;
         }
@@ -147,7 +162,8 @@ impl ByPrompt {
         if reserved == 0.0 { of_all } else { (calls * used / reserved + CLASS_CALLS * of_all) / (calls + CLASS_CALLS) }
     }
 
-    /// Above 1 where the latest answers were longer than their classes and streams would have them: each of these learns seldom.
+    /// Returns the ratio of actual to expected length for recent responses. This corrects for the statistics of
+    /// individual classes and streams, which are updated less often.
     fn drift(&self) -> f64 {
         let [expected, used] = self.lately;
         if expected > 0.0 { used / expected } else { 1.0 }
@@ -160,7 +176,7 @@ impl Asked {
         [prompt, output * self.share]
     }
 
-    /// What so many tokens cost by its price; where that is not one of tokens, what was expected.
+    /// Returns the cost of these input and output tokens. If the request has no token price, returns its expected cost.
     fn cost(&self, [prompt, output]: [f64; 2]) -> f64 {
         let listed =
             self.price.map_or(0.0, |[read, written]| (prompt * read as f64 + output * written as f64) / 1_000.0);
@@ -170,7 +186,8 @@ impl Asked {
 
 impl Usual {
     pub(crate) fn note(&mut self, asked: &Asked, called: &Called) {
-        let ([prompt, output], took) = (halves(called.charged), called.took_us as f64);
+        let [prompt, output] = halves(called.charged);
+        let took = called.took_us as f64;
         let [asked_prompt, asked_output] = asked.tokens();
         let expected = [asked_prompt, asked_output, asked.cost([prompt, output])];
         let charged = [prompt, output, called.charged.cost_nano_usd as f64];
@@ -184,15 +201,18 @@ impl Usual {
         add(&mut self.output_by_took, output * took);
     }
 
-    /// How many times as long its answers are as those of others to such prompts.
+    /// Returns the length of these responses relative to other responses to similar prompts.
     pub(crate) fn length(&self) -> f64 {
         if self.expected[1] > 0.0 { self.charged[1] / self.expected[1] } else { 1.0 }
     }
 
-    /// What is to be made of its length, as a factor, for the part of its difference from `all` that is chance. Source: James and Stein,
-    /// "Estimation with quadratic loss", 1961.
+    /// Returns the factor that removes the random part of the difference between this stream's response length and the
+    /// length in `all`.
+    ///
+    /// Source: James and Stein, "Estimation with quadratic loss", 1961.
     pub(crate) fn without_chance(&self, all: &Self) -> f64 {
-        let (own, difference) = (self.length(), self.length() - all.length());
+        let own = self.length();
+        let difference = self.length() - all.length();
         if own == 0.0 || difference == 0.0 || self.expected[1] == 0.0 {
             return 1.0;
         }
@@ -200,12 +220,13 @@ impl Usual {
         1.0 - by_chance * difference / own
     }
 
-    /// Whether it has seen so many calls that they say something.
+    /// Returns whether the weighted number of observed calls is at least `calls`.
     pub(crate) fn knows(&self, calls: f64) -> bool {
         self.calls >= calls
     }
 
-    /// What a request would have been charged, and for how long it would have run. Without any call seen: all that it asked for.
+    /// Estimates the usage and duration of a request. If no call has been observed, the estimate is everything that the
+    /// request asked for.
     pub(crate) fn guess(&self, asked: &Asked) -> (Spend, u64) {
         let like = |at: usize, own: f64| {
             if self.expected[at] > 0.0 { own * self.charged[at] / self.expected[at] } else { own }
@@ -215,14 +236,14 @@ impl Usual {
         let used = Spend {
             tokens: (prompt + output) as u64,
             output_tokens: output as u64,
-            // Quotas count a prompt whole, of which rates may count less.
+            // Quotas count the whole prompt, but rate limits might count only part of it.
             extra_tokens: asked.size.prompt_tokens.saturating_sub(own[0] as u64),
             cost_nano_usd: like(2, asked.cost([prompt, output])).round() as u64,
         };
         (used, self.took_us(output))
     }
 
-    /// By how much that guess may be off.
+    /// Returns the uncertainty of the estimate for a request.
     pub(crate) fn leeway(&self, asked: &Asked) -> Leeway {
         let [(likely, likely_us), (longer, longer_us)] =
             [1.0, 1.0 + LEEWAY].map(|times| self.guess(&Asked { share: asked.share * times, ..*asked }));
@@ -237,16 +258,17 @@ impl Usual {
         if self.calls == 0.0 {
             return BLIND_US;
         }
-        let (mean_output, mean_took) = (self.charged[1] / self.calls, self.took / self.calls);
+        let mean_output = self.charged[1] / self.calls;
+        let mean_took = self.took / self.calls;
         let spread = self.output_squared / self.calls - mean_output * mean_output;
         let together = self.output_by_took / self.calls - mean_output * mean_took;
-        // No answer is quicker for being longer, and none takes less than no time.
+        // Clamp the slope, so that a longer response is never faster and no duration is negative.
         let each = if spread > 1.0 { (together / spread).max(0.0).min(mean_took / mean_output) } else { 0.0 };
         (mean_took + each * (output - mean_output)).round() as u64
     }
 }
 
-/// Tokens of the prompt, and of the answer.
+/// Returns the numbers of input tokens and output tokens.
 fn halves(amounts: Amounts) -> [f64; 2] {
     [amounts.tokens.saturating_sub(amounts.output_tokens), amounts.output_tokens].map(|tokens| tokens as f64)
 }
@@ -265,11 +287,11 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_as_much_shorter_than_its_cap_as_others_were_and_takes_their_time_for_each_token() {
+    fn output_length_and_time_per_token_are_estimated_from_similar_requests() {
         let mut usual = Usual::default();
         assert_eq!(usual.guess(&asked(10, 20)), (amounts(10, 20, 220).into(), BLIND_US));
         for cap in [100, 400, 1_000, 200] {
-            // Half the price, as from a cache.
+            // The input is charged at half price, as if it were cached.
             let charged = amounts(110, cap / 2, 110 + 5 * cap / 2);
             usual.note(&asked(100, cap), &Called { charged, took_us: 300_000 + cap * 5_000, ..Called::default() });
         }
@@ -282,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn long_prompts_with_short_answers_are_told_from_short_ones_with_long_answers() {
+    fn long_prompts_with_short_outputs_are_distinguished_from_the_reverse() {
         let mut by_prompt = ByPrompt::default();
         for (prompt, output) in [(100, 300), (4_000, 100)].repeat(1_000) {
             let called = Called { charged: amounts(prompt, output, 0), ..Called::default() };

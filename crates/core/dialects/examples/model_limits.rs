@@ -10,7 +10,7 @@ use std::error::Error;
 use std::io::Write;
 use std::process::ExitCode;
 
-/// A catalog with fewer comparable models than this has probably changed its format.
+/// The minimum number of comparable models. A catalog with fewer has probably changed its format.
 const MODELS_MIN: usize = 100;
 
 #[derive(Deserialize)]
@@ -116,7 +116,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     if unexplained > 0 {
         writeln!(
             out,
-            "Check the vendor's docs, then fix dialects/src/models.toml or add to dialects/examples/model_limits.toml."
+            "Check the vendor's docs, then fix crates/core/dialects/src/models.toml or add to crates/core/dialects/examples/model_limits.toml."
         )?;
         return Ok(ExitCode::FAILURE);
     }

@@ -1,48 +1,51 @@
-//! Makes a request one that its model takes. What has a counterpart is said otherwise and turned back in the answer; what only helps is
-//! left out, and named; what a program would miss in the answer is refused.
+//! Adapts a request to the capabilities of its model.
+//!
+//! An unsupported feature that has an equivalent is rewritten, and the rewrite is reversed in the response. A feature
+//! that is only a hint is omitted and reported. A feature that the client depends on causes the request to be rejected.
 
 use crate::Family;
 use crate::chat::{Block, Choice, Event, Format, Part, Request, Role, Stop, Tool, ToolUse, Turn};
 use crate::error::Error;
 use crate::models::{Profile, Sampled};
-use crate::{caches, refused_parts, schema, seals};
+use crate::{cache_breakpoints, part_repair, schema, signatures};
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-/// The total size of the stop sequences that the gateway enforces itself. It searches every chunk of the response for each of them.
+/// The maximum total size of the stop sequences that the gateway enforces itself. The gateway searches every response
+/// chunk for each sequence.
 const STOP_BYTES_MAX: usize = 1_024;
 
-/// Asks a model for JSON that has no switch for it.
+/// The instruction that requests JSON output from a model that has no JSON mode.
 const IN_JSON: &str = "Answer with one JSON object and nothing else.";
 
-/// Stands behind a message that the model is to go on with, where it takes none at the end.
+/// The user message that follows a trailing assistant message if the model does not support prefill.
 const GO_ON: &str =
     "<system-reminder>\nGo on right where your last message ends, and repeat nothing of it.\n</system-reminder>";
 
-/// Stands where a tool answered with nothing but pictures or documents, which follow.
+/// The placeholder for a tool result that contained only images or documents, which are moved after the result.
 const PICTURES_FOLLOW: &str = "See the attachment below.";
 
-/// What was said otherwise to a model than its client said it.
+/// The rewrites that were applied to a request and must be reversed in the response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Turned {
-    /// Tools that have a shorter name there: that name, and the client's.
+    /// The renamed tools, as pairs of the upstream name and the client's name.
     names: Vec<(String, String)>,
-    /// Whose seals its thoughts bear, where the client's own vendor has others; and that one.
+    /// The provider that signs the reasoning and the client's API family, if the two use different signatures.
     sealed_by: Option<(&'static str, Family)>,
-    /// The tool that the model was to call, whose arguments it now writes as its answer.
+    /// The forced tool whose arguments the model generates as structured output instead of a tool call.
     forced: Option<String>,
-    /// Stop words that the model does not take, at which the gateway ends the answer.
+    /// The stop sequences that the model does not support and that the gateway enforces itself.
     pub(crate) stop_words: Vec<String>,
 }
 
 impl Turned {
-    /// Whether there is nothing to turn back.
+    /// Returns whether there are no rewrites to reverse.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Turns an event of the answer back into what the client expects.
+    /// Reverses the rewrites in a response event, so that the event matches the client's request.
     pub(crate) fn back(&self, event: &mut Event, seed: &str) {
         match event {
             Event::Open(Block::Tool { name, .. }) => {
@@ -57,7 +60,7 @@ impl Turned {
             }
             Event::Signature(seal) | Event::Open(Block::Redacted(seal)) => {
                 if let Some((vendor, client)) = self.sealed_by {
-                    *seal = seals::named(vendor, seal, client);
+                    *seal = signatures::named(vendor, seal, client);
                 }
             }
             Event::Stop(stop @ Stop::End) if self.forced.is_some() => *stop = Stop::Tool,
@@ -66,29 +69,29 @@ impl Turned {
     }
 }
 
-/// How a request was fitted to its model.
+/// The result of adapting a request to its model.
 #[derive(Debug, Default)]
 pub(crate) struct Fitted {
-    /// What has to be turned back.
+    /// The rewrites to reverse in the response.
     pub(crate) turned: Turned,
-    /// The names of what was left out, and of what was changed for good.
+    /// The names of the omitted fields. `changed` lists the fields that were changed irreversibly.
     pub(crate) left_out: Vec<Cow<'static, str>>,
     pub(crate) changed: Vec<&'static str>,
 }
 
-/// Fits a request to its model.
+/// Adapts a request to its model.
 ///
 /// # Errors
-/// Names what the model cannot do and its client would miss.
+/// Returns an error that names the feature if the client depends on one that the model does not support.
 pub(crate) fn fit(request: &mut Request, (from, to): (Family, Family), profile: Profile) -> Result<Fitted, Error> {
     let mut left_out = std::mem::take(&mut request.left_out);
     let mut changed = Vec::new();
-    if refused_parts::mend(request, profile) {
+    if part_repair::mend(request, profile) {
         changed.push("messages");
     }
     let mut turned = Turned { sealed_by: (from != to).then(|| (to.vendor().name, from)), ..Turned::default() };
-    seals::fit(request, from, to);
-    caches::limit(request, to);
+    signatures::fit(request, from, to);
+    cache_breakpoints::limit(request, to);
     sampling(request, profile, &mut left_out);
     if !profile.model.verbosity && request.verbosity.take().is_some_and(|word| word != "medium") {
         left_out.push("verbosity".into());
@@ -133,9 +136,12 @@ pub(crate) fn fit(request: &mut Request, (from, to): (Family, Family), profile: 
     Ok(Fitted { turned, left_out, changed })
 }
 
-/// Leaves out settings that the model does not take. One that says what holds anyway is no loss.
+/// Removes sampling parameters that the model does not support. A parameter set to its default is not reported as
+/// omitted.
 fn sampling(request: &mut Request, profile: Profile, left_out: &mut Vec<Cow<'static, str>>) {
-    let (s, vendor, taken) = (&mut request.sampling, profile.vendor, profile.model.sampling);
+    let s = &mut request.sampling;
+    let vendor = profile.vendor;
+    let taken = profile.model.sampling;
     let has_penalties = vendor.penalties && profile.model.penalties;
     let mut drop = |name: &'static str, value: &mut Option<f64>, usual: f64, is_taken: bool| {
         if !is_taken && value.take().is_some_and(|value| value != usual) {
@@ -157,8 +163,10 @@ fn sampling(request: &mut Request, profile: Profile, left_out: &mut Vec<Cow<'sta
     s.temperature = s.temperature.map(|value| value.min(vendor.temperature_max));
 }
 
-/// A tool that the model cannot be made to call: where it is the only one, the model answers with its arguments; of several, it is
-/// asked to call one.
+/// Emulates forced tool use for a model that does not support it.
+///
+/// If only one tool qualifies, the model generates its arguments as structured output. If several qualify, the model is
+/// instructed to call one of them.
 fn force(request: &mut Request, profile: Profile, turned: &mut Turned, left_out: &mut Vec<Cow<'static, str>>) {
     let Some(Choice::Any(names)) = &request.choice else { return };
     if profile.model.forced_tools || request.tools.is_empty() {
@@ -169,7 +177,7 @@ fn force(request: &mut Request, profile: Profile, turned: &mut Turned, left_out:
     let (Some(Tool { name, schema, .. }), None) = (wanted.next(), wanted.next()) else {
         let of_these = if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
         let wish = format!("<system-reminder>\nAnswer with a call of one of your tools{of_these}.\n</system-reminder>");
-        // At the end, so that what stands before it can be read from a cache.
+        // Append the instruction at the end so that the preceding prompt can still be read from the cache.
         request.say(Role::User, Part::Text(wish.into()));
         request.choice = Some(Choice::Auto);
         left_out.push("tool_choice".into());
@@ -181,7 +189,7 @@ fn force(request: &mut Request, profile: Profile, turned: &mut Turned, left_out:
     (request.tools, request.choice, request.parallel) = (Vec::new(), None, None);
 }
 
-/// Whether it is something that the model has begun to say.
+/// Returns whether `turn` is an assistant turn without tool calls, which the model could continue.
 fn is_unfinished(turn: &Turn) -> bool {
     turn.role == Role::Assistant && !turn.parts.iter().any(|part| matches!(part, Part::ToolUse(_)))
 }
@@ -194,8 +202,8 @@ fn say_first(request: &mut Request, text: &str) {
     }
 }
 
-/// What the system says later stands where it was said, in the user's turn: the beginning stays the same from turn to turn, which
-/// providers' caches go by.
+/// Converts later system messages to user content at the same position. This keeps the prompt prefix stable across
+/// turns, which provider caches rely on.
 fn system_first(request: &mut Request) {
     let turns = std::mem::take(&mut request.turns);
     let mut began = false;
@@ -213,7 +221,7 @@ fn system_first(request: &mut Request) {
     }
 }
 
-/// Puts pictures that tools answered with behind their answers.
+/// Moves media out of tool results and inserts it after the last tool result.
 fn show_pictures(parts: &mut Vec<Part>) {
     let mut pictures = Vec::new();
     for part in parts.iter_mut() {
@@ -230,7 +238,7 @@ fn show_pictures(parts: &mut Vec<Part>) {
     parts.splice(behind..behind, pictures);
 }
 
-/// Gives tools names that the vendor takes, the same ones in every turn.
+/// Renames tools whose names the provider would reject. The new names are the same in every turn.
 fn rename(request: &mut Request, most: usize, turned: &mut Turned) {
     for tool in &mut request.tools {
         if let Some(short) = shorter(&tool.name, most) {
@@ -252,7 +260,8 @@ fn rename(request: &mut Request, most: usize, turned: &mut Turned) {
     }
 }
 
-/// Gives calls ids that the vendor takes, and their answers the same. Those of its own calls stay as they are.
+/// Replaces IDs that the provider would reject in both tool calls and tool results. The provider's own IDs are
+/// unchanged.
 fn rename_calls(request: &mut Request, most: usize) {
     for part in request.turns.iter_mut().flat_map(|turn| &mut turn.parts) {
         if let Part::ToolUse(ToolUse { id, .. }) | Part::ToolResult { id, .. } = part
@@ -263,7 +272,8 @@ fn rename_calls(request: &mut Request, most: usize) {
     }
 }
 
-/// A name that the vendor takes in place of one that it does not: its beginning, and a hash that tells it from others.
+/// Returns a replacement for a name that the provider would reject, or `None` if the name is valid. The replacement is
+/// a prefix of the name plus a hash that keeps it unique.
 pub(crate) fn shorter(name: &str, most: usize) -> Option<String> {
     const HASH: usize = 8;
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';

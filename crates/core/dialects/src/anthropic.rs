@@ -1,14 +1,14 @@
-//! Anthropic messages.
+//! The Anthropic Messages format.
 
-pub(crate) mod mend;
 pub(crate) mod read;
+pub(crate) mod repair;
 pub(crate) mod reply;
 pub(crate) mod stream;
 mod usage;
 pub(crate) mod write;
 
 use super::Wire;
-use super::asked::{self, Names, RequestOutline, Top};
+use super::request_outline::{self, Names, RequestOutline, Top};
 use crate::error::Error;
 
 struct Messages;
@@ -35,22 +35,22 @@ impl Names for Messages {
     }
 }
 
-/// Reads the head of a request for a message.
+/// Parses the outline of a Messages request.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is missing or of a wrong type.
+/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn head(body: &[u8]) -> Result<RequestOutline, Error> {
     let asked = head_to_count(body)?;
     if asked.head.output_max.is_none() {
-        return Err(Error::invalid("max_tokens", "missing required parameter: 'max_tokens'"));
+        return Err(Error::invalid("max_tokens", "Missing required parameter: 'max_tokens'."));
     }
     Ok(asked)
 }
 
-/// Reads the head of a request that only wants its tokens counted, and so needs no cap.
+/// Parses the outline of a token counting request, which does not require `max_tokens`.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is missing or of a wrong type.
+/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub fn head_to_count(body: &[u8]) -> Result<RequestOutline, Error> {
-    asked::read::<Messages>(Wire::Anthropic, body)
+    request_outline::read::<Messages>(Wire::Anthropic, body)
 }

@@ -1,16 +1,18 @@
-//! The line that Claude Code puts before what the system says, for Anthropic's books. In front of any Claude it stays as it is, first and
-//! whole (code.claude.com, llm-gateway-protocol). Others take it for a part of the prompt; and since it is another one in each
-//! conversation, nothing behind it would be found in a provider's cache.
+//! Removes the billing header line that Claude Code puts at the start of the system prompt for Anthropic's accounting.
+//!
+//! For Claude models, the line must stay first and unchanged (code.claude.com, llm-gateway-protocol). Other providers
+//! treat the line as part of the prompt. It differs in every conversation, so it would cause a prompt cache miss for
+//! everything after it.
 
-use crate::build::object_text;
 use crate::chat::{Part, Request, Role};
 use crate::fields::{Fields, Members, elements};
+use crate::json_writer::object_text;
 use memchr::memmem::Finder;
 use std::sync::LazyLock;
 
 const START: &str = "x-anthropic-billing-header:";
 
-/// Takes it out of a request.
+/// Removes the billing header line from a parsed request.
 pub(crate) fn take_out(request: &mut Request) {
     for turn in request.turns.iter_mut().filter(|turn| turn.role == Role::System) {
         turn.parts.retain(|part| !matches!(part, Part::Text(text) if is_started(text.written())));
@@ -18,13 +20,13 @@ pub(crate) fn take_out(request: &mut Request) {
     request.turns.retain(|turn| turn.role != Role::System || !turn.parts.is_empty());
 }
 
-/// Whether a request that passes as it is can have the line.
+/// Returns whether a passthrough request body may contain the billing header line.
 pub(crate) fn may_have(body: &[u8]) -> bool {
     static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(START));
     FINDER.find(body).is_some()
 }
 
-/// A request that passes as it is, without the line; nothing where there is none.
+/// Returns a passthrough request body without the billing header line, or `None` if the body has no such line.
 pub(crate) fn without(body: &[u8]) -> Option<Vec<u8>> {
     if !may_have(body) {
         return None;
@@ -44,7 +46,7 @@ pub(crate) fn without(body: &[u8]) -> Option<Vec<u8>> {
     Some(written.into_bytes())
 }
 
-/// Whether a JSON text begins with it.
+/// Returns whether a raw JSON string starts with the billing header prefix.
 fn is_started(raw: &str) -> bool {
     raw.strip_prefix('"').is_some_and(|text| text.starts_with(START))
 }

@@ -1,10 +1,11 @@
-//! Puts the blocks of an answer one behind the other, whatever order their pieces come in: one is written as it comes, and what comes of others
-//! meanwhile waits for its end.
+//! Reorders interleaved content blocks so that they are emitted one after another.
+//!
+//! The open block is emitted as its chunks arrive. Chunks of other blocks are buffered until the open block ends.
 
 use crate::chat::Event;
 use std::collections::VecDeque;
 
-/// Blocks by the upstream's own number for each.
+/// The open block and the buffered blocks, keyed by the upstream's block index.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     open: Option<u64>,
@@ -19,22 +20,22 @@ struct Lane {
 }
 
 impl Lanes {
-    /// The block that is written as it comes.
+    /// Returns the key of the open block, whose chunks are emitted immediately.
     pub(crate) fn open(&self) -> Option<u64> {
         self.open
     }
 
-    /// Whether blocks wait for the end of the open one.
+    /// Returns whether any blocks are waiting for the open block to end.
     pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// Whether a block has begun and not ended.
+    /// Returns whether a block has started and not yet ended.
     pub(crate) fn knows(&self, key: u64) -> bool {
         self.open == Some(key) || self.waiting.iter().any(|lane| lane.key == key && !lane.has_ended)
     }
 
-    /// Begins a block.
+    /// Starts a block. The block is buffered if another block is open.
     pub(crate) fn begin(&mut self, key: u64, first: Event, out: &mut Vec<Event>) {
         if self.open.is_some() {
             self.waiting.push_back(Lane { key, events: vec![first], has_ended: false });
@@ -44,7 +45,7 @@ impl Lanes {
         }
     }
 
-    /// Takes more of a block. More of one that is not known is nobody's.
+    /// Adds an event to a block. Events for unknown blocks are dropped.
     pub(crate) fn more(&mut self, key: u64, event: Event, out: &mut Vec<Event>) {
         if self.open == Some(key) {
             out.push(event);
@@ -53,7 +54,7 @@ impl Lanes {
         }
     }
 
-    /// Ends a block. After the open one those that waited are written.
+    /// Ends a block. Ending the open block emits the blocks that were waiting for it.
     pub(crate) fn end(&mut self, key: u64, out: &mut Vec<Event>) {
         if self.open != Some(key) {
             self.waiting.iter_mut().filter(|lane| lane.key == key).for_each(|lane| lane.has_ended = true);
@@ -66,7 +67,7 @@ impl Lanes {
         }
     }
 
-    /// Ends every block.
+    /// Ends all blocks and emits their buffered events.
     pub(crate) fn end_all(&mut self, out: &mut Vec<Event>) {
         self.open = None;
         self.waiting.drain(..).for_each(|lane| out.extend(lane.events));
@@ -78,9 +79,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_in_any_order_make_blocks_in_order() {
+    fn interleaved_chunks_produce_ordered_blocks() {
         let piece = |text: &str| Event::Delta(text.to_owned());
-        let (mut lanes, mut out) = (Lanes::default(), Vec::new());
+        let mut lanes = Lanes::default();
+        let mut out = Vec::new();
         lanes.begin(0, piece("a"), &mut out);
         lanes.begin(1, piece("b"), &mut out);
         lanes.begin(2, piece("c"), &mut out);

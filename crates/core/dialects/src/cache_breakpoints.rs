@@ -1,21 +1,24 @@
-//! Up to where Anthropic is to keep a prompt in its cache: what the client marked, else what will be read again, as far as is known.
-//! Other vendors find that out by themselves.
+//! Places prompt cache breakpoints in requests to Anthropic.
 //!
-//! A kept prompt costs a quarter more when it is first read and a tenth from then on (platform.claude.com, prompt caching), so that the
-//! second reading pays.
+//! The client's breakpoints take precedence. If there are none, the gateway marks the prefixes that are likely to be
+//! sent again. Other providers detect cacheable prefixes automatically.
+//!
+//! A cache write costs 25% more than normal input and a cache read costs 10% of it (platform.claude.com, prompt
+//! caching), so caching pays off from the second request.
 
 use crate::Family;
 use crate::chat::{Caching, Changes, Part, Request, Role, Text};
 use highway::HighwayHasher;
 use std::hash::{Hash, Hasher};
 
-/// The places up to which Anthropic keeps a prompt at the most.
+/// The maximum number of cache breakpoints that Anthropic accepts.
 const MARKS_MAX: usize = 4;
 
-/// For five minutes from the last reading.
+/// The `cache_control` value that caches a prefix for five minutes after its last use.
 const SHORT: &str = r#"{"type":"ephemeral"}"#;
 
-/// Keeps so many of the client's marks as are taken: the first, which is that of the system, and the last ones.
+/// Removes the client's cache breakpoints that the provider would not accept. For Anthropic, keeps the first
+/// breakpoint, which covers the system prompt, and the last ones.
 pub(crate) fn limit(request: &mut Request, to: Family) {
     let count = request.turns.iter().flat_map(|turn| &turn.parts).filter(|part| is_mark(part)).count();
     let mut seen = 0;
@@ -27,8 +30,10 @@ pub(crate) fn limit(request: &mut Request, to: Family) {
     }
 }
 
-/// Marks a prompt whose client has marked nothing: what the system says, and in a conversation the user's last two turns, so that the
-/// next request finds what this one wrote.
+/// Adds cache breakpoints to a request that has none.
+///
+/// The breakpoints follow the system prompt and, in a conversation, the last two user turns, so that the next request
+/// hits the entry that this request writes.
 pub(crate) fn keep(request: &mut Request, changes: Changes<'_>) {
     if request.turns.iter().flat_map(|turn| &turn.parts).any(is_mark) {
         return;
@@ -56,7 +61,7 @@ fn is_mark(part: &Part) -> bool {
     matches!(part, Part::Mark(_))
 }
 
-/// What other requests of the same program begin with, too: its tools, and what the system says.
+/// Hashes the prefix that requests from the same application share: the model, the tools and the system prompt.
 fn beginning(request: &Request, model: &str) -> u64 {
     let mut hash = HighwayHasher::default();
     model.hash(&mut hash);

@@ -1,14 +1,15 @@
-//! Which requests may get an answer that was given before, and which answers may be given again. In doubt, none.
+//! Decides which requests may be served from the response cache and which responses may be stored. Doubtful cases are
+//! not cached.
 
-use crate::asked::RequestOutline;
 use crate::chat::{Block, Event, Keep, Stop};
 use crate::fields::Members;
+use crate::request_outline::RequestOutline;
 use crate::sse::{Judge, Scanner};
 use crate::{Reader, Wire};
 use bytes::Bytes;
 use memchr::memmem;
 
-/// Members at the top with which a model acts, or reads what a server holds.
+/// The top-level fields that let a model take actions or read server-side state.
 const NOT_OF_THE_REQUEST: [&str; 13] = [
     "tools",
     "functions",
@@ -25,7 +26,8 @@ const NOT_OF_THE_REQUEST: [&str; 13] = [
     "audio",
 ];
 
-/// Members anywhere that name what stands elsewhere. A text never has these bytes, since its quotes are escaped.
+/// The names, at any depth, that refer to external content. Text cannot contain these patterns, because its quotes are
+/// escaped.
 const ELSEWHERE: [&str; 7] = [
     "\"file_id\"",
     "\"file_url\"",
@@ -36,10 +38,10 @@ const ELSEWHERE: [&str; 7] = [
     "\"uri\"",
 ];
 
-/// Members whose value may be an address, or the thing itself.
+/// The fields whose value is either a URL or inline data.
 const ADDRESSES: [&str; 3] = ["\"url\"", "\"image_url\"", "\"image\""];
 
-/// Why the answer to a request depends on more than the request, if it does.
+/// Returns the reason that a response depends on more than the request itself, or `None` if it does not.
 pub fn depends_on(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> {
     if asked.kind.is_some_and(|kind| !kind.is_repeatable) {
         return Some("kind");
@@ -58,19 +60,20 @@ pub fn depends_on(asked: &RequestOutline, body: &[u8]) -> Option<&'static str> {
     at_top.or((names_file || ADDRESSES.iter().any(is_address)).then_some("file"))
 }
 
-/// An answer as its client got it.
+/// The properties of a response as it was sent to the client.
 #[derive(Clone, Copy, Debug)]
 pub struct Given {
-    /// The client's form.
+    /// The client's wire format.
     pub wire: Wire,
-    /// Whether it came in events.
+    /// Whether the response was streamed.
     pub is_stream: bool,
-    /// Whether it had a lower cap than its request asked for.
+    /// Whether the output token limit was lower than the client requested.
     pub is_shortened: bool,
 }
 
 impl Given {
-    /// Whether it came to a good end: with no error in it, no call of a tool, not withheld, and not cut short by a limit.
+    /// Returns whether the response completed normally: without an error or a tool call, not withheld, and not
+    /// truncated by a lowered limit.
     pub fn is_whole(&self, body: &Bytes) -> bool {
         let mut seen = Seen { reader: Reader::new(self.wire, ""), events: Vec::new(), is_broken: false };
         let has_turns = !self.wire.is_embedding();
@@ -117,7 +120,7 @@ mod tests {
     use crate::Route;
 
     #[test]
-    fn tools_and_what_stands_elsewhere_make_a_request_one_of_its_own() {
+    fn tools_and_external_references_make_a_request_uncacheable() {
         let picture = |url: &str| format!(r#"[{{"type":"image_url","image_url":{{"url":"{url}"}}}}]"#);
         for (content, more, expected) in [
             (r#""see \"url\": \"https://example.com\"""#.to_owned(), "", None),
@@ -134,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_came_to_a_good_end_is_whole() {
+    fn only_a_successfully_finished_response_is_complete() {
         let words = "data: {\"choices\":[{\"index\":0,\"delta\":{\"content\":\"hi\"}}]}\n\n";
         let end = |why: &str| {
             format!("data: {{\"choices\":[{{\"index\":0,\"delta\":{{}},\"finish_reason\":\"{why}\"}}]}}\n\n")

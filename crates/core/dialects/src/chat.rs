@@ -1,7 +1,9 @@
-//! The hub of all dialects. A dialect reads its wire form into these and writes it from these; none knows another.
+//! The intermediate representation shared by all API formats. Each format converts to and from these types, and no
+//! format depends on another.
 //!
-//! With the same dialect on both sides only a request's [`Head`] is read and its answer watched ([`AnswerSummary`]); all else stays
-//! in the bytes. Across dialects the whole [`Request`] and every [`Event`] pass through here.
+//! If the client and the upstream use the same format, the gateway parses only the request's [`Head`] and observes the
+//! response ([`AnswerSummary`]). Everything else is forwarded as raw bytes. If the formats differ, the complete
+//! [`Request`] and every [`Event`] pass through these types.
 
 mod event;
 mod items;
@@ -21,88 +23,89 @@ pub(crate) use usage::Extras;
 pub(crate) use usage::model_name;
 pub use usage::{Basis, BilledAs, HostedCalls, MediaTokens, SubCall, Units, Usage};
 
-use crate::kinds::Told;
+use crate::endpoints::Told;
 use crate::models::Profile;
 use crate::tokens::{Meter, Piece};
 
-/// What the gateway needs to know of a request, whether it is translated or not.
+/// The request parameters that the gateway needs, whether or not the request is translated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Head {
-    /// The model that is asked for.
+    /// The requested model.
     pub model: String,
-    /// Whether the answer is to be streamed.
+    /// Whether the client requested a streaming response.
     pub stream: bool,
-    /// Whether the client wants the usage at the end of a stream.
+    /// Whether the client requested usage at the end of the stream.
     pub wants_usage: bool,
-    /// The largest output of one choice that the client allows.
+    /// The client's output token limit per choice.
     pub output_max: Option<u64>,
-    /// How many choices it wants, at least 1.
+    /// The number of choices requested, at least 1.
     pub choices: u64,
-    /// Tokens of thinking that the client allows beside the output, where it names no cap on both.
+    /// The reasoning tokens that the client allows in addition to the output, used if no limit covers both.
     pub thinking: u64,
-    /// OpenAI's word for urgency.
+    /// The requested OpenAI service tier.
     pub service: Service,
 }
 
-/// OpenAI's `service_tier`, as far as it means something here.
+/// The values of OpenAI's `service_tier` that the gateway distinguishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Service {
-    /// Nothing said, or `auto`, `default` and anything else.
+    /// The field is omitted, or is `auto`, `default` or any other value.
     #[default]
     Usual,
-    /// As urgent as the key may be.
+    /// The highest priority that the API key allows.
     Priority,
-    /// Two priorities lower.
+    /// Two priority levels lower than usual.
     Flex,
 }
 
-/// What is changed in the client's bytes on their way to the upstream.
+/// The changes to apply to a client's request before it is sent upstream.
 #[derive(Clone, Copy, Debug)]
 pub struct Changes<'a> {
-    /// The model's name at the upstream.
+    /// The upstream model name.
     pub model: &'a str,
-    /// The output cap of one choice, written where the client gave none; none where nobody chose one.
+    /// The output token limit per choice to add if the client set none. `None` if no limit was chosen.
     pub output_max: Option<u64>,
-    /// The field of OpenAI's chat completions that carries it.
+    /// The name of the Chat Completions field that carries the output token limit.
     pub output_field: &'a str,
-    /// What the model takes.
+    /// The capabilities of the model.
     pub profile: Profile,
-    /// Which prompts Anthropic is asked to keep.
+    /// The policy for Anthropic prompt caching.
     pub caching: Caching<'a>,
 }
 
-/// Which prompts the gateway asks Anthropic to keep in its cache, where the client says nothing about that.
+/// The policy that selects the prompts to cache at Anthropic when the client sets no cache breakpoints.
 #[derive(Clone, Copy, Debug, Default)]
 pub enum Caching<'a> {
-    /// None.
+    /// Cache no prompts.
     #[default]
     Off,
-    /// Those that are likely to be read again: conversations from their second turn on, and beginnings that were seen lately.
+    /// Cache prompts that are likely to be sent again: conversations from their second turn on, and recently seen
+    /// prefixes.
     Auto(&'a dyn Beginnings),
-    /// All.
+    /// Cache all prompts.
     Always,
 }
 
-/// Knows how prompts began lately.
+/// A record of recently seen prompt prefixes.
 pub trait Beginnings: std::fmt::Debug {
-    /// Takes note of a beginning; says whether it was there lately.
+    /// Records a prefix hash and returns whether it was seen recently.
     fn was_there(&self, hash: u64) -> bool;
 }
 
-/// What was seen of an answer so far.
+/// A summary of the response observed so far.
 #[derive(Debug)]
 pub struct AnswerSummary {
     /// The last usage that the upstream reported.
     pub usage: Option<Usage>,
-    /// What the answer of a kind told of its use.
+    /// The usage reported by an endpoint other than chat and embeddings.
     pub told: Told,
-    /// A choice said why it ended.
+    /// Whether a choice has reported a finish reason.
     pub finished: bool,
-    /// The stream's end mark came.
+    /// Whether the end-of-stream marker has arrived.
     pub done: bool,
-    /// Our own count of what was written.
+    /// The gateway's own count of output tokens.
     pub written: Meter,
-    /// What it is billed by beside tokens.
+    /// The billing details other than tokens.
     pub(crate) extras: Extras,
     /// Provider-run tools that the stream has announced.
     tools_started: HostedCalls,
@@ -111,7 +114,7 @@ pub struct AnswerSummary {
 }
 
 impl AnswerSummary {
-    /// `written` counts what the model writes.
+    /// Creates an empty summary that counts output tokens with `written`.
     pub fn new(written: Meter) -> Self {
         Self {
             usage: None,
@@ -125,7 +128,7 @@ impl AnswerSummary {
         }
     }
 
-    /// Takes note of an event.
+    /// Updates the summary with an event.
     pub fn note(&mut self, event: &Event) {
         match event {
             Event::Open(Block::Tool { name, .. }) => self.written.gather(Piece::Text(name)),
@@ -138,8 +141,10 @@ impl AnswerSummary {
         }
     }
 
-    /// The upstream's usage, or our own count where it gave none, or not to the end: that is a guess, and an upstream writes no more
-    /// than it was asked for. `used_max` is the most that the call can have used.
+    /// Returns the usage that the upstream reported, or the gateway's own count if the report is missing or incomplete.
+    ///
+    /// `used_max` is the most tokens that the request can have used. It caps the gateway's count, which is only an
+    /// estimate, because an upstream does not generate more than was requested.
     pub fn usage(&mut self, prompt_counted: u64, used_max: u64) -> Usage {
         let counted = || Usage { prompt: prompt_counted, basis: Basis::Counted, ..Usage::default() };
         let reported = self.usage.clone().map_or_else(counted, |usage| usage.bounded(prompt_counted, used_max));
@@ -167,13 +172,13 @@ impl AnswerSummary {
 /// Streamed audio is 24 kHz PCM16 in base64, and a token lasts 50 ms. Source: OpenAI, "Managing costs" of the Realtime API.
 const AUDIO_BYTES_PER_TOKEN: u64 = 3_200;
 
-/// What becomes of one event of a stream on its way to the client.
+/// The action to take on a stream event before it reaches the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// It goes on as it is.
+    /// Forward the event unchanged.
     All,
-    /// The client did not ask for it.
+    /// Drop the event, because the client did not request it.
     Nothing,
-    /// These bytes of it the client did not ask for.
+    /// Forward the event without this byte range, which the client did not request.
     Without(std::ops::Range<usize>),
 }

@@ -1,5 +1,7 @@
-//! What is particular to the clouds that serve the vendors' models. They speak the vendors' dialects: a request is written as for the vendor, and
-//! then gets another path, and a few members more or less.
+//! Adapts requests to the cloud platforms that host providers' models.
+//!
+//! The platforms use the providers' API formats. A request is first written for the original provider. This module then
+//! changes the path and adds or removes a few fields.
 
 mod betas;
 mod claude;
@@ -12,7 +14,7 @@ use crate::{Error, Wire, escaped};
 use edit::{edited, has, visit};
 use openai::MISTRAL;
 
-/// An API of a cloud.
+/// The API of a cloud platform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cloud {
     /// Vertex AI.
@@ -25,20 +27,20 @@ pub enum Cloud {
     BedrockMantle,
 }
 
-/// What Anthropic's clients say in headers, and some clouds want in the body.
+/// The Anthropic request headers that some cloud platforms expect in the body.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClaudeHeaders {
-    /// `anthropic-version`.
+    /// The value of the `anthropic-version` header.
     pub version: Option<String>,
-    /// Those of `anthropic-beta` that go on.
+    /// The `anthropic-beta` values to forward.
     pub betas: Vec<String>,
 }
 
-/// How paths of Bedrock's own API begin, behind its host.
+/// The path prefix of Bedrock's native API, relative to the host.
 pub const INVOKE_PATH: &str = "/model/";
 
 impl Cloud {
-    /// What people call it.
+    /// Returns the display name of the platform.
     pub fn name(self) -> &'static str {
         match self {
             Self::Vertex => "Vertex AI",
@@ -47,15 +49,20 @@ impl Cloud {
         }
     }
 
-    /// Whether it takes requests of a form. Embeddings have forms of their own at Bedrock, and at Vertex but for Gemini's single one.
+    /// Returns whether the platform accepts requests in the format `wire`.
+    ///
+    /// Bedrock and Vertex have their own embeddings formats, except that Vertex accepts Gemini's single `embedContent`.
     pub fn takes(self, wire: Wire) -> bool {
         !wire.is_embedding() || self == Self::Azure || self == Self::Vertex && wire == Wire::GeminiEmbed
     }
 
-    /// Where it takes a request: at Vertex behind project and location, else as [`Wire::path`] or [`INVOKE_PATH`].
+    /// Returns the request path on this platform.
     ///
-    /// Sources: `vertex/_client.py` and `bedrock/_client.py` of anthropic, `_transformers.py` of google-genai; Google, "Call Vertex AI models by
-    /// using the OpenAI library".
+    /// For Vertex, the path is relative to the project and location. Other platforms use [`Wire::path`] or
+    /// [`INVOKE_PATH`].
+    ///
+    /// Sources: `vertex/_client.py` and `bedrock/_client.py` in anthropic; `_transformers.py` in google-genai; Google,
+    /// "Call Vertex AI models by using the OpenAI library".
     pub fn path(self, wire: Wire, model: &str, is_stream: bool) -> String {
         let name = |model: &str| escaped(model).replace('/', "%2F");
         let predict = if is_stream { "streamRawPredict" } else { "rawPredict" };
@@ -67,7 +74,7 @@ impl Cloud {
             (Self::Vertex, Wire::Chat | Wire::Responses | Wire::Embeddings) => {
                 format!("/endpoints/openapi{}", wire.path(model, is_stream))
             }
-            // A tuned model is `endpoints/ID`.
+            // Tuned models are named `endpoints/ID`.
             (Self::Vertex, _) if model.starts_with("endpoints/") => wire.path(model, is_stream),
             (Self::Vertex, _) => format!("/publishers/google{}", wire.path(model, is_stream)),
             (_, Wire::Anthropic) if self.invokes(model) => {
@@ -78,10 +85,10 @@ impl Cloud {
         }
     }
 
-    /// A request that was written for the vendor, as the cloud takes it; nothing where that is the same.
+    /// Adapts a request written for the original provider to this platform. Returns `None` if no change is needed.
     ///
     /// # Errors
-    /// Names what the cloud lacks.
+    /// Returns an error that names the feature if the request uses one that the platform does not support.
     pub fn fitted(self, wire: Wire, model: &str, body: &[u8], said: &ClaudeHeaders) -> Result<Option<String>, Error> {
         let text = || simdutf8::basic::from_utf8(body).expect("a request is written as UTF-8");
         match wire {
@@ -95,7 +102,8 @@ impl Cloud {
         }
     }
 
-    /// Whether a Claude is one that Bedrock serves by `InvokeModel` alone: 4.6 and older, and whatever an ARN stands for.
+    /// Returns whether Bedrock serves a Claude model only through `InvokeModel`. This applies to versions 4.6 and
+    /// older, and to any model identified by an ARN.
     ///
     /// Source: Anthropic, "Claude on Amazon Bedrock (Opus 4.6 and earlier)".
     fn invokes(self, model: &str) -> bool {
@@ -103,23 +111,24 @@ impl Cloud {
     }
 
     fn gemini(self, body: &str) -> Result<Option<String>, Error> {
-        // Source: what `models.py` of google-genai refuses to send to Vertex.
+        // Source: the features that `models.py` in google-genai rejects for Vertex.
         let mut lacked = None;
         visit(body, &["tools"], &mut |tool| {
             let searches = tool.iter().any(|(name, _)| matches!(&**name, "fileSearch" | "file_search"));
-            lacked = lacked.or(searches.then_some(("tools", "the tool `fileSearch`")));
+            lacked = lacked.or(searches.then_some(("tools", "the `fileSearch` tool")));
         });
         const FILES: &str = "generativelanguage.googleapis.com";
         if has(body, FILES) {
             visit(body, &["contents", "parts", "fileData|file_data"], &mut |file| {
                 let is_uploaded = file.iter().any(|(_, raw)| raw.contains(FILES));
-                lacked = lacked.or(is_uploaded.then_some(("contents", "files that were uploaded to the Gemini API")));
+                lacked = lacked.or(is_uploaded.then_some(("contents", "files uploaded to the Gemini API")));
             });
         }
         if let Some((member, what)) = lacked {
             return Err(self.lacks(member, what));
         }
-        // Vertex wants a role in each turn, and refuses the ids of calls (vercel/ai#15664): their order pairs them with their answers.
+        // Vertex requires a role in each turn and rejects tool call IDs (vercel/ai#15664). It matches calls to results
+        // by their order.
         let with_roles = edited(body, &["contents"], &mut |turn| {
             let lacks_role = turn.iter().all(|(name, _)| name != "role");
             turn.extend(lacks_role.then(|| ("role".into(), "\"user\"")));
@@ -136,7 +145,8 @@ impl Cloud {
         Error::invalid(
             member,
             format!(
-                "this model is served by {cloud}, which does not take {what}: leave that out, or ask a model that is served by its vendor"
+                "This model is served by {cloud}, which does not support {what}. Change the request, or use a model \
+                 that is served directly by its vendor."
             ),
         )
     }

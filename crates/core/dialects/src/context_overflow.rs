@@ -1,16 +1,18 @@
-//! A request that is longer than its model takes, in the words by which agents make room by themselves. In any other words they send the same
-//! again, and the session is lost.
+//! Rewrites context length errors into the wording that makes agents shorten their context automatically.
 //!
-//! Sources: Claude Code goes by Anthropic's two sentences (github.com/musistudio/claude-code-router/issues/1799), Codex by OpenAI's code
-//! (github.com/openai/codex, codex-api/src/sse/responses.rs); Google's is that of its API.
+//! With any other wording, an agent resends the same request and the session is lost.
+//!
+//! Sources: Claude Code matches Anthropic's two messages (github.com/musistudio/claude-code-router/issues/1799). Codex
+//! matches OpenAI's error code (github.com/openai/codex, codex-api/src/sse/responses.rs). The Gemini message is taken
+//! from Google's API.
 
 use crate::Family;
 use crate::chat::Failure;
 
-/// The code by which OpenAI's clients know it.
+/// The error code by which OpenAI clients recognize a context length error.
 pub(crate) const CODE: &str = "context_length_exceeded";
 
-/// How vendors and servers say it, in small letters.
+/// The lowercase phrases that providers and inference servers use in context length errors.
 const PHRASES: [&str; 13] = [
     "maximum context length",
     "maximum prompt length",
@@ -27,19 +29,19 @@ const PHRASES: [&str; 13] = [
     "exceeded model token limit",
 ];
 
-/// How long a request is, and how long it may be, as far as that is known. Units: tokens.
+/// The known details of a context length error. All values are in tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FullContext {
-    /// What it asks.
+    /// The length of the input.
     pub prompt: Option<u64>,
-    /// What it wants to be answered at the most, where the two together are too long.
+    /// The requested output token limit, if the input and the limit together exceed the context window.
     pub output: Option<u64>,
-    /// What the model takes.
+    /// The model's context window.
     pub most: Option<u64>,
 }
 
 impl FullContext {
-    /// Reads it out of a refusal; none where that is about something else.
+    /// Extracts the details from an upstream error. Returns `None` if the error is not about context length.
     pub(crate) fn of(failure: &Failure) -> Option<Self> {
         let text = failure.message.to_lowercase();
         let is_it = matches!(failure.status, 400 | 413 | 422)
@@ -52,14 +54,14 @@ impl FullContext {
             [most, needed, prompt, output, ..] if prompt.saturating_add(output) == needed => {
                 Self { prompt: Some(prompt), output: Some(output), most: Some(most) }
             }
-            // Who was refused asked for more than there is.
+            // The request was rejected for exceeding the limit, so the larger number is the input length.
             [one, other, ..] => Self { prompt: Some(one.max(other)), output: None, most: Some(one.min(other)) },
             [most] => Self { most: Some(most), ..Self::default() },
             [] => Self::default(),
         })
     }
 
-    /// The sentence that clients of a family know; none where they go by [`CODE`] alone.
+    /// Returns the error message that clients of `family` recognize, or `None` if they rely only on [`CODE`].
     pub fn in_words_of(self, family: Family) -> Option<String> {
         let known = self.prompt.zip(self.most);
         match family {
@@ -83,7 +85,7 @@ impl FullContext {
     }
 }
 
-/// The numbers of a sentence that can be lengths, also with commas.
+/// Returns the numbers in a message that could be token counts. Numbers may contain commas.
 fn numbers(text: &str) -> Vec<u64> {
     let digits = text.replace(',', "");
     let numbers = digits.split(|c: char| !c.is_ascii_digit()).filter_map(|number| number.parse().ok());
@@ -101,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_to_say_it_becomes_the_sentence_that_the_agent_knows() {
+    fn every_context_error_becomes_the_message_that_agents_recognize() {
         let too_long = |prompt: u64, most: u64| format!("prompt is too long: {prompt} tokens > {most} maximum");
         for (message, expected) in [
             (

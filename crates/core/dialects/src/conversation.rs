@@ -1,22 +1,23 @@
-//! Tells the requests of one conversation by how it began: agents and SDKs send all of it with each request.
+//! Identifies a conversation by its first turns. This works because agents and SDKs send the full history with each
+//! request.
 
-use crate::asked::RequestOutline;
 use crate::fields::At;
 use crate::json;
+use crate::request_outline::RequestOutline;
 use crate::tokens::Piece;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// A conversation that a request belongs to.
+/// The identity of the conversation that a request belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Conversation {
-    /// Of what its user said first. Many conversations may begin so.
+    /// The hash of the first user turn. Many conversations may share this hash.
     pub begun: u64,
-    /// The same, and what a model first answered; none before it has.
+    /// The hash of the first user turn and the first model response, or `None` if the model has not responded yet.
     pub answered: Option<u64>,
 }
 
 impl Conversation {
-    /// Reads it out of a request; none where the model sees one text only.
+    /// Identifies the conversation of a request. Returns `None` if the input is a single text.
     pub fn of(asked: &RequestOutline, body: &[u8]) -> Option<Self> {
         let list = asked.wire.turns()?;
         let mut turns = json::first_elements(asked.member(body, list)?).map(|raw| At::new(list, raw));
@@ -39,7 +40,7 @@ fn add(turn: &At<'_>, hash: &mut DefaultHasher) {
     });
 }
 
-/// Whether the user says this. Gemini's turns need not say whose they are.
+/// Returns whether a turn is from the user. Gemini turns may omit the role.
 fn is_users(turn: &At<'_>) -> bool {
     let Ok(mut fields) = turn.fields() else { return false };
     match fields.take("role") {
@@ -62,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn the_requests_of_a_conversation_are_told_by_how_it_began() {
+    fn a_conversation_is_identified_by_its_first_turns() {
         let user = |text: &str| json!({"role": "user", "content": text});
         let model = json!({"role": "assistant", "content": "b"});
         let first = of(Wire::Chat, &json!({"messages": [{"role": "system", "content": "s"}, user("a")]})).unwrap();

@@ -1,14 +1,14 @@
-//! Embeddings: OpenAI's and Gemini's two forms, each into the others. Anthropic has none.
+//! Translates between OpenAI's embeddings format and Gemini's two embeddings formats. Anthropic has no embeddings API.
 
 use super::Wire;
-use super::asked::{self, Names, RequestOutline, Top};
-use super::build::{Object, object, object_text, quoted};
 use super::fields::{At, Fields, elements, refused, wrong};
 use super::gemini::usage::Counts as GeminiCounts;
 use super::json::{range_in, soft};
+use super::json_writer::{Object, object, object_text, quoted};
+use super::request_outline::{self, Names, RequestOutline, Top};
 use crate::chat::Usage;
 use crate::error::Error;
-use crate::habits;
+use crate::litellm_fields;
 use crate::shape;
 use crate::tokens::Tokenizer;
 use base64::Engine;
@@ -27,7 +27,7 @@ impl Names for Openai {
             "model" => Some(Top::Model),
             "input" => Some(Top::Prompt("input")),
             "metadata" => Some(Top::Other("metadata")),
-            name => habits::named(name),
+            name => litellm_fields::named(name),
         }
     }
 }
@@ -55,24 +55,24 @@ impl Names for Batch {
     }
 }
 
-/// Reads the head of a request for embeddings.
+/// Parses the outline of an embeddings request.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is missing or of a wrong type.
+/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(super) fn head(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
     match wire {
-        Wire::GeminiEmbed => asked::read::<Single>(wire, body),
-        Wire::GeminiEmbedBatch => asked::read::<Batch>(wire, body),
+        Wire::GeminiEmbed => request_outline::read::<Single>(wire, body),
+        Wire::GeminiEmbedBatch => request_outline::read::<Batch>(wire, body),
         Wire::Embeddings | Wire::Chat | Wire::Responses | Wire::Anthropic | Wire::Gemini => {
-            asked::read::<Openai>(wire, body)
+            request_outline::read::<Openai>(wire, body)
         }
     }
 }
 
-/// A request for embeddings that gives numbers of tokens, with the texts that they stand for.
+/// The result of decoding an embeddings request whose input consists of token IDs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Tokens {
-    /// The request with texts.
+    /// The request body with the token IDs replaced by text.
     Readable(String),
     /// The model's vocabulary is not known.
     Unreadable,
@@ -83,7 +83,7 @@ pub enum Tokens {
 /// The most token IDs that are decoded for the firewall. One ID can stand for 128 bytes of text.
 const DECODED_IDS_MAX: usize = 1_000_000;
 
-/// Reads the texts behind numbers of tokens; none where a request gives texts.
+/// Decodes the token IDs in an embeddings request to text. Returns `None` if the input is already text.
 pub fn readable(body: &[u8], tokenizer: Tokenizer) -> Option<Tokens> {
     let text = from_utf8(body).ok()?;
     let raw = Fields::of("", text).ok()?.take("input")?;
@@ -102,17 +102,17 @@ pub fn readable(body: &[u8], tokenizer: Tokenizer) -> Option<Tokens> {
     Some(Tokens::Readable([&text[..at.start], &written, &text[at.end..]].concat()))
 }
 
-/// Texts to embed.
+/// A format-independent embeddings request.
 struct Request {
     texts: Vec<String>,
     dimensions: Option<i64>,
     user: Option<String>,
 }
 
-/// Writes a request of one form in another.
+/// Translates an embeddings request from one format to another.
 ///
 /// # Errors
-/// Names the first member that cannot be carried.
+/// Returns an error that names the first field that cannot be translated.
 pub(super) fn translate(from: Wire, to: Wire, body: &str, model: &str) -> Result<Vec<u8>, Error> {
     let request = match from {
         Wire::Embeddings => of_openai(body)?,
@@ -154,7 +154,7 @@ pub(super) fn translate(from: Wire, to: Wire, body: &str, model: &str) -> Result
 
 fn of_openai(body: &str) -> Result<Request, Error> {
     let mut top = Fields::of("", body)?;
-    // The form of the numbers is the gateway's to make.
+    // The gateway encodes the vectors itself, so `encoding_format` is not forwarded.
     top.ignore(&["model", "encoding_format"]);
     let raw = top.take("input").unwrap_or("null");
     let texts = serde_json::from_str::<String>(raw).map(|text| vec![text]);
@@ -175,7 +175,7 @@ fn of_batch(body: &str) -> Result<Request, Error> {
 }
 
 fn one_of_gemini(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Error> {
-    // What a text is for, and what it is called, are hints to Google's own models.
+    // The task type and title are hints that only Google's models use.
     fields.ignore(&["model", "taskType", "title"]);
     let mut dimensions = fields.whole("outputDimensionality")?;
     if let Some(mut config) = fields.message("embedContentConfig")? {
@@ -200,7 +200,7 @@ fn one_of_gemini(mut fields: Fields<'_>, request: &mut Request) -> Result<(), Er
     fields.done()
 }
 
-/// Whether an OpenAI client asked for base64.
+/// Returns whether an OpenAI client requested base64-encoded vectors.
 pub fn wants_base64(body: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct EncodingField {
@@ -209,10 +209,10 @@ pub fn wants_base64(body: &[u8]) -> bool {
     serde_json::from_slice::<EncodingField>(body).is_ok_and(|asked| asked.encoding_format.as_deref() == Some("base64"))
 }
 
-/// Writes an answer of one form in another.
+/// Translates an embeddings response from one format to another.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// Returns a description of the problem if the body is malformed.
 pub fn answer(
     to: Wire,
     from: Wire,
@@ -222,7 +222,7 @@ pub fn answer(
     is_base64: bool,
 ) -> Result<Vec<u8>, &'static str> {
     let text = from_utf8(body).map_err(|_| "is not valid UTF-8")?;
-    let vectors = vectors(from, text).map_err(|_| "holds no embeddings")?;
+    let vectors = vectors(from, text).map_err(|_| "contains no embeddings")?;
     let mut out = Vec::new();
     object(&mut out, |o| match to {
         Wire::Embeddings => {
@@ -264,14 +264,14 @@ fn vectors(from: Wire, text: &str) -> Result<Vec<&str>, Error> {
     Ok(found)
 }
 
-/// Numbers as OpenAI packs them: 32-bit floats, little-endian, in base64.
+/// Encodes a vector as OpenAI does: little-endian 32-bit floats in base64.
 fn packed(raw: &str) -> String {
     let numbers: Vec<f32> = serde_json::from_str(raw).unwrap_or_default();
     let bytes: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
     quoted(&base64::engine::general_purpose::STANDARD.encode(bytes))
 }
 
-/// The usage that an answer names.
+/// Returns the usage reported in an embeddings response.
 pub fn usage(body: &[u8]) -> Option<Usage> {
     #[derive(Deserialize)]
     struct Answer<'a> {
@@ -285,7 +285,7 @@ pub fn usage(body: &[u8]) -> Option<Usage> {
     usage.or_else(|| answer.of_gemini?.usage())
 }
 
-/// Writes what `countTokens` answers.
+/// Returns the response body for Gemini's `countTokens`.
 pub fn counted(tokens: u64) -> String {
     object_text(|o| _ = o.whole("totalTokens", tokens))
 }

@@ -1,13 +1,15 @@
-//! Who a request says that its person is: OpenAI's `user` and `safety_identifier`, Anthropic's `metadata.user_id`.
+//! Extracts the end user identifier from a request: OpenAI's `user` and `safety_identifier`, or Anthropic's
+//! `metadata.user_id`.
 
-use crate::build::object_text;
 use crate::fields::Members;
+use crate::json_writer::object_text;
 use serde::Deserialize;
 
-/// The members at the top that name somebody; the first one counts.
+/// The top-level fields that identify an end user, in order of precedence.
 const NAMING: [&str; 2] = ["user", "safety_identifier"];
 
-/// Takes the person out of a request: gives the name, if it has one, and the body without it. None where the body says nothing of anybody.
+/// Removes the end user fields from a request and returns the user's name, if any, with the new body. Returns `None` if
+/// the body has no such fields.
 pub fn without_person(body: &[u8]) -> Option<(Option<String>, Vec<u8>)> {
     let Members(members) = serde_json::from_slice(body).ok()?;
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_person_is_read_and_taken_out_wherever_it_stands() {
+    fn the_end_user_is_extracted_and_removed_from_any_position() {
         for (body, name, rest) in [
             (r#"{"user":"ann","model":"m","safety_identifier":"x"}"#, Some("ann"), r#"{"model":"m"}"#),
             (r#"{"user":null,"safety_identifier":17}"#, Some("17"), "{}"),

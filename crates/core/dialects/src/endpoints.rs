@@ -1,57 +1,60 @@
-//! Kinds of calls beside chats and embeddings: pictures, speech, reranking and more. They pass to providers that have them, untranslated. All
-//! that is particular to one stands in its row of [`KINDS`], so that a new kind is a row and its test.
+//! Endpoint types other than chat and embeddings, such as images, speech and reranking.
+//!
+//! These requests are forwarded without translation to providers that support them. Each type is fully described by its
+//! entry in [`KINDS`], so adding a type takes one entry and its test.
 
-mod encoded;
-mod measure;
+mod base64_media;
+mod reported_usage;
 mod request;
 mod table;
 #[cfg(test)]
 mod tests;
-mod told;
+mod usage_estimate;
 
-pub use encoded::{with_encoded, without_encoded};
-pub use measure::{Attached, Measure};
+pub use base64_media::{with_encoded, without_encoded};
+pub use reported_usage::{Told, read_event};
 pub(crate) use request::head;
 pub use request::{form_fields, is_unreadable, outgoing};
 pub use table::{IMAGE_INPUT_TOKENS, KINDS, REALTIME, REALTIME_TRANSCRIPTION, image_output_tokens};
-pub use told::{Told, read_event};
+pub use usage_estimate::{Attached, Measure};
 
 use crate::Wire;
 use crate::chat::{MediaTokens, Usage};
-use measure::{Asked, Worst};
+use usage_estimate::{Asked, Worst};
 
-/// One kind of call.
+/// The description of an endpoint type.
 #[derive(Debug)]
 pub struct Kind {
-    /// What usage rows and traces call it.
+    /// The name used in usage records and traces.
     pub name: &'static str,
-    /// Where clients ask for it, behind the base address, and where providers have it.
+    /// The path relative to the base URL, both on the gateway and at providers.
     pub path: &'static str,
-    /// Whether providers have it beside their version, and not behind it.
+    /// Whether providers serve the path outside their API version prefix.
     pub is_beside_version: bool,
-    /// How a request comes.
+    /// The way that clients send a request.
     pub sent: Sent,
-    /// The form whose events its streams have. That of embeddings stands for all that have no turns.
+    /// The wire format of the stream events. The embeddings format is used for all endpoint types without conversation
+    /// turns.
     pub wire: Wire,
-    /// Which scope a key needs that has any.
+    /// The scope that an API key needs if it is restricted to scopes.
     pub scope: Scope,
-    /// The model of a request that names none; else it stands in `model`.
+    /// The model to use if the request has no `model` field.
     pub default_model: Option<&'static str>,
-    /// Members of which a request needs one.
+    /// The required fields. A request must contain at least one of them.
     needs: &'static [&'static str],
-    /// Members that the model reads.
+    /// The fields that contain model input.
     texts: &'static [&'static str],
-    /// The member that caps what the model writes, where its answer has a length of its own choosing.
+    /// The field that limits output tokens, if the model determines the length of the response.
     pub cap: Option<&'static str>,
-    /// What is counted beside tokens.
+    /// The unit that is counted in addition to tokens.
     pub unit: Unit,
-    /// Where an answer tells how many of these it was, as JSON pointers; a list counts by its length.
+    /// The JSON pointers at which a response reports the number of units. An array counts as its length.
     told: &'static [&'static str],
-    /// What is held back.
+    /// The function that computes the worst-case usage to reserve.
     worst: fn(&Asked<'_>) -> Worst,
-    /// What its answers are made of.
+    /// The type of content in a response.
     pub gives: Gives,
-    /// Whether an answer is as good for the next request that is the same.
+    /// Whether a response can be reused for an identical request.
     pub is_repeatable: bool,
 }
 
@@ -63,67 +66,67 @@ impl PartialEq for Kind {
 
 impl Eq for Kind {}
 
-/// How a request comes.
+/// The way that clients send a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sent {
-    /// As a JSON object.
+    /// A JSON object.
     Json,
-    /// As that, or as a form with files.
+    /// A JSON object or a form with files.
     Form,
-    /// As an event on a WebSocket that is open to the provider.
+    /// An event on a WebSocket that is connected to the provider.
     Socket,
 }
 
-/// The scope of keys that a kind belongs to.
+/// The API key scope that covers an endpoint type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// That of chats.
+    /// The chat scope.
     Chat,
-    /// That of embeddings.
+    /// The embeddings scope.
     Embeddings,
-    /// Pictures that are made or read.
+    /// The scope for generating or reading images.
     Images,
-    /// Sound that is made or heard.
+    /// The scope for generating or transcribing audio.
     Audio,
 }
 
-/// What a price is for.
+/// The unit in which an endpoint type is priced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// Tokens alone.
+    /// Tokens only.
     Token,
-    /// Pictures that are made.
+    /// Generated images.
     Image,
-    /// Seconds of a recording; counted in milliseconds.
+    /// Seconds of audio, counted in milliseconds.
     Second,
-    /// Characters that are spoken.
+    /// Characters converted to speech.
     Character,
-    /// Pages that are read.
+    /// Document pages processed.
     Page,
-    /// Requests, or the searches that a provider makes of one.
+    /// Requests, or the search units that a provider bills for a request.
     Request,
 }
 
-/// What answers are made of.
+/// The type of content in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gives {
     /// Text and numbers.
     Text,
-    /// Pictures, in JSON.
+    /// Images embedded in JSON.
     Pictures,
-    /// Sound, which goes on as it comes.
+    /// Audio, which is forwarded as it arrives.
     Sound,
-    /// What the server knows without running the model: it costs nothing, unless a request has a price.
+    /// Data that the server returns without running the model. It is free unless a per-request price is set.
     Lookup,
 }
 
 impl Kind {
-    /// Its place in the table, from 1, as the journal has it.
+    /// Returns the 1-based position of this type in [`KINDS`], which identifies it in the journal.
     pub fn number(&self) -> u32 {
         (1..).zip(KINDS).find(|(_, kind)| *kind == self).map_or(0, |(number, _)| number)
     }
 
-    /// The kind with that number.
+    /// Returns the endpoint type with the given 1-based number.
     pub fn numbered(number: u32) -> Option<&'static Self> {
         KINDS.get(usize::try_from(number).ok()?.checked_sub(1)?).copied()
     }
@@ -133,7 +136,7 @@ impl Kind {
         if self.unit == Unit::Image { &mut usage.image } else { &mut usage.audio }
     }
 
-    /// Whether its answer is relayed as that of a chat is.
+    /// Returns whether responses are relayed in the same way as chat responses.
     pub fn is_like_chat(&self) -> bool {
         self.wire == Wire::Chat && self.sent != Sent::Socket
     }

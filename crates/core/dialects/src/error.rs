@@ -1,22 +1,22 @@
-//! Why a request cannot be read, or not be said in another dialect.
+//! The error for requests that cannot be parsed or translated to another API format.
 
 use std::borrow::Cow;
 
-/// What is wrong with a request.
+/// An error in a client's request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The client mends it.
+    /// The request is invalid, and the client must correct it.
     #[error("{message}")]
     Invalid {
-        /// What is wrong.
+        /// The error message.
         message: String,
-        /// The member that is wrong, as the client named it.
+        /// The invalid field, under the name that the client used.
         param: Option<Cow<'static, str>>,
     },
 }
 
 impl Error {
-    /// A request that is not understood because of one member.
+    /// Creates an error for a request with one invalid field.
     pub(crate) fn invalid(param: impl Into<Cow<'static, str>>, message: impl Into<String>) -> Self {
         Self::Invalid { message: message.into(), param: Some(param.into()) }
     }

@@ -1,28 +1,28 @@
-//! An upstream's refusal in the words of each family of dialects.
+//! Formats error responses for each API family.
 
 use crate::chat::Failure;
-use crate::full_context::{self, FullContext};
+use crate::context_overflow::{self, FullContext};
 use crate::{Family, Wire};
 use serde_json::{Value, json};
 
-/// What a refusal says, in OpenAI's words, from which the other dialects' follow.
+/// The contents of an error response in OpenAI's terms, from which the other formats are derived.
 #[derive(Debug)]
 pub struct Words<'a> {
-    /// Its status.
+    /// The HTTP status.
     pub status: u16,
-    /// What it says.
+    /// The error message.
     pub message: &'a str,
-    /// What kind of error it is.
+    /// The error type.
     pub kind: &'a str,
-    /// The member that is wrong.
+    /// The request field that caused the error.
     pub param: Option<&'a str>,
-    /// The code by which programs know it.
+    /// The machine-readable error code.
     pub code: Option<&'a str>,
-    /// What Google's clients get besides.
+    /// The additional details returned to Gemini clients.
     pub details: Value,
 }
 
-/// The body of a refusal; `id` names the request, where the family says that.
+/// Builds an error body for `family`. `id` is the request ID, which is included if the format has a field for it.
 pub fn written(words: &Words<'_>, family: Family, id: &str) -> Value {
     let Words { status, message, kind, param, code, ref details } = *words;
     match family {
@@ -38,14 +38,14 @@ pub fn written(words: &Words<'_>, family: Family, id: &str) -> Value {
     }
 }
 
-/// The same of an upstream's.
+/// Builds an error body for `family` from an upstream error.
 pub fn body(failure: &Failure, family: Family, id: &str) -> Value {
     let Failure { status, message, param, .. } = failure;
     let full = FullContext::of(failure);
     let words = full.and_then(|full| full.in_words_of(family));
     let message = words.as_ref().unwrap_or(message);
     let (kind, code) = match status {
-        _ if full.is_some() => ("invalid_request_error", Some(full_context::CODE)),
+        _ if full.is_some() => ("invalid_request_error", Some(context_overflow::CODE)),
         429 => ("requests", Some("rate_limit_exceeded")),
         400..=499 => ("invalid_request_error", failure.code.as_deref()),
         503 | 529 => ("server_error", Some("overloaded")),
@@ -56,24 +56,26 @@ pub fn body(failure: &Failure, family: Family, id: &str) -> Value {
     written(&words, family, id)
 }
 
-/// Whether clients of this form read an upstream's refusal as it stands: it is of their own vendor's form, and says what they go by.
+/// Returns whether an upstream error can be forwarded unchanged. The error must be from the client's API family and
+/// contain the code that the client relies on.
 pub fn is_understood(failure: &Failure, upstream: Wire, client: Wire) -> bool {
-    let says_less = client.family() == Family::Openai && failure.code.as_deref() != Some(full_context::CODE);
+    let says_less = client.family() == Family::Openai && failure.code.as_deref() != Some(context_overflow::CODE);
     client.family() == upstream.family() && !(says_less && FullContext::of(failure).is_some())
 }
 
-/// Whether a refusal is in the envelope of a family. A cloud has its own beside that of the vendor.
+/// Returns whether an error body has the structure of `family`. Cloud platforms also return errors in their own
+/// structures.
 pub fn is_in_envelope(family: Family, body: &[u8]) -> bool {
     let said = crate::shape::tree(body).unwrap_or_default();
     said["error"]["message"].is_string() && (family != Family::Anthropic || said["type"] == "error")
 }
 
-/// The status of a refusal in a family: each has its own for an overload.
+/// Maps an HTTP status for `family`. Each family has its own status for overload errors.
 pub fn status(status: u16, family: Family) -> u16 {
     if matches!(status, 503 | 529) { family.vendor().overloaded } else { status }
 }
 
-/// Anthropic's word for a status.
+/// Returns Anthropic's error type for an HTTP status.
 fn anthropic_type(status: u16) -> &'static str {
     match status {
         400 => "invalid_request_error",
@@ -90,7 +92,7 @@ fn anthropic_type(status: u16) -> &'static str {
     }
 }
 
-/// Google's word for a status.
+/// Returns Google's status name for an HTTP status.
 fn gemini_status(status: u16) -> &'static str {
     match status {
         401 => "UNAUTHENTICATED",

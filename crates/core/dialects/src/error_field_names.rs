@@ -1,9 +1,10 @@
-//! What a client calls the members that a writer refuses: those know the hub's names alone, which are those of OpenAI's chat completions.
+//! Translates the field names in errors to the client's API format. Request writers know only the names of the
+//! intermediate representation, which follow OpenAI Chat Completions.
 
 use crate::Wire;
 use crate::error::Error;
 
-/// The hub's name, then that of Responses, Anthropic and Gemini.
+/// Each field name of the intermediate representation, with its Responses, Anthropic and Gemini equivalents.
 const NAMES: [(&str, [&str; 3]); 7] = [
     ("stop", ["stop", "stop_sequences", "generationConfig.stopSequences"]),
     ("messages.content", ["input.content", "messages.content", "contents.parts"]),
@@ -24,7 +25,7 @@ const NAMES: [(&str, [&str; 3]); 7] = [
 ];
 
 impl Error {
-    /// The same by the names that a client of this form uses.
+    /// Returns this error with the field renamed for the format `client`.
     pub(crate) fn in_words_of(self, client: Wire) -> Self {
         let column = match client {
             Wire::Responses => 0,

@@ -1,4 +1,4 @@
-//! What a provider says that went wrong, in whatever form its server has for that.
+//! Parses upstream errors in the various shapes that providers and inference servers use.
 
 use crate::chat::{Answer, Event, Failure, Stop, Usage};
 use crate::openai::usage::usage_of;
@@ -8,10 +8,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// As many characters of a plain text are repeated.
+/// The maximum number of characters kept from an error message in a nonstandard format.
 const TEXT_MAX: usize = 1_000;
 
-/// Codes that say that an account has nothing left to pay with. Source: OpenAI, "Error codes" (429).
+/// The error codes that indicate an account has run out of credit. Source: OpenAI, "Error codes" (429).
 const WITHOUT_CREDIT: [&str; 5] = [
     "insufficient_quota",
     "credit_balance_exhausted",
@@ -20,7 +20,7 @@ const WITHOUT_CREDIT: [&str; 5] = [
     "billing_not_active",
 ];
 
-/// Reads an upstream's refusal.
+/// Parses an upstream error response.
 pub fn failure(family: Family, status: u16, body: &[u8]) -> Failure {
     let text = String::from_utf8_lossy(body);
     let failure = match family {
@@ -38,14 +38,16 @@ pub fn failure(family: Family, status: u16, body: &[u8]) -> Failure {
     match said {
         Some(said) => Failure { message: said.chars().take(TEXT_MAX).collect(), ..failure },
         None => {
-            let message = format!("the upstream answered with status {status}");
+            let message = format!("The provider returned HTTP status {status}.");
             Failure { message, code: Some("upstream_error".to_owned()), ..failure }
         }
     }
 }
 
-/// The sentence in an error of any form: older vLLM and SGLang have a `message` at the top, TGI a text as `error`, FastAPI a `detail` or a list of
-/// them, Mistral that in a `message`, and Google all of it in a list.
+/// Finds the message in an error body of any shape.
+///
+/// Older vLLM and SGLang versions use a top-level `message`, and TGI uses a string in `error`. `FastAPI` uses `detail`,
+/// which may be a list, and Mistral nests that structure in `message`. Google wraps the entire error in an array.
 fn sentence(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.trim().to_owned()).filter(|text| !text.is_empty()),
@@ -59,21 +61,21 @@ fn sentence(value: &Value) -> Option<String> {
 }
 
 impl Failure {
-    /// Whether the account has nothing left to pay with: no wait mends that.
+    /// Returns whether the provider account has run out of credit. Retrying later does not fix this error.
     pub fn is_without_credit(&self) -> bool {
         self.status == 402
             || self.code.as_deref().is_some_and(|code| WITHOUT_CREDIT.contains(&code))
-            // Anthropic says so with 400.
+            // Anthropic reports this error with status 400.
             || self.message.contains("credit balance is too low")
     }
 }
 
-/// An answer that is none.
+/// A response that has a success status but contains no usable result.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FailedAnswer {
-    /// What went wrong.
+    /// The error that the response represents.
     pub failure: Failure,
-    /// What was used all the same, where it says so.
+    /// The usage incurred despite the failure, if the response reports it.
     pub usage: Option<Usage>,
 }
 
@@ -83,8 +85,10 @@ struct NamedUsage<'a> {
     usage: Option<&'a RawValue>,
 }
 
-/// What went wrong where an answer in one piece is none, though its status says that all is well: it is an error, ended with one, has nothing in it,
-/// or broke the schema that it had to keep. A client of the model's own dialect reads the last by itself.
+/// Detects a failure in a non-streaming response that has a success status.
+///
+/// A response has failed if it is an error, ends with an error, is empty or violates the required schema. A schema
+/// violation is not reported if the client uses the model's own format, because that client can interpret it.
 pub fn failed_answer(client: Wire, wire: Wire, body: &[u8]) -> Option<FailedAnswer> {
     let has = |mark: &str| memmem::find(body, mark.as_bytes()).is_some();
     let is_passed = client == wire;
@@ -108,19 +112,20 @@ pub fn failed_answer(client: Wire, wire: Wire, body: &[u8]) -> Option<FailedAnsw
     }
     let Answer { blocks, stop, usage, .. } = Answer::of(events);
     let broken = |message: &str| {
-        let (message, code) = (message.to_owned(), Some("upstream_broken".to_owned()));
+        let message = message.to_owned();
+        let code = Some("upstream_broken".to_owned());
         FailedAnswer { failure: Failure { status: 502, message, code, ..Failure::default() }, usage }
     };
     match stop {
         Some(Stop::Malformed) if !is_passed => Some(broken(
-            "the model called a tool in a way that nobody can read, or broke the schema of its answer; ask again",
+            "The model generated a malformed tool call, or output that does not match the response schema. Try again.",
         )),
-        None if blocks.is_empty() => Some(broken("the provider sent an answer with nothing in it")),
+        None if blocks.is_empty() => Some(broken("The provider returned an empty response.")),
         _ => None,
     }
 }
 
-/// Whether the list is empty, or missing, in which a dialect has its answers.
+/// Returns whether the `choices` or `candidates` array of a response is empty or missing.
 fn lacks_answer(wire: Wire, body: &[u8]) -> bool {
     let list = match wire {
         Wire::Chat => "\"choices\"",
@@ -138,7 +143,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_sentence_is_found_in_every_form() {
+    fn the_error_message_is_found_in_every_shape() {
         let words = "the prompt has too many monkeys";
         for form in [
             json!({"error": {"message": words, "type": "invalid_request_error"}}),
@@ -155,11 +160,11 @@ mod tests {
         }
         assert_eq!(failure(Family::Openai, 400, words.as_bytes()).message, words);
         let page = failure(Family::Openai, 502, b"<html><title>502 Bad Gateway</title></html>");
-        assert_eq!(page.message, "the upstream answered with status 502");
+        assert_eq!(page.message, "The provider returned HTTP status 502.");
     }
 
     #[test]
-    fn an_answer_that_is_none_is_a_failure_in_the_words_of_its_provider() {
+    fn a_non_response_becomes_a_failure_with_the_providers_message() {
         let wrong = json!({"message": "the engine has melted", "code": 502});
         let chat = |choices: Value| json!({"id": "1", "object": "chat.completion", "model": "m", "choices": choices});
         let said = |text: &str| json!([{"index": 0, "finish_reason": "stop", "message": {"content": text}}]);

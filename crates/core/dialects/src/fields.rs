@@ -1,12 +1,14 @@
-//! Reads JSON objects for translation: every member is taken by name, and what is left over is refused or noted by its
-//! path, so that nothing a client asked for is lost in silence. Builds no tree; what is not looked at stays text.
+//! Reads JSON objects for translation.
+//!
+//! Fields are consumed by name. Any remaining field is either rejected or recorded by its path, so that no part of a
+//! request is dropped silently. The reader builds no tree, and values that are not inspected remain raw JSON.
 
-mod place;
+mod location;
 
 use crate::chat::Text;
 use crate::error::Error;
 use crate::json::{self, Cursor, Ends};
-use place::{Place, Step};
+use location::{Place, Step};
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -14,21 +16,23 @@ use std::borrow::Cow;
 use std::fmt;
 use std::rc::Rc;
 
-/// No object is read that stands deeper: the answer of a tool has parts, which may be answers of tools, and reading recurses.
+/// The maximum nesting depth of an object. The limit is needed because parsing is recursive and tool results can
+/// contain further tool results.
 const DEPTH_MAX: usize = 32;
 
-/// As many paths are noted, each of so many characters: enough to find them.
+/// The maximum number of omitted paths to record, each truncated to `PATH_MAX` characters. This is enough to locate the
+/// fields.
 const PATHS_MAX: usize = 16;
 const PATH_MAX: usize = 64;
 
-/// An object whose members are taken one by one.
+/// A JSON object whose fields are consumed one at a time.
 #[derive(Debug)]
 pub(crate) struct Fields<'a> {
     place: Rc<Place<'a>>,
     members: Vec<(Cow<'a, str>, &'a str)>,
 }
 
-/// A value and where it stands.
+/// A raw JSON value and its location in the request.
 #[derive(Debug)]
 pub(crate) struct At<'a> {
     place: Place<'a>,
@@ -36,28 +40,28 @@ pub(crate) struct At<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Reads the object that `raw` is.
+    /// Parses `raw` as an object.
     ///
     /// # Errors
-    /// When it is none.
+    /// Returns an error if `raw` is not an object.
     pub(crate) fn of(at: impl Into<String>, raw: &'a str) -> Result<Self, Error> {
         At::new(at, raw).fields()
     }
 
-    /// The same for protobuf's JSON, where `snake_case` names stand for the `camelCase` ones.
+    /// Parses `raw` as a protobuf JSON object, in which `snake_case` names are aliases for `camelCase` names.
     ///
     /// # Errors
-    /// When it is no object.
+    /// Returns an error if `raw` is not an object.
     pub(crate) fn proto(at: impl Into<String>, raw: &'a str) -> Result<Self, Error> {
         At::new(at, raw).message()
     }
 
-    /// Where a member stands.
+    /// Returns the path of a field of this object.
     pub(crate) fn path(&self, name: &str) -> String {
         self.place.inner(Step::Member(name.to_owned().into())).to_string()
     }
 
-    /// Takes a member; of repeated ones the last. A null is none.
+    /// Consumes a field and returns its raw value. The last duplicate wins, and `null` is treated as absent.
     pub(crate) fn take(&mut self, name: &str) -> Option<&'a str> {
         self.take_named(name).map(|(_, raw)| raw)
     }
@@ -66,45 +70,45 @@ impl<'a> Fields<'a> {
         self.members.extract_if(.., |(other, _)| other == name).last().filter(|(_, raw)| *raw != "null")
     }
 
-    /// Takes a member with its place.
+    /// Consumes a field and returns its value together with its location.
     pub(crate) fn value(&mut self, name: &str) -> Option<At<'a>> {
         let (name, raw) = self.take_named(name)?;
         Some(At { place: self.place.inner(Step::Member(name)), raw })
     }
 
-    /// Takes a text.
+    /// Consumes a string field.
     pub(crate) fn text(&mut self, name: &str) -> Result<Option<String>, Error> {
         self.take(name).map(|raw| json::string(raw).ok_or_else(|| wrong(&self.path(name), "a string"))).transpose()
     }
 
-    /// Takes a text that must be there.
+    /// Consumes a required string field.
     pub(crate) fn need_text(&mut self, name: &str) -> Result<String, Error> {
         self.text(name)?.ok_or_else(|| self.missing(name))
     }
 
-    /// Takes a text that is carried, and not looked into.
+    /// Consumes a string field that is forwarded without being decoded.
     pub(crate) fn carried(&mut self, name: &str) -> Result<Option<Text>, Error> {
         self.take(name).map(|raw| Text::of_value(raw).ok_or_else(|| wrong(&self.path(name), "a string"))).transpose()
     }
 
-    /// Takes such a text that must be there.
+    /// Consumes a required string field that is forwarded without being decoded.
     pub(crate) fn need_carried(&mut self, name: &str) -> Result<Text, Error> {
         self.carried(name)?.ok_or_else(|| self.missing(name))
     }
 
-    /// Takes a boolean.
+    /// Consumes a boolean field.
     pub(crate) fn flag(&mut self, name: &str) -> Result<Option<bool>, Error> {
         self.take(name).map(|raw| raw.parse().map_err(|_| wrong(&self.path(name), "a boolean"))).transpose()
     }
 
-    /// Takes a number.
+    /// Consumes a numeric field.
     pub(crate) fn number(&mut self, name: &str) -> Result<Option<f64>, Error> {
         self.take(name)
             .map(|raw| serde_json::from_str(raw).map_err(|_| wrong(&self.path(name), "a number")))
             .transpose()
     }
 
-    /// Takes a whole number.
+    /// Consumes an integer field.
     pub(crate) fn whole(&mut self, name: &str) -> Result<Option<i64>, Error> {
         let read = |raw: &str| serde_json::from_str(raw).map_err(|_| wrong(&self.path(name), "an integer"));
         match self.members.iter().rfind(|(other, _)| other == name) {
@@ -120,22 +124,22 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Takes an object.
+    /// Consumes an object field.
     pub(crate) fn object(&mut self, name: &str) -> Result<Option<Fields<'a>>, Error> {
         self.value(name).map(|value| value.fields()).transpose()
     }
 
-    /// Takes an object of protobuf's JSON.
+    /// Consumes a field that contains a protobuf JSON object.
     pub(crate) fn message(&mut self, name: &str) -> Result<Option<Fields<'a>>, Error> {
         self.value(name).map(|value| value.message()).transpose()
     }
 
-    /// Takes an array; none is an empty one.
+    /// Consumes an array field. A missing field is treated as an empty array.
     pub(crate) fn array(&mut self, name: &str) -> Result<Vec<At<'a>>, Error> {
         self.value(name).map_or_else(|| Ok(Vec::new()), |value| value.elements())
     }
 
-    /// Takes texts: one, or an array of them.
+    /// Consumes a field that contains either a string or an array of strings.
     pub(crate) fn texts(&mut self, name: &str) -> Result<Vec<String>, Error> {
         match self.take(name) {
             None => Ok(Vec::new()),
@@ -146,17 +150,17 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Leaves members out of account that the target has no use for.
+    /// Discards fields that are irrelevant to the target.
     pub(crate) fn ignore(&mut self, names: &[&str]) {
         for name in names {
             self.take(name);
         }
     }
 
-    /// Refuses a member that a client would miss, unless it says what holds anyway.
+    /// Rejects a field that the client depends on, unless the field is absent or has the default value `usual`.
     ///
     /// # Errors
-    /// Names it.
+    /// Returns an error that names the field if it has any other value.
     pub(crate) fn refuse_unless(&mut self, name: &str, usual: &str) -> Result<(), Error> {
         match self.take(name) {
             Some(raw) if raw != usual => Err(self.refused(name)),
@@ -164,21 +168,28 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Says that a member is missing.
+    /// Returns the error for a missing field.
     pub(crate) fn missing(&self, name: &str) -> Error {
         let path = self.path(name);
-        Error::invalid(path.clone(), format!("missing required parameter: '{path}'"))
+        Error::invalid(path.clone(), format!("Missing required parameter: '{path}'."))
     }
 
-    /// Says that a member, or one of its values, cannot be carried.
+    /// Returns the error for a field, or a value of that field, that cannot be translated.
     pub(crate) fn refused(&self, name: &str) -> Error {
         refused(self.path(name))
     }
 
-    /// Ends the reading.
+    /// Returns the error for a message whose role is not one of `supported`.
+    pub(crate) fn unsupported_role(&self, supported: &str) -> Error {
+        let at = self.path("role");
+        let message = format!("Unsupported value for '{at}'. This model supports the roles {supported}.");
+        Error::invalid(at, message)
+    }
+
+    /// Finishes reading the object.
     ///
     /// # Errors
-    /// When a member is left that nobody took.
+    /// Returns an error if a non-null field was not consumed.
     pub(crate) fn done(self) -> Result<(), Error> {
         match self.members.iter().find(|(_, raw)| *raw != "null") {
             Some((name, _)) => Err(refused(self.path(name))),
@@ -186,14 +197,14 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Ends the reading; what nobody took is left out, and noted.
+    /// Finishes reading the object and records all unconsumed fields as omitted.
     pub(crate) fn leave_rest(self) {
         for (name, _) in self.members.iter().filter(|(_, raw)| *raw != "null") {
             self.leave(name);
         }
     }
 
-    /// Notes that a member is left out.
+    /// Records a field as omitted.
     pub(crate) fn leave(&self, name: &str) {
         let mut known = self.place.whole.left_out.borrow_mut();
         if known.len() < PATHS_MAX {
@@ -204,7 +215,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// Ends the reading of a whole request: the paths of all that was left out, in every object inside too.
+    /// Finishes reading a request and returns the paths of all omitted fields, including fields of nested objects.
     pub(crate) fn rest_left_out(self) -> impl Iterator<Item = Cow<'static, str>> {
         let whole = self.place.whole.clone();
         self.leave_rest();
@@ -213,32 +224,32 @@ impl<'a> Fields<'a> {
 }
 
 impl<'a> At<'a> {
-    /// A value that stands for itself.
+    /// Creates a standalone value with the path `at`.
     pub(crate) fn new(at: impl Into<String>, raw: &'a str) -> Self {
         Self { place: Place::top(at.into(), Ends::default()), raw }
     }
 
-    /// A request of which all is going to be read.
+    /// Creates the root value of a request that will be read in full.
     pub(crate) fn request(body: &'a str) -> Self {
         Self { place: Place::top(String::new(), Ends::of(body)), raw: body }
     }
 
-    /// Where it stands.
+    /// Returns the path of the value.
     pub(crate) fn path(&self) -> String {
         self.place.to_string()
     }
 
-    /// The value as an object.
+    /// Parses the value as an object.
     pub(crate) fn fields(&self) -> Result<Fields<'a>, Error> {
         if self.place.depth > DEPTH_MAX {
-            return Err(wrong(&self.path(), "a value that is nested less deep"));
+            return Err(wrong(&self.path(), "a less deeply nested value"));
         }
         let members = Members::by(self.raw, &self.place.whole.ends);
         let Members(members) = members.ok_or_else(|| wrong(&self.path(), "an object"))?;
         Ok(Fields { place: Rc::new(self.place.clone()), members })
     }
 
-    /// The value as an object of protobuf's JSON.
+    /// Parses the value as a protobuf JSON object.
     pub(crate) fn message(&self) -> Result<Fields<'a>, Error> {
         let mut fields = self.fields()?;
         for (name, _) in &mut fields.members {
@@ -249,35 +260,35 @@ impl<'a> At<'a> {
         Ok(fields)
     }
 
-    /// The elements of the array that the value is.
+    /// Parses the value as an array and returns its elements.
     pub(crate) fn elements(&self) -> Result<Vec<At<'a>>, Error> {
         let values = json::elements(self.raw, &self.place.whole.ends).ok_or_else(|| wrong(&self.path(), "an array"))?;
         let array = Rc::new(self.place.clone());
         Ok(values.into_iter().enumerate().map(|(at, raw)| At { place: array.inner(Step::Element(at)), raw }).collect())
     }
 
-    /// The value as a text, if it is one.
+    /// Returns the decoded string, or `None` if the value is not a string.
     pub(crate) fn text(&self) -> Option<String> {
         json::string(self.raw)
     }
 
-    /// The value as a text that is carried, where an array of parts may stand as well.
+    /// Returns the value as undecoded text, for fields that accept either a string or an array of parts.
     pub(crate) fn content(&self) -> Result<Text, Error> {
         Text::of_value(self.raw).ok_or_else(|| wrong(&self.path(), "a string or an array"))
     }
 }
 
-/// What an object says that it is.
+/// Returns the `type` field of an object.
 pub(crate) fn of_type(value: &At<'_>) -> Option<String> {
     value.fields().ok()?.text("type").ok()?
 }
 
-/// The elements of an array.
+/// Parses `raw` as an array and returns its elements.
 pub(crate) fn elements<'a>(at: &str, raw: &'a str) -> Result<Vec<At<'a>>, Error> {
     At::new(at, raw).elements()
 }
 
-/// A path without the places in arrays, and of characters that a header takes.
+/// Returns `path` without array indexes, using only characters that are valid in an HTTP header.
 fn plain(path: &str) -> String {
     let mut is_place = false;
     let kept = path.chars().filter(|c| {
@@ -287,20 +298,22 @@ fn plain(path: &str) -> String {
     kept.map(|c| if c.is_ascii_alphanumeric() || "._-".contains(c) { c } else { '?' }).take(PATH_MAX).collect()
 }
 
-/// Says that a member is of a wrong type.
+/// Returns the error for a field of the wrong type.
 pub(crate) fn wrong(at: &str, expected: &str) -> Error {
     let at = if at.is_empty() { "the request body" } else { at };
-    Error::invalid(at.to_owned(), format!("invalid type for '{at}': expected {expected}"))
+    Error::invalid(at.to_owned(), format!("Invalid type for '{at}': expected {expected}."))
 }
 
-/// Says that a member cannot be carried to the model's provider.
+/// Returns the error for a field that cannot be translated for the model's provider.
 pub(crate) fn refused(at: impl Into<String>) -> Error {
     let at = at.into();
-    let message = format!("'{at}' cannot be translated for this model's provider");
+    let message = format!(
+        "'{at}' cannot be translated to the API format of this model's provider. Remove it, or use another model."
+    );
     Error::invalid(at, message)
 }
 
-/// `a_b_c` as `aBC`.
+/// Converts a name to camel case, e.g. `a_b_c` to `aBC`.
 pub(crate) fn camel(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     let mut up = false;
@@ -315,17 +328,18 @@ pub(crate) fn camel(name: &str) -> String {
     out
 }
 
-/// Every member of an object, values as they stand.
+/// All fields of a JSON object, with raw values.
 pub(crate) struct Members<'a>(pub(crate) Vec<(Cow<'a, str>, &'a str)>);
 
 impl<'a> Members<'a> {
-    /// Those of the object that `raw` is. Quicker over long texts than serde, which can say what is wrong.
+    /// Parses `raw` as an object. This is faster than serde on long strings, but does not report why parsing failed.
     pub(crate) fn of(raw: &'a str) -> Option<Self> {
         Self::by(raw, &Ends::default())
     }
 
     fn by(raw: &'a str, ends: &Ends) -> Option<Self> {
-        let (mut cursor, mut members) = (Cursor::new(raw), Vec::with_capacity(8));
+        let mut cursor = Cursor::new(raw);
+        let mut members = Vec::with_capacity(8);
         cursor.object(|cursor, name| {
             members.push((name.text()?, cursor.value_by(ends)?));
             Some(())
@@ -333,7 +347,7 @@ impl<'a> Members<'a> {
         cursor.end().map(|()| Self(members))
     }
 
-    /// The same of a body.
+    /// Parses a request body as an object, like [`Self::of`].
     pub(crate) fn of_body(body: &'a [u8]) -> Option<Self> {
         Self::of(simdutf8::basic::from_utf8(body).ok()?)
     }
@@ -359,7 +373,7 @@ impl<'de> Deserialize<'de> for Members<'de> {
     }
 }
 
-/// A text, borrowed where it holds no escapes.
+/// A JSON string that is borrowed from the input if it contains no escapes.
 struct Name<'a>(Cow<'a, str>);
 
 impl<'de> Deserialize<'de> for Name<'de> {
@@ -386,18 +400,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_takes_is_refused_by_its_path() {
+    fn unconsumed_fields_are_rejected_by_path() {
         let mut top = Fields::of("", r#"{"a":{"b":1,"c":null},"d":"x"}"#).unwrap();
         let inner = top.object("a").unwrap().unwrap();
         assert_eq!(top.text("d").unwrap().as_deref(), Some("x"));
         top.done().unwrap();
         let Err(Error::Invalid { message, param }) = inner.done() else { panic!("taken") };
         assert_eq!(param.as_deref(), Some("a.b"));
-        assert_eq!(message, "'a.b' cannot be translated for this model's provider");
+        assert_eq!(
+            message,
+            "'a.b' cannot be translated to the API format of this model's provider. Remove it, or use another model."
+        );
     }
 
     #[test]
-    fn protobufs_two_spellings_are_one() {
+    fn both_protobuf_spellings_are_equivalent() {
         let mut fields = Fields::proto("", r#"{"max_output_tokens":3,"topP":0.5}"#).unwrap();
         assert_eq!(fields.whole("maxOutputTokens").unwrap(), Some(3));
         assert_eq!(fields.number("topP").unwrap(), Some(0.5));
@@ -405,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn deep_values_are_passed_over_without_recursion() {
+    fn deep_values_are_skipped_without_recursion() {
         let deep = format!(r#"{{"a":{}{},"b":1}}"#, "[".repeat(100_000), "]".repeat(100_000));
         let mut fields = Fields::of("", &deep).unwrap();
         assert!(fields.take("a").is_some());

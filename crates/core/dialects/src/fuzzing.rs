@@ -1,12 +1,14 @@
-//! What every reader and writer, and the parser of streams, must bear: whatever comes in, nothing panics, nobody recurses
-//! without end, and what goes out is whole JSON. Run on changed fixtures by `tests/fuzz.rs`, and by the targets of `fuzz/`.
+//! Fuzzing harnesses for all readers and writers and for the stream parser.
 //!
-//! The fixtures are read here too: what one dialect says, and how each of the others says it.
+//! No input may cause a panic or unbounded recursion, and all output must be valid JSON. `tests/fuzz.rs` runs the
+//! harnesses on mutated fixtures, and the targets in `tests/fuzz/` also call them.
+//!
+//! This module also loads the fixtures. Each fixture has an input in one API format and the expected translations.
 
 use super::*;
 use crate::chat::Changes;
 use crate::chat::{AnswerSummary, Keep};
-use crate::openai::answer;
+use crate::openai::summary;
 use crate::sse::{Judge, Scanner};
 use crate::tokens::Meter;
 use crate::tokens::Tokenizer;
@@ -15,14 +17,14 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::path::Path;
 
-/// Longer than anything in the fixtures: an event of this size is too large.
+/// The event size limit, which is larger than any event in the fixtures.
 const EVENT_BYTES_MAX: usize = 8 << 10;
 
-/// Every dialect by its name.
+/// All API formats, with their names.
 pub(crate) const NAMES: [(&str, Wire); 4] =
     [("chat", Wire::Chat), ("responses", Wire::Responses), ("anthropic", Wire::Anthropic), ("gemini", Wire::Gemini)];
 
-/// What embeddings are asked for and answered with, in each of their forms.
+/// Sample embeddings requests and responses in each format.
 const EMBEDDINGS: [&str; 6] = [
     r#"{"model":"m","input":["a","b"],"dimensions":3,"encoding_format":"base64","user":"u"}"#,
     r#"{"model":"m","input":"a"}"#,
@@ -32,15 +34,15 @@ const EMBEDDINGS: [&str; 6] = [
     r#"{"embeddings":[{"values":[0.5]},{"values":[]}]}"#,
 ];
 
-/// One thing that is said, and how others say it.
+/// A fixture with one input and its expected translations.
 pub(crate) struct Case {
     pub(crate) name: String,
     pub(crate) said: String,
-    /// By the name of who says it.
+    /// The expected translations, each paired with the name of its API format.
     pub(crate) expected: Vec<(String, String)>,
 }
 
-/// Reads a file of fixtures.
+/// Parses a fixture file.
 pub(crate) fn cases(text: &str) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
     for line in text.lines() {
@@ -60,7 +62,7 @@ pub(crate) fn cases(text: &str) -> Vec<Case> {
     cases
 }
 
-/// What stands at the head of a file, with the members of one case in it.
+/// Merges the fields of one test case into the base object from the top of the fixture file.
 pub(crate) fn merged(base: &str, more: &str) -> String {
     let read = |text| serde_json::from_str::<serde_json::Map<String, Value>>(text).expect("a fixture is an object");
     let mut all = read(base);
@@ -68,10 +70,11 @@ pub(crate) fn merged(base: &str, more: &str) -> String {
     Value::Object(all).to_string()
 }
 
-/// What one dialect says in a folder of fixtures (`requests`, `answers`, `streams`); requests are whole.
+/// Returns the inputs for one API format from a fixture folder (`requests`, `answers` or `streams`). Requests are
+/// merged with their base object.
 ///
 /// # Panics
-/// When there is no such folder.
+/// Panics if the fixture file does not exist.
 pub fn seeds(folder: &str, dialect: &str) -> Vec<String> {
     if dialect == "embeddings" {
         return EMBEDDINGS.map(str::to_owned).to_vec();
@@ -97,7 +100,9 @@ fn assert_json(text: &[u8], from: &str, to: &str) {
 }
 
 fn meta() -> Meta {
-    let (echo, namespaces, custom) = (Vec::new(), Vec::new(), Vec::new());
+    let echo = Vec::new();
+    let namespaces = Vec::new();
+    let custom = Vec::new();
     Meta {
         id: "1".into(),
         created_s: 1,
@@ -111,10 +116,10 @@ fn meta() -> Meta {
     }
 }
 
-/// Takes any bytes as a request of a dialect, and says it in all of them.
+/// Parses arbitrary bytes as a request in one API format and translates the request to every format.
 ///
 /// # Panics
-/// When something is wrong with the gateway.
+/// Panics if the input exposes a bug in the gateway.
 pub fn request(dialect: &str, bytes: &[u8]) {
     let wire = wire(dialect);
     let model = (wire == Wire::Gemini).then(|| "m".to_owned());
@@ -134,15 +139,15 @@ pub fn request(dialect: &str, bytes: &[u8]) {
             assert_json(&out.body.joined(), dialect, name);
         }
     }
-    // Both may say no.
+    // Both calls are allowed to fail.
     let _ = responses::items::continued(bytes, &["{}".to_owned()]);
     let _ = responses::items::of_request(bytes, "s");
 }
 
-/// Takes any bytes as a request for embeddings, and as an answer to one, in each of their forms.
+/// Parses arbitrary bytes as an embeddings request and as an embeddings response, in each format.
 ///
 /// # Panics
-/// When something is wrong with the gateway.
+/// Panics if the input exposes a bug in the gateway.
 pub fn embeddings(bytes: &[u8]) {
     let forms = [Wire::Embeddings, Wire::GeminiEmbed, Wire::GeminiEmbedBatch];
     let body = Bytes::copy_from_slice(bytes);
@@ -169,10 +174,10 @@ pub fn embeddings(bytes: &[u8]) {
     }
 }
 
-/// Takes any bytes as an upstream's answer in one piece, and says it in all dialects.
+/// Parses arbitrary bytes as a non-streaming upstream response and translates the response to every format.
 ///
 /// # Panics
-/// When something is wrong with the gateway.
+/// Panics if the input exposes a bug in the gateway.
 pub fn answer(dialect: &str, bytes: &[u8]) {
     let wire = wire(dialect);
     failure(wire.family(), 0, bytes);
@@ -186,16 +191,18 @@ pub fn answer(dialect: &str, bytes: &[u8]) {
     }
 }
 
-/// Takes any bytes as an upstream's stream, cut into chunks in any way, and says it in all dialects.
+/// Parses arbitrary bytes as an upstream stream, split into chunks at `cuts`, and translates the stream to every
+/// format.
 ///
 /// # Panics
-/// When something is wrong with the gateway.
+/// Panics if the input exposes a bug in the gateway.
 pub fn stream(dialect: &str, bytes: &[u8], cuts: &[usize]) {
     let wire = wire(dialect);
     let events = listen(wire, bytes, cuts);
     assert_eq!(events, listen(wire, bytes, &[]), "how it is cut makes a difference");
     for (name, to) in NAMES {
-        let (mut writer, mut out) = (Writer::new(to, meta()), Vec::new());
+        let mut writer = Writer::new(to, meta());
+        let mut out = Vec::new();
         events.iter().for_each(|event| writer.event(event.clone(), &mut out));
         writer.end(&mut out);
         let text = String::from_utf8(out).expect("what is written is text");
@@ -204,7 +211,7 @@ pub fn stream(dialect: &str, bytes: &[u8], cuts: &[usize]) {
     }
 }
 
-/// Reads a stream as the relay does: the events of the hub, and what of chat completions only passes.
+/// A stream consumer that mirrors the relay. It runs both the event parser and the Chat Completions passthrough.
 struct StreamCheck {
     reader: Reader,
     events: Vec<Event>,
@@ -217,7 +224,7 @@ impl Judge for StreamCheck {
         if !self.broken {
             self.broken = self.reader.event(data, &mut self.events).is_err();
         }
-        answer::read_event(data, true, &mut self.seen)
+        summary::read_event(data, true, &mut self.seen)
     }
 
     fn is_done(&self) -> bool {

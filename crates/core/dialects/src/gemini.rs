@@ -1,15 +1,15 @@
-//! Gemini's generateContent.
+//! The Gemini `generateContent` format.
 
-mod calls;
 pub(crate) mod read;
 pub mod reply;
 pub(crate) mod schema;
 pub(crate) mod stream;
+mod tool_call_ids;
 pub(crate) mod usage;
 pub(crate) mod write;
 
 use super::Wire;
-use super::asked::{self, Names, RequestOutline, Top};
+use super::request_outline::{self, Names, RequestOutline, Top};
 use crate::error::Error;
 
 struct Contents;
@@ -40,25 +40,25 @@ impl Names for Counted {
 
     fn named(name: &str) -> Option<Top> {
         match name {
-            // The whole request, where more than its contents is to be counted.
+            // This field wraps a complete request when more than `contents` is to be counted.
             "generateContentRequest" | "generate_content_request" => Some(Top::Prompt("contents")),
             name => Contents::named(name),
         }
     }
 }
 
-/// Reads the head of a request for content.
+/// Parses the outline of a `generateContent` request.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is missing or of a wrong type.
+/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn head(body: &[u8]) -> Result<RequestOutline, Error> {
-    asked::read::<Contents>(Wire::Gemini, body)
+    request_outline::read::<Contents>(Wire::Gemini, body)
 }
 
-/// Reads the head of a request that only wants its tokens counted.
+/// Parses the outline of a token counting request.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is missing or of a wrong type.
+/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub fn head_to_count(body: &[u8]) -> Result<RequestOutline, Error> {
-    asked::read::<Counted>(Wire::Gemini, body)
+    request_outline::read::<Counted>(Wire::Gemini, body)
 }

@@ -1,5 +1,7 @@
-//! Cuts the arrays of a request between their elements, into stretches. An agent sends all earlier turns again with each new one, so most of
-//! its stretches came before: one look at their hash then tells that they are sound JSON, where they end, and their tokens.
+//! Splits the arrays of a request into runs of elements ("stretches") and caches them by hash.
+//!
+//! An agent resends all earlier turns with each new turn, so most stretches have been seen before. A hash lookup then
+//! proves that a stretch is valid JSON and yields its length and token count.
 
 use crate::tokens::{TextHash, hasher};
 use highway::HighwayHash;
@@ -7,37 +9,42 @@ use std::ops::Range;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// From one cut to the next there are at least so many bytes.
+/// The minimum distance between two cuts, in bytes.
 pub(crate) const BYTES_MIN: usize = 4 << 10;
 
-/// A stretch is looked up by so many of its first bytes.
+/// The number of leading bytes used as the lookup key for a stretch.
 const BEGINNING: usize = BYTES_MIN - 32;
 
 const SLOTS: usize = 1 << 15;
 
-/// A longer one is gone through each time, so that no wrong guess has much hashed in vain.
+/// The number of bits that store a stretch's length. Longer stretches are scanned every time, which limits the hashing
+/// wasted on a false match.
 const LENGTH_BITS: u32 = 16;
 
-/// Stretches that were gone through, each in the slot of its beginning; a newer one takes the place of an older one. Holds no text.
+/// The cache of validated stretches, indexed by a hash of their leading bytes. A newer entry replaces an older one, and
+/// no text is stored.
 ///
-/// Shape: 48 bits of the hash above 16 bits of the length; 0 is empty. The hash is keyed, so that nobody outside can have other bytes pass.
+/// Each slot has 48 bits of the hash above 16 bits of the length, and 0 means empty. The hash is keyed, so a client
+/// cannot craft different bytes that match an entry.
 static SOUND: LazyLock<Box<[AtomicU64]>> = LazyLock::new(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
 
-/// Where the arrays of a request are cut. Turns that are added leave the earlier cuts as they are.
+/// The positions at which the arrays of a request are split. Appending turns does not move earlier cuts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cuts(Vec<Cut>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cut {
-    /// Where its comma stands.
+    /// The offset of the comma at the cut.
     at: usize,
-    /// Of the stretch from the cut before, where that is at hand.
+    /// The hash of the stretch since the previous cut, if available.
     hash: Option<TextHash>,
 }
 
 impl Cuts {
-    /// Hears of a comma between the elements of an array, which is sound from its start up to there. Gives the comma to go on from: a later
-    /// one, where the elements up to it came before.
+    /// Handles a comma between the elements of an array that has been validated up to that comma.
+    ///
+    /// Returns the offset of the comma to resume from. This is a later comma if the elements before it are in the
+    /// cache.
     pub(crate) fn note(&mut self, text: &[u8], start: usize, mut at: usize) -> usize {
         let last = self.0.last().map_or(0, |cut| cut.at);
         if at < last + BYTES_MIN {
@@ -52,7 +59,8 @@ impl Cuts {
         at
     }
 
-    /// A member's value in stretches: itself, or some elements of it each.
+    /// Splits a field's value into stretches. Yields the entire value if it has no cuts, and runs of its elements
+    /// otherwise.
     pub(crate) fn stretches(&self, value: &Range<usize>) -> impl Iterator<Item = (Range<usize>, Option<TextHash>)> {
         let place = |at: usize| self.0.partition_point(|cut| cut.at < at);
         let cuts = &self.0[place(value.start)..place(value.end)];
@@ -63,7 +71,7 @@ impl Cuts {
     }
 }
 
-/// Keeps a sound stretch in mind, unless it is too long.
+/// Caches a validated stretch and returns its hash, unless the stretch is too long.
 fn remember(stretch: &[u8]) -> Option<TextHash> {
     let length = u16::try_from(stretch.len()).ok()?;
     let (slot, hash) = begun(stretch)?;
@@ -72,7 +80,7 @@ fn remember(stretch: &[u8]) -> Option<TextHash> {
     Some(hash)
 }
 
-/// The length and hash of the stretch that these bytes begin with, if it is known and a comma follows.
+/// Returns the length and hash of the stretch at the start of `bytes`, if it is cached and followed by a comma.
 fn recall(bytes: &[u8]) -> Option<(usize, TextHash)> {
     let (slot, hash) = begun(bytes)?;
     let found = slot.load(Ordering::Relaxed);
@@ -82,7 +90,8 @@ fn recall(bytes: &[u8]) -> Option<(usize, TextHash)> {
     (entry(hash, length) == found).then_some((length.into(), hash))
 }
 
-/// The slot of what begins with these bytes, and what gives its hash when it is told the rest.
+/// Returns the cache slot for the stretch at the start of `bytes`, and a closure that completes its hash from the
+/// remaining bytes.
 fn begun(bytes: &[u8]) -> Option<(&'static AtomicU64, impl FnOnce(&[u8]) -> TextHash)> {
     let mut hasher = hasher();
     hasher.append(bytes.get(..BEGINNING)?);
@@ -102,15 +111,17 @@ mod tests {
     use proptest::test_runner::RngSeed;
     use serde::de::IgnoredAny;
 
-    /// Turns of such lengths, which no other test has.
+    /// Builds an array of turns with the given lengths. `name` keeps the turns distinct from those of other tests.
     fn turns(name: &str, lengths: &[usize]) -> String {
         let turn = |(at, length): (usize, &usize)| format!(r#"{{"{name}{at}":["{}",1]}}"#, r"a\n,".repeat(length / 4));
         format!("[{}]", lengths.iter().enumerate().map(turn).collect::<Vec<_>>().join(", "))
     }
 
-    /// Its cuts if it is JSON, and how many of its bytes were not gone through.
+    /// Returns the cuts of `text` if it is valid JSON, and the number of bytes that were skipped.
     fn read(text: &str) -> (Option<Cuts>, usize) {
-        let (mut cuts, mut skipped, mut cursor) = (Cuts::default(), 0, Cursor::new(text));
+        let mut cuts = Cuts::default();
+        let mut skipped = 0;
+        let mut cursor = Cursor::new(text);
         let value = cursor.value_with(|start, at| {
             let to = cuts.note(text.as_bytes(), start, at);
             skipped += to - at;
@@ -120,10 +131,11 @@ mod tests {
     }
 
     #[test]
-    fn turns_that_came_before_are_not_gone_through_and_are_cut_and_hashed_as_they_were() {
+    fn earlier_turns_are_not_rescanned_and_keep_their_chunks_and_hashes() {
         let lengths = [5_000, 300, 4_000, 70_000, 9_000, 10].repeat(10);
         let text = turns("again", &lengths);
-        let ((first, at_first), (second, later)) = (read(&text), read(&text));
+        let (first, at_first) = read(&text);
+        let (second, later) = read(&text);
         assert_eq!((at_first, &first), (0, &second));
         assert!((100_000..200_000).contains(&later), "{later}: all but the long ones");
         for (stretch, hash) in second.unwrap().stretches(&(0..text.len())) {
@@ -135,7 +147,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(60), ..ProptestConfig::default() })]
 
         #[test]
-        fn a_text_that_differs_from_a_known_one_is_json_or_not_as_it_is(
+        fn text_that_differs_from_cached_text_is_validated_on_its_own(
             lengths in prop::collection::vec(2_000..9_000usize, 4..9),
             place in any::<prop::sample::Index>(),
             is_at_cut in any::<bool>(),

@@ -1,10 +1,10 @@
-//! Reads JSON without building a tree: the members of one object as they stand, and the texts inside a value.
+//! Reads JSON without building a tree. Extracts the raw fields of an object and the strings nested in a value.
 
 mod cursor;
-mod ends;
+mod value_index;
 
 pub(crate) use cursor::{Cursor, Written};
-pub(crate) use ends::Ends;
+pub(crate) use value_index::Ends;
 
 use crate::tokens::Piece;
 use serde::{Deserialize, Deserializer};
@@ -12,33 +12,33 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// Lists in lists as deep are gone through.
+/// The maximum depth to which nested values are traversed.
 pub(crate) const DEPTH_MAX: usize = 128;
 
-/// One member of an object that is of interest.
+/// A recognized field of a JSON object.
 #[derive(Clone, Copy, Debug)]
 pub struct Member<'a, F> {
-    /// Which.
+    /// The identity of the field.
     pub field: F,
-    /// Its value as it stands in the text.
+    /// The raw JSON value of the field.
     pub raw: &'a str,
 }
 
-/// A name of interest. What is not one is skipped.
+/// A set of field names to extract from an object. Other fields are skipped.
 pub trait Field: Sized {
-    /// Knows a member by its name, after JSON's escapes were undone.
+    /// Returns the field with the given unescaped name, or `None` if the name is not recognized.
     fn named(name: &str) -> Option<Self>;
 }
 
-/// Reads the members of interest of the object that `text` is, in order, repeated ones too.
+/// Returns the recognized fields of the object `text` in order, including duplicates.
 ///
 /// # Errors
-/// When the text is not one JSON object.
+/// Returns an error if `text` is not a single JSON object.
 pub fn members<F: Field>(text: &str) -> Result<Vec<Member<'_, F>>, serde_json::Error> {
     members_with(text, |_, at| at)
 }
 
-/// The same; `comma` is that of [`Cursor::value_with`], for each member that is an array.
+/// Works like [`members`], and passes `comma` to [`Cursor::value_with`] for each field that is an array.
 pub(crate) fn members_with<F: Field>(
     text: &str,
     mut comma: impl FnMut(usize, usize) -> usize,
@@ -54,26 +54,27 @@ pub(crate) fn members_with<F: Field>(
     if read.and_then(|()| cursor.end()).is_some() {
         return Ok(found);
     }
-    // It says what is wrong, and where.
+    // Parse again with serde, which reports the cause and position of the error.
     let crate::fields::Members(members) = serde_json::from_str(text)?;
     let known = members.into_iter().filter_map(|(name, raw)| F::named(&name).map(|field| Member { field, raw }));
     Ok(known.collect())
 }
 
-/// The values of the array that `raw` is, as they stand.
+/// Returns the raw elements of the array `raw`.
 pub(crate) fn elements<'a>(raw: &'a str, ends: &Ends) -> Option<Vec<&'a str>> {
-    let (mut cursor, mut values) = (Cursor::new(raw), Vec::new());
+    let mut cursor = Cursor::new(raw);
+    let mut values = Vec::new();
     cursor.array(|cursor| cursor.value_by(ends).map(|value| values.push(value)))?;
     cursor.end().map(|()| values)
 }
 
-/// The values of the sound array that `raw` is, which is gone through only as far as they are asked for; none of anything else.
+/// Iterates lazily over the raw elements of the valid JSON array `raw`. Yields nothing if `raw` is not an array.
 pub fn first_elements(raw: &str) -> impl Iterator<Item = &str> {
     let mut cursor = Cursor::new(raw.strip_prefix('[').unwrap_or_default());
     std::iter::from_fn(move || cursor.value().inspect(|_| _ = cursor.comma()))
 }
 
-/// What the string says that `raw` is.
+/// Decodes the JSON string `raw`.
 pub(crate) fn string(raw: &str) -> Option<String> {
     let mut cursor = Cursor::new(raw);
     let written = cursor.string()?;
@@ -81,8 +82,10 @@ pub(crate) fn string(raw: &str) -> Option<String> {
     written.text().map(Cow::into_owned)
 }
 
-/// Reads a value of an upstream. Of members that stand there twice, which no reader of ours takes, the last one counts; `mended` holds the
-/// text without the others.
+/// Deserializes a value from an upstream.
+///
+/// The deserializers reject duplicate fields, so this function retries with only the last of each duplicate. `mended`
+/// stores the deduplicated text.
 pub(crate) fn read<'a, T: Deserialize<'a>>(text: &'a str, mended: &'a mut String) -> Option<T> {
     if let Ok(value) = serde_json::from_str(text) {
         return Some(value);
@@ -91,7 +94,7 @@ pub(crate) fn read<'a, T: Deserialize<'a>>(text: &'a str, mended: &'a mut String
     serde_json::from_str(mended).ok()
 }
 
-/// Reads a member whatever type it has: one that is not of the type in question is none.
+/// Deserializes a field leniently. A value of the wrong type is treated as absent.
 pub(crate) fn soft<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     let raw = <&RawValue>::deserialize(deserializer)?;
     Ok(serde_json::from_str::<Option<T>>(raw.get()).ok().flatten())
@@ -102,19 +105,20 @@ pub(crate) fn small_tree<'de, D: Deserializer<'de>>(deserializer: D) -> Result<O
     Ok(Option::<&RawValue>::deserialize(deserializer)?.and_then(|raw| crate::shape::tree(raw.get())))
 }
 
-/// Where `part`, a slice of `whole`, stands in it.
+/// Returns the byte range of `part` within `whole`. `part` must be a slice of `whole`.
 pub fn range_in(whole: &(impl AsRef<[u8]> + ?Sized), part: &str) -> Range<usize> {
     let start = part.as_ptr() as usize - whole.as_ref().as_ptr() as usize;
     start..start + part.len()
 }
 
-/// Whether this is a JSON object.
+/// Returns whether `body` is a JSON object.
 pub fn is_object(body: &[u8]) -> bool {
     serde_json::from_slice::<crate::fields::Members<'_>>(body).is_ok()
 }
 
-/// Hands every text inside a JSON value to `sink`; ids, roles and types are not texts. Values nested too deep, or broken, are handed over as
-/// they stand, which counts too much rather than too little.
+/// Passes every text in a JSON value to `sink`, skipping IDs, roles and types.
+///
+/// A value that is malformed or nested too deeply is passed as raw text, so that the token count errs on the high side.
 pub fn texts(raw: &str, sink: &mut dyn FnMut(Piece<'_>)) {
     written(raw, &mut |piece| match piece {
         Piece::Escaped(text) => sink(Piece::Text(&unescaped(text))),
@@ -122,7 +126,7 @@ pub fn texts(raw: &str, sink: &mut dyn FnMut(Piece<'_>)) {
     });
 }
 
-/// The same, with texts that have escapes as they stand; also of several values with commas between them.
+/// Works like [`texts`], but does not decode strings that contain escapes. Also accepts several comma-separated values.
 pub(crate) fn written(raw: &str, sink: &mut dyn FnMut(Piece<'_>)) {
     let mut cursor = Cursor::new(raw);
     while pieces(&mut cursor, DEPTH_MAX, sink).is_some() {
@@ -133,12 +137,12 @@ pub(crate) fn written(raw: &str, sink: &mut dyn FnMut(Piece<'_>)) {
     sink(Piece::Text(raw));
 }
 
-/// What a string says that stands in JSON so; one that is broken, as it stands.
+/// Decodes a JSON string literal. A malformed literal is returned unchanged.
 pub(crate) fn unescaped(raw: &str) -> Cow<'_, str> {
     Written::Escaped(raw).text().unwrap_or(Cow::Borrowed(raw))
 }
 
-/// Goes through a value and hands its texts to `sink`; those that have escapes as they stand.
+/// Traverses one value and passes its texts to `sink`. Strings that contain escapes are not decoded.
 pub(crate) fn pieces(cursor: &mut Cursor<'_>, depth: usize, sink: &mut dyn FnMut(Piece<'_>)) -> Option<()> {
     let depth = depth.checked_sub(1)?;
     match cursor.peek()? {
@@ -178,14 +182,14 @@ enum Meaning {
     Mark,
     Image,
     Blob,
-    /// A picture, or a file of text or of something else.
+    /// The source of an image, a text file or another file.
     Source,
-    /// Read as it stands, names of members too.
+    /// A value that is counted as raw JSON, including its field names.
     Raw,
     Content,
 }
 
-/// What a source holds, by its media type, which stands near its begin or its end.
+/// Classifies a source by its media type, which appears near the start or the end of the value.
 fn source(raw: &str) -> Piece<'_> {
     let near = |word: &str| {
         let head = &raw[..raw.floor_char_boundary(200)];

@@ -1,43 +1,44 @@
-//! Writes JSON as text, in the order in which it is said, with parts of it as they stand elsewhere.
+//! A JSON writer that preserves field order and can embed raw JSON fragments.
 
-use escapes::write as quote;
+use json_string::write as quote;
 
-/// An object in the making; whoever opens it closes it.
+/// A JSON object that is being written. The function that opens the object also closes it.
 #[derive(Debug)]
 pub(crate) struct Object<'a> {
     out: &'a mut Vec<u8>,
     is_first: bool,
 }
 
-/// An array in the making.
+/// A JSON array that is being written.
 #[derive(Debug)]
 pub(crate) struct Array<'a> {
     out: &'a mut Vec<u8>,
     is_first: bool,
 }
 
-/// Writes one object.
+/// Appends one JSON object to `out`.
 pub(crate) fn object(out: &mut Vec<u8>, write: impl FnOnce(&mut Object<'_>)) {
     out.push(b'{');
     write(&mut Object { out, is_first: true });
     out.push(b'}');
 }
 
-/// Writes a request of about so many bytes, unless something in it cannot be said.
+/// Builds a request body with an estimated size of `bytes`, or returns the error from `write`.
 pub(crate) fn request<E>(bytes: usize, write: impl FnOnce(&mut Object<'_>) -> Result<(), E>) -> Result<Vec<u8>, E> {
-    let (mut out, mut written) = (Vec::with_capacity(bytes), Ok(()));
+    let mut out = Vec::with_capacity(bytes);
+    let mut written = Ok(());
     object(&mut out, |o| written = write(o));
     written.map(|()| out)
 }
 
-/// One object as text.
+/// Builds a JSON object and returns it as a string.
 pub(crate) fn object_text(write: impl FnOnce(&mut Object<'_>)) -> String {
     let mut out = Vec::new();
     object(&mut out, write);
     String::from_utf8(out).expect("it is written from texts")
 }
 
-/// One array as text.
+/// Builds a JSON array and returns it as a string.
 pub(crate) fn array_text(write: impl FnOnce(&mut Array<'_>)) -> String {
     let mut out = vec![b'['];
     write(&mut Array { out: &mut out, is_first: true });
@@ -45,7 +46,7 @@ pub(crate) fn array_text(write: impl FnOnce(&mut Array<'_>)) -> String {
     String::from_utf8(out).expect("it is written from texts")
 }
 
-/// A model's name as a part of a path.
+/// Percent-encodes a model name for use in a URL path.
 pub(crate) fn escaped(model: &str) -> String {
     let mut out = String::with_capacity(model.len());
     for byte in model.bytes() {
@@ -57,7 +58,7 @@ pub(crate) fn escaped(model: &str) -> String {
     out
 }
 
-/// A text as JSON.
+/// Returns `text` as a JSON string literal.
 pub(crate) fn quoted(text: &str) -> String {
     let mut out = Vec::with_capacity(text.len() + 2);
     quote(&mut out, text);
@@ -74,7 +75,7 @@ impl Object<'_> {
         self.out
     }
 
-    /// A member that is JSON already.
+    /// Writes a field whose value is already serialized JSON.
     pub(crate) fn raw(&mut self, name: &str, raw: &str) -> &mut Self {
         self.name(name).extend_from_slice(raw.as_bytes());
         self
@@ -120,7 +121,8 @@ impl Object<'_> {
         self
     }
 
-    /// An array of what `write` makes of each of these, as far as it gets. Says whether it has any element.
+    /// Writes an array by calling `write` for each item, stopping at the first error. Returns whether the array has any
+    /// elements.
     pub(crate) fn each<T, E>(
         &mut self,
         name: &str,
@@ -151,9 +153,11 @@ impl Array<'_> {
         object(self.next(), write);
     }
 
-    /// An object that is taken back unless `write` says that it is wanted.
+    /// Writes an object, and removes it again if `write` returns `Ok(false)`.
     pub(crate) fn object_if<E>(&mut self, write: impl FnOnce(&mut Object<'_>) -> Result<bool, E>) -> Result<(), E> {
-        let (before, was_first, mut is_wanted) = (self.out.len(), self.is_first, Ok(true));
+        let before = self.out.len();
+        let was_first = self.is_first;
+        let mut is_wanted = Ok(true);
         self.object(|o| is_wanted = write(o));
         if !is_wanted? {
             self.out.truncate(before);
@@ -162,7 +166,7 @@ impl Array<'_> {
         Ok(())
     }
 
-    /// An object in which something may not be said.
+    /// Writes an object with a fallible `write` callback.
     pub(crate) fn try_object<T, E>(&mut self, write: impl FnOnce(&mut Object<'_>) -> Result<T, E>) -> Result<(), E> {
         self.object_if(|o| write(o).map(|_| true))
     }
@@ -181,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_and_raw_parts_stay() {
+    fn field_order_and_raw_fragments_are_preserved() {
         let text = object_text(|o| {
             o.text("z", "a\"\n").number("t", 0.5).number("n", 2.0).raw("raw", r#"{"b":1,"a":2}"#);
             o.array("list", |a| {

@@ -1,100 +1,103 @@
-//! The wire dialects of models. Each reads its own form into the hub of `chat.rs` and writes it from there; none knows another.
-//! This file only chooses: which dialect reads, which one writes. Nothing here waits, opens a connection or reads a file.
+//! Parsing and translation of model API formats.
+//!
+//! Each format converts to and from the intermediate representation in `chat.rs`, and no format depends on another.
+//! This file only selects the reader and the writer for a format. The crate never waits, opens a connection or reads a
+//! file.
 
+mod adapt;
 pub mod anthropic;
-pub mod asked;
-mod billing;
-mod build;
-mod caches;
+mod billing_header;
+mod block_sequencer;
+mod cache_breakpoints;
+pub mod cacheability;
 pub mod chat;
 pub mod cloud;
+mod context_overflow;
 pub mod conversation;
 pub mod embed;
+pub mod end_user;
+pub mod endpoints;
 pub mod error;
+pub mod error_body;
+mod error_field_names;
 mod failures;
 mod fields;
-mod fit;
-mod full_context;
 #[cfg(any(test, fuzzing))]
 pub mod fuzzing;
 pub mod gemini;
-pub mod habits;
-mod halves;
+mod hashed_chunks;
 pub mod json;
-pub mod kinds;
-mod lanes;
-pub mod messages;
+mod json_writer;
+pub mod litellm_fields;
 pub mod model_fields;
 pub mod models;
 pub mod openai;
+pub mod otel_messages;
 mod outgoing;
-pub mod own;
-pub mod person;
-mod pieces;
+mod part_repair;
 pub mod prefixes;
+pub mod profile_overrides;
 pub mod provider_tools;
-pub mod refusal;
-mod refused_parts;
-pub mod repeatable;
+pub mod request_outline;
 pub mod responses;
 mod schema;
-mod seals;
+mod segmented_bytes;
 pub mod shape;
+mod signature_removal;
+mod signatures;
 mod splice;
 pub mod sse;
-mod stop_words;
-mod stretches;
+mod stop_sequences;
 pub mod strings;
+mod surrogates;
 #[cfg(test)]
 mod tests;
 pub mod tokens;
-mod unsealed;
 pub mod vendor;
-mod words;
 
-use asked::RequestOutline;
-use build::escaped;
+pub use adapt::Turned;
 use chat::{Answer, Block, Event, Failure};
+pub use context_overflow::FullContext;
 pub use error::Error;
 pub use failures::{FailedAnswer, failed_answer, failure};
-pub use fit::Turned;
-pub use full_context::FullContext;
-use halves::Halves;
+use json_writer::escaped;
 use outgoing::read_request;
 pub use outgoing::{SMALL_BYTES_MAX, UpstreamBody, outgoing, shared};
-pub use pieces::Pieces;
+use request_outline::RequestOutline;
+pub use segmented_bytes::Pieces;
+pub use signature_removal::without_seals;
 use simdutf8::basic::from_utf8;
-use stop_words::Cutter;
-pub use unsealed::without_seals;
+use stop_sequences::Cutter;
+use surrogates::Halves;
 
-/// Whose clients speak so: decides the envelope of errors.
+/// The provider whose API conventions a client follows. The family determines the format of error responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Family {
-    /// OpenAI and everything alike.
+    /// OpenAI and OpenAI-compatible APIs.
     #[default]
     Openai,
-    /// Anthropic.
+    /// The Anthropic API.
     Anthropic,
-    /// Gemini.
+    /// The Gemini API.
     Gemini,
 }
 
-/// What stands behind a model in paths of Gemini's.
+/// The method names that can follow the model name in a Gemini path.
 const GEMINIS_VERBS: [&str; 5] =
     ["generateContent", "streamGenerateContent", "embedContent", "batchEmbedContents", "countTokens"];
 
 impl Family {
-    /// All of them.
+    /// All API families.
     pub const ALL: [Self; 3] = [Self::Openai, Self::Anthropic, Self::Gemini];
 
-    /// Tells the family on routes that several share, and on unknown ones.
+    /// Detects the API family of a request on a route that several families share, or on an unknown route.
     pub fn of(path: &str, query: Option<&str>, has_header: impl Fn(&str) -> bool) -> Self {
-        // Most requests go here, and need no look at their headers.
+        // Most requests use these paths, so skip the header checks for them.
         if matches!(path, "/v1/chat/completions" | "/v1/responses" | "/v1/embeddings") {
             return Self::Openai;
         }
         let keyed = query.is_some_and(|query| query.split('&').any(|pair| pair.starts_with("key=")));
-        // Names of models may have a colon too: `llama3:8b`.
+        // A model name can also contain a colon, e.g. `llama3:8b`.
         let is_of_models = ["/v1/models/", "/models/"].iter().any(|start| path.starts_with(start));
         let verb = path.rsplit_once(':').is_some_and(|(_, verb)| !is_of_models || GEMINIS_VERBS.contains(&verb));
         let is_gemini_path = path.starts_with("/v1beta/") && !path.starts_with("/v1beta/openai/");
@@ -113,87 +116,87 @@ impl Family {
     }
 }
 
-/// A form that requests and answers have on the wire.
+/// A wire format for requests and responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wire {
-    /// OpenAI's chat completions.
+    /// OpenAI Chat Completions.
     Chat,
-    /// OpenAI's responses.
+    /// OpenAI Responses.
     Responses,
-    /// Anthropic's messages.
+    /// Anthropic Messages.
     Anthropic,
-    /// Gemini's generateContent.
+    /// Gemini `generateContent`.
     Gemini,
-    /// OpenAI's embeddings.
+    /// OpenAI Embeddings.
     Embeddings,
-    /// Gemini's embedContent.
+    /// Gemini `embedContent`.
     GeminiEmbed,
-    /// Gemini's batchEmbedContents.
+    /// Gemini `batchEmbedContents`.
     GeminiEmbedBatch,
 }
 
-/// What a route says of a request before its body is read.
+/// The properties of a request that are known from its route, before the body is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Its form.
+    /// The wire format of the request.
     pub wire: Wire,
-    /// The model, where it stands in the path.
+    /// The model name, if the path contains one.
     pub model: Option<String>,
-    /// Whether the path asks for a stream.
+    /// Whether the path requests a streaming response.
     pub stream: bool,
-    /// Whether a stream is to be a JSON array.
+    /// Whether a streaming response is framed as a JSON array.
     pub is_array: bool,
-    /// Its kind, where it is no chat and no embedding.
-    pub kind: Option<&'static kinds::Kind>,
+    /// The endpoint type, for endpoints other than chat and embeddings.
+    pub kind: Option<&'static endpoints::Kind>,
 }
 
 impl Route {
-    /// A route that says nothing else.
+    /// Creates a route that specifies only the wire format.
     pub fn of(wire: Wire) -> Self {
         Self { wire, model: None, stream: false, is_array: false, kind: None }
     }
 
-    /// That of a kind.
-    pub fn of_kind(kind: &'static kinds::Kind) -> Self {
+    /// Creates the route for an endpoint type.
+    pub fn of_kind(kind: &'static endpoints::Kind) -> Self {
         Self { kind: Some(kind), ..Self::of(kind.wire) }
     }
 }
 
-/// What a reply says beside what the model said.
+/// The metadata that a response contains in addition to the model's output.
 #[derive(Clone, Debug)]
 pub struct Meta {
-    /// What its id is made of.
+    /// The value from which the response ID is built.
     pub id: String,
-    /// Units: seconds of the wall clock since the Unix epoch.
+    /// The creation time, in wall-clock seconds since the Unix epoch.
     pub created_s: u64,
-    /// The model that was asked for.
+    /// The model that the client requested.
     pub model: String,
-    /// Our own count of what it read, for clients that want to know before the upstream says.
+    /// The gateway's own count of input tokens, for clients that expect a count before the upstream reports usage.
     pub prompt_tokens: u64,
-    /// Whether the client wants the usage at the end of a stream, where that is a wish.
+    /// Whether the client requested usage at the end of the stream, in formats that make this optional.
     pub wants_usage: bool,
-    /// Whether a stream is to be a JSON array.
+    /// Whether a streaming response is framed as a JSON array.
     pub is_array: bool,
-    /// What a response repeats of its request, as JSON.
+    /// The request fields that the response echoes, as names and JSON values.
     pub echo: Vec<(&'static str, String)>,
-    /// Namespaces of its tools, where its dialect has them.
+    /// The tool namespaces of the request, if its format supports them.
     pub namespaces: Vec<String>,
-    /// Its tools whose input is a text, where its dialect has them.
+    /// The names of the request's custom tools, which take free-form text input, if its format supports them.
     pub custom: Vec<String>,
 }
 
 impl Meta {
-    /// Whether a block calls a tool whose input is a text.
+    /// Returns whether `block` is a call to a custom tool, which takes free-form text input.
     fn is_custom(&self, block: &Block) -> bool {
         matches!(block, Block::Tool { name, .. } if self.custom.contains(name))
     }
 }
 
 impl Wire {
-    /// Those that ask for answers.
+    /// The formats that generate model responses, as opposed to embeddings.
     const OF_ANSWERS: [Self; 4] = [Self::Chat, Self::Responses, Self::Anthropic, Self::Gemini];
 
-    /// Whose clients speak so.
+    /// Returns the API family of this format.
     pub fn family(self) -> Family {
         match self {
             Self::Chat | Self::Responses | Self::Embeddings => Family::Openai,
@@ -202,7 +205,7 @@ impl Wire {
         }
     }
 
-    /// The member that holds the turns of a conversation; none where there is none.
+    /// Returns the name of the field that contains the conversation turns, or `None` if the format has no such field.
     pub fn turns(self) -> Option<&'static str> {
         match self {
             Self::Chat | Self::Anthropic => Some("messages"),
@@ -212,7 +215,9 @@ impl Wire {
         }
     }
 
-    /// The lists in which sealed thoughts stand: turns, and their parts where these have any; none where the dialect seals nothing.
+    /// Returns the names of the arrays that can contain signed reasoning, or `None` if the format has no signatures.
+    ///
+    /// The first name is the array of turns. The second is the array of parts in each turn, or empty if there is none.
     fn sealed_lists(self) -> Option<(&'static str, &'static str)> {
         match self {
             Self::Anthropic => Some(("messages", "content")),
@@ -222,7 +227,8 @@ impl Wire {
         }
     }
 
-    /// The member with the cap of the output, and the member that this one stands in; none where a target says how it is called.
+    /// Returns the location of the output token limit as `(parent field, field)`, or `None` if the target specifies the
+    /// field name.
     fn output_cap(self) -> Option<(&'static str, &'static str)> {
         match self {
             Self::Anthropic => Some(("", "max_tokens")),
@@ -232,27 +238,27 @@ impl Wire {
         }
     }
 
-    /// What traces call a request.
+    /// Returns the operation name used in traces.
     pub fn operation(self) -> &'static str {
         if self.is_embedding() { "embeddings" } else { self.family().vendor().operation }
     }
 
-    /// Reads the head of a request whose tokens are to be counted.
+    /// Parses the outline of a token counting request.
     ///
     /// # Errors
-    /// As [`Self::head`].
+    /// Returns an error in the same cases as [`Self::head`].
     pub fn head_to_count(self, body: &[u8]) -> Result<RequestOutline, Error> {
         match self {
             Self::Anthropic => anthropic::head_to_count(body),
             Self::Responses => responses::head(body),
-            // No route counts the others.
+            // Of these formats, only Gemini has a token counting route.
             Self::Gemini | Self::Chat | Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch => {
                 gemini::head_to_count(body)
             }
         }
     }
 
-    /// Writes what such a request is answered.
+    /// Returns the response body for a token counting request.
     pub fn counted(self, tokens: u64) -> String {
         match self {
             Self::Anthropic => format!(r#"{{"input_tokens":{tokens}}}"#),
@@ -263,18 +269,18 @@ impl Wire {
         }
     }
 
-    /// Whether it asks for embeddings.
+    /// Returns whether this is an embeddings format.
     pub fn is_embedding(self) -> bool {
         matches!(self, Self::Embeddings | Self::GeminiEmbed | Self::GeminiEmbedBatch)
     }
 
-    /// Reads the head of a request.
+    /// Parses the outline of a request.
     ///
     /// # Errors
-    /// [`Error::Invalid`] names the member that is missing or of a wrong type.
+    /// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
     pub fn head(route: &Route, body: &[u8]) -> Result<RequestOutline, Error> {
         if let Some(kind) = route.kind {
-            return kinds::head(kind, body);
+            return endpoints::head(kind, body);
         }
         let mut asked = match route.wire {
             Self::Chat => openai::head(body)?,
@@ -290,7 +296,7 @@ impl Wire {
         Ok(asked)
     }
 
-    /// Where an upstream of this form takes a request, behind its base URL.
+    /// Returns the upstream request path for this format, relative to the base URL.
     pub fn path(self, model: &str, is_stream: bool) -> String {
         let verb = match self {
             Self::Chat => return "/chat/completions".to_owned(),
@@ -307,14 +313,14 @@ impl Wire {
     }
 }
 
-/// Reads an upstream's answer, plain or streamed, into the events of the hub.
+/// A parser that converts a streaming or non-streaming upstream response into format-independent events.
 #[derive(Debug)]
 pub struct Reader {
     reading: Reading,
     turned: Turned,
-    /// Makes ids where the upstream gives none.
+    /// The seed for generating IDs that the upstream does not provide.
     seed: String,
-    /// Ends the answer at stop words that the model does not take.
+    /// The filter that ends the response at stop sequences that the model does not support.
     cutter: Option<Cutter>,
     halves: Halves,
 }
@@ -328,7 +334,7 @@ enum Reading {
 }
 
 impl Reader {
-    /// `seed` makes ids where the upstream gives none.
+    /// Creates a reader for `wire`. `seed` is used to generate IDs that the upstream does not provide.
     pub fn new(wire: Wire, seed: &str) -> Self {
         let reading = match wire {
             Wire::Anthropic => Reading::Anthropic(anthropic::stream::Reader::default()),
@@ -341,7 +347,7 @@ impl Reader {
         Self { reading, turned: Turned::default(), seed: seed.to_owned(), cutter: None, halves: Halves::default() }
     }
 
-    /// Turns back what was said otherwise in the request.
+    /// Configures the reader to reverse the rewrites that were applied to the request.
     #[must_use]
     pub fn turning(self, turned: Turned) -> Self {
         Self { cutter: Cutter::new(&turned.stop_words), turned, ..self }
@@ -356,14 +362,14 @@ impl Reader {
         }
     }
 
-    /// Reads the data of one event.
+    /// Parses the data of one stream event and appends the resulting events to `out`.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the data is malformed.
     pub fn event(&mut self, data: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
         let text = from_utf8(data).map_err(|_| "is not valid UTF-8")?;
         let text = text.trim();
-        // What is no JSON keeps the connection open, and says nothing.
+        // Data that is not JSON is only a keep-alive.
         if !text.starts_with('{') && text != "[DONE]" {
             return Ok(());
         }
@@ -380,10 +386,10 @@ impl Reader {
         read
     }
 
-    /// Reads a whole answer.
+    /// Parses a non-streaming response and appends the resulting events to `out`.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the body is malformed.
     pub fn answer(&mut self, body: &[u8], out: &mut Vec<Event>) -> Result<(), &'static str> {
         let text = from_utf8(body).map_err(|_| "is not valid UTF-8")?;
         if !text.trim_start().starts_with('{') {
@@ -400,18 +406,18 @@ impl Reader {
         read
     }
 
-    /// The whole response as the upstream sent it at the end, where its dialect has such a thing.
+    /// Takes the complete response object that the upstream sent at the end of the stream, if the format has one.
     pub fn whole(&mut self) -> Option<String> {
         if let Reading::Responses(reader) = &mut self.reading { reader.whole.take() } else { None }
     }
 
-    /// The number of the event that comes next, where events are numbered.
+    /// Returns the sequence number of the next event, or 0 if the format does not number events.
     pub fn next_sequence(&self) -> u64 {
         if let Reading::Responses(reader) = &self.reading { reader.sequence + 1 } else { 0 }
     }
 }
 
-/// Writes a stream for a client out of the hub's events.
+/// A serializer that converts format-independent events into a stream in the client's format.
 #[derive(Debug)]
 pub struct Writer(Writing);
 
@@ -424,7 +430,7 @@ enum Writing {
 }
 
 impl Writer {
-    /// `meta` is what the reply says beside what the model said.
+    /// Creates a writer for `wire` with the response metadata `meta`.
     pub fn new(wire: Wire, meta: Meta) -> Self {
         Self(match wire {
             Wire::Anthropic => Writing::Anthropic(anthropic::reply::Writer::new(meta)),
@@ -436,7 +442,7 @@ impl Writer {
         })
     }
 
-    /// Writes what an event means.
+    /// Writes `event` to `out` in the client's format.
     pub fn event(&mut self, event: Event, out: &mut Vec<u8>) {
         match &mut self.0 {
             Writing::Chat(writer) => writer.event(event, out),
@@ -446,7 +452,7 @@ impl Writer {
         }
     }
 
-    /// Writes the end.
+    /// Writes the end of the stream.
     pub fn end(&mut self, out: &mut Vec<u8>) {
         match &mut self.0 {
             Writing::Chat(writer) => writer.end(out),
@@ -456,19 +462,19 @@ impl Writer {
         }
     }
 
-    /// Writes the end of a stream that broke, where the dialect has a way of its own for that.
+    /// Writes the end of a failed stream, if the format has a dedicated failure event.
     pub fn fail(&mut self, failure: &Failure, out: &mut Vec<u8>) {
         if let Writing::Responses(writer) = &mut self.0 {
             writer.fail(failure, out);
         }
     }
 
-    /// Ends an answer that is one JSON array with an error as its last element; whether it is one.
+    /// Ends a JSON array stream with `error` as the last element. Returns whether the stream is a JSON array.
     pub fn end_array(&mut self, error: &str, out: &mut Vec<u8>) -> bool {
         if let Writing::Gemini(writer) = &mut self.0 { writer.end_array(error, out) } else { false }
     }
 
-    /// Bytes of the answer that are held until its end.
+    /// Returns the number of response bytes that the writer has buffered.
     pub fn held_bytes(&self) -> usize {
         match &self.0 {
             Writing::Responses(writer) => writer.held_bytes(),
@@ -477,13 +483,13 @@ impl Writer {
         }
     }
 
-    /// The whole response that was written, where the dialect has such a thing.
+    /// Takes the complete response object that was written, if the format has one.
     pub fn whole(&mut self) -> Option<String> {
         if let Writing::Responses(writer) = &mut self.0 { writer.whole.take() } else { None }
     }
 }
 
-/// Writes an answer in one piece.
+/// Serializes a non-streaming response in the given format.
 pub fn write_answer(wire: Wire, answer: &Answer, meta: &Meta) -> Vec<u8> {
     match wire {
         Wire::Anthropic => anthropic::reply::answer(answer, meta),
@@ -495,9 +501,10 @@ pub fn write_answer(wire: Wire, answer: &Answer, meta: &Meta) -> Vec<u8> {
     }
 }
 
-/// Says that a body is no JSON, without repeating what it holds.
+/// Returns the error for a body that is not valid JSON. The message does not quote the body.
 pub(crate) fn not_json(cause: &serde_json::Error) -> Error {
-    let (line, column) = (cause.line(), cause.column());
-    let message = format!("the request body is not valid JSON (line {line} column {column})");
+    let line = cause.line();
+    let column = cause.column();
+    let message = format!("The request body is not valid JSON (line {line}, column {column}).");
     Error::Invalid { message, param: None }
 }

@@ -1,13 +1,15 @@
-//! What clients of LiteLLM say in a request beside what providers know: tags, and how that gateway is to try again. Tags are read; the rest has no
-//! counterpart, and none of it goes on, since some providers refuse what they do not know.
+//! Removes LiteLLM-specific request fields, such as tags and retry settings.
+//!
+//! The gateway reads the tags and has no equivalent for the other fields. None of the fields are forwarded, because
+//! some providers reject unknown fields.
 //!
 //! Source: docs.litellm.ai, "Request format" and "Custom tags", 2026-10.
 
-use crate::asked::{RequestOutline, Top};
-use crate::build::object_text;
 use crate::fields::{Fields, Members, elements};
+use crate::json_writer::object_text;
+use crate::request_outline::{RequestOutline, Top};
 
-/// Members at the top that only LiteLLM knows.
+/// The top-level fields that only LiteLLM recognizes.
 const ITS_OWN: [&str; 8] = [
     "fallbacks",
     "num_retries",
@@ -19,23 +21,23 @@ const ITS_OWN: [&str; 8] = [
     "guardrails",
 ];
 
-/// Knows such a member by its name.
+/// Classifies a LiteLLM-specific field, or returns `None` for any other name.
 pub(crate) fn named(name: &str) -> Option<Top> {
     ITS_OWN.into_iter().find(|known| *known == name).map(Top::Other)
 }
 
-/// A request without them.
+/// A request with the LiteLLM-specific fields removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlainRequest {
-    /// Its body.
+    /// The rewritten request body.
     pub body: Vec<u8>,
-    /// The first of its tags.
+    /// The first tag of the request.
     pub tag: Option<String>,
-    /// What has no counterpart here.
+    /// The removed fields that have no equivalent in this gateway.
     pub left_out: Vec<&'static str>,
 }
 
-/// Takes them out of a request; nothing where there are none.
+/// Removes the LiteLLM-specific fields from a request. Returns `None` if there are none.
 pub fn without_litellms(asked: &RequestOutline, body: &[u8]) -> Option<PlainRequest> {
     let has_tags = |raw: &str| {
         Fields::of("", raw).ok().and_then(|mut fields| fields.take("tags")).is_some_and(|tags| tags.starts_with('['))
@@ -49,7 +51,8 @@ pub fn without_litellms(asked: &RequestOutline, body: &[u8]) -> Option<PlainRequ
         let tags = elements("tags", raw).ok()?;
         serde_json::from_str::<String>(tags.first()?.raw).ok()
     };
-    let (mut tag, mut left_out) = (None, Vec::new());
+    let mut tag = None;
+    let mut left_out = Vec::new();
     let written = object_text(|o| {
         for (name, raw) in &members {
             if let Some(known) = ITS_OWN.into_iter().find(|known| known == name) {
@@ -89,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_litellm_knows_does_not_go_on_and_tags_are_read() {
+    fn litellm_fields_are_not_forwarded_and_tags_are_read() {
         let rest = r#""model":"m","messages":[{"role":"user","content":"tags"}]"#;
         assert_eq!(plain(&format!("{{{rest}}}")), None);
         assert_eq!(plain(&format!(r#"{{{rest},"metadata":{{"run":"7"}}}}"#)), None, "that is OpenAI's own");

@@ -3,9 +3,9 @@
 //! Sources, 2026-12: OpenRouter, "Model Fallbacks" and "Presets"; Anthropic, "Server-side fallback" and "Advisor tool"; OpenAI, "Image
 //! generation"; LiteLLM, "Fallbacks"; Go, `encoding/json`, which matches field names without regard to case.
 
-use crate::build::object_text;
 use crate::fields::Members;
 use crate::json;
+use crate::json_writer::object_text;
 use memchr::memmem;
 use simdutf8::basic::from_utf8;
 use std::collections::BTreeSet;
@@ -87,13 +87,13 @@ pub fn tool_models(tools: &[u8]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Route, Wire, kinds};
+    use crate::{Route, Wire, endpoints};
 
     #[test]
     fn overrides_are_found_in_every_api_format_and_spelling() {
         let rest = r#""model":"m","messages":[{}],"input":"x","contents":[{}],"prompt":"x","max_tokens":9"#;
         let wires = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini, Wire::Embeddings];
-        for route in wires.map(Route::of).into_iter().chain([Route::of_kind(kinds::KINDS[0])]) {
+        for route in wires.map(Route::of).into_iter().chain([Route::of_kind(endpoints::KINDS[0])]) {
             let has_extra = |body: &str| Wire::head(&route, body.as_bytes()).unwrap().has_extra_model_fields;
             assert!(!has_extra(&format!("{{{rest}}}")));
             for name in ["models", "Model", "MODELS", r"\u004dodel", "model\u{17f}", "Fallbacks"] {

@@ -1,9 +1,9 @@
-//! What a model takes of a request: the table in `models.toml`, found by who serves the model and by its name.
+//! Model capabilities from the table in `models.toml`, looked up by provider and model name.
 
 use crate::Wire;
-use crate::build::object_text;
 use crate::chat::{Effort, Thinking};
 use crate::fields::Fields;
+use crate::json_writer::object_text;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -18,7 +18,7 @@ struct Table {
     models: Vec<Model>,
 }
 
-/// What holds for every model behind an API.
+/// The capabilities shared by all models behind a provider's API.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Vendor {
@@ -26,90 +26,91 @@ pub(crate) struct Vendor {
     pub(crate) seed: bool,
     pub(crate) penalties: bool,
     pub(crate) temperature_max: f64,
-    /// Whether it can be made to answer in any JSON.
+    /// Whether the API has a mode that forces JSON output without a schema.
     pub(crate) json_mode: bool,
-    /// Whether system messages may stand behind others.
+    /// Whether system messages may follow other messages.
     pub(crate) later_system: bool,
-    /// Whether it knows the role `developer`.
+    /// Whether the API supports the `developer` role.
     pub(crate) developer: bool,
     pub(crate) tool_name_max: usize,
-    /// How long a call's id may be, of plain letters; 0 where any is taken.
+    /// The maximum length of a tool call ID, which is then limited to ASCII letters, digits, `_` and `-`. 0 means that
+    /// any ID is accepted.
     pub(crate) call_id_max: usize,
-    /// Whether what a tool answered may hold pictures.
+    /// Whether tool results may contain images.
     pub(crate) pictures_in_results: bool,
-    /// Whether it can be made to call one tool at a time.
+    /// Whether the API can restrict the model to one tool call at a time.
     pub(crate) one_call: bool,
-    /// Whether it takes texts and stop words that are nothing but blanks.
+    /// Whether the API accepts whitespace-only text and stop sequences.
     pub(crate) blanks: bool,
-    /// The least that it takes as a cap of the output.
+    /// The smallest output token limit that the API accepts.
     pub(crate) output_min: u64,
 }
 
-/// What some models take.
+/// The capabilities of a group of models.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Model {
     of: String,
     names: Vec<String>,
     pub(crate) thinking: Form,
-    /// The words that it takes, from little to much.
+    /// The supported reasoning effort levels, from lowest to highest.
     #[serde(default)]
     efforts: Vec<String>,
-    /// The word that has it not think; without one it thinks as little as it can.
+    /// The value that disables reasoning. If there is none, the lowest effort level is used instead.
     #[serde(default)]
     pub(crate) off: Option<String>,
     #[serde(default)]
     pub(crate) sampling: Sampled,
     #[serde(default = "yes")]
     pub(crate) penalties: bool,
-    /// Whether it can be made to call a tool.
+    /// Whether the model supports forced tool use.
     #[serde(default = "yes")]
     pub(crate) forced_tools: bool,
-    /// Whether it goes on with a message of its own that a request ends with.
+    /// Whether the model continues a trailing assistant message.
     #[serde(default = "yes")]
     pub(crate) prefill: bool,
-    /// Whether one can set how much it says.
+    /// Whether the model supports the verbosity setting.
     #[serde(default)]
     pub(crate) verbosity: bool,
-    /// Whether it wants to see its own thoughts again.
+    /// Whether the model expects its earlier reasoning to be sent back.
     #[serde(default)]
     pub(crate) thoughts_go_back: bool,
-    /// Tokens of prompt and answer together, where that is known.
+    /// The context window in input and output tokens combined, if known.
     #[serde(default)]
     context: Option<u64>,
-    /// The most that it writes, where that is known.
+    /// The maximum number of output tokens, if known.
     #[serde(default)]
     output: Option<u64>,
-    /// What a token costs that is put into the vendor's cache, in percent of one that is read: for minutes, and for hours.
+    /// The price of a cache write as a percentage of the input token price, for lifetimes of minutes and of hours.
     #[serde(default = "alike")]
     cache_write_percent: [u64; 2],
-    /// Whether OpenAI serves it better behind its newer API.
+    /// Whether OpenAI serves the model better through the Responses API.
     #[serde(default)]
     wants_responses: bool,
 }
 
-/// How it is set how much a model thinks.
+/// The way that a model's amount of reasoning is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Form {
-    /// It does not think.
+    /// The model does not support reasoning.
     None,
-    /// By a number of tokens.
+    /// Reasoning is configured with a token budget.
     Budget,
-    /// By a word.
+    /// Reasoning is configured with an effort level.
     Effort,
 }
 
-/// Which of temperature and `top_p` a model takes.
+/// A model's support for `temperature` and `top_p`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Sampled {
-    /// Both.
+    /// The model accepts both parameters.
     #[default]
     Both,
-    /// One of them at a time.
+    /// The model accepts only one of the two parameters per request.
     One,
-    /// Neither, and no `top_k`.
+    /// The model accepts neither parameter, nor `top_k`.
     None,
 }
 
@@ -121,7 +122,7 @@ fn alike() -> [u64; 2] {
     [100, 100]
 }
 
-/// What the model at hand takes.
+/// The capabilities of a specific model and of the API that serves it.
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
     pub(crate) vendor: &'static Vendor,
@@ -130,21 +131,21 @@ pub struct Profile {
 
 impl PartialEq for Profile {
     fn eq(&self, other: &Self) -> bool {
-        // Rows are not told apart by what they hold: each stands in its table once.
+        // Each entry appears in its table only once, so compare addresses instead of contents.
         std::ptr::eq(self.vendor, other.vendor) && std::ptr::eq(self.model, other.model)
     }
 }
 
 impl Eq for Profile {}
 
-/// Where OpenAI is.
+/// The host name of the OpenAI API.
 pub const OPENAI: &str = "api.openai.com";
 
-/// The table as it stands, for those who change lines of it.
+/// The untyped contents of `models.toml`, to which operators' overrides are applied.
 static TEXT: LazyLock<toml::Table> =
     LazyLock::new(|| toml::from_str(include_str!("models.toml")).expect("models.toml is read by a test"));
 
-/// Whether a host is OpenAI's own, or serves its models under a contract with it.
+/// Returns whether a host belongs to OpenAI or serves OpenAI's models under contract.
 pub fn is_openais(host: &str) -> bool {
     ["openai.com", "openai.azure.com", "services.ai.azure.com"]
         .iter()
@@ -152,7 +153,8 @@ pub fn is_openais(host: &str) -> bool {
 }
 
 impl Profile {
-    /// Of a model that is asked in this form at a host; none is a server of one's own.
+    /// Looks up the profile of a model that is called in the format `wire` at `host`. A `host` of `None` means a
+    /// self-hosted server.
     pub fn of(wire: Wire, host: Option<&str>, model: &str) -> Self {
         let is_openais = host.is_some_and(is_openais);
         let (vendor, models) = match wire {
@@ -167,7 +169,8 @@ impl Profile {
         Self { vendor: TABLE.vendors.get(vendor).expect(known), model: row.expect(known) }
     }
 
-    /// The same with some lines changed, for as long as the process lives.
+    /// Returns this profile with the overrides in `lines` applied. The result is leaked and lives until the process
+    /// exits.
     pub(crate) fn changed(self, lines: &toml::Table) -> Result<Self, String> {
         let known = "a profile is made of the table";
         let row = TABLE.models.iter().position(|row| std::ptr::eq(row, self.model)).expect(known);
@@ -175,7 +178,7 @@ impl Profile {
         let mut model = TEXT["models"][row].as_table().expect(known).clone();
         let mut vendor = TEXT["vendors"][vendor].as_table().expect(known).clone();
         for (name, value) in lines {
-            // Some are said of a vendor, some of a model, and one of both.
+            // Each setting belongs to either the provider or the model, except `penalties`, which belongs to both.
             let is_vendors = vendor.contains_key(name);
             if is_vendors {
                 vendor.insert(name.clone(), value.clone());
@@ -190,27 +193,28 @@ impl Profile {
         Ok(Self { vendor: Box::leak(Box::new(vendor)), model: Box::leak(Box::new(model)) })
     }
 
-    /// How many tokens the model reads and writes together, and how many it writes at the most, where that is known.
+    /// Returns the model's context window and maximum output in tokens, where known.
     pub fn limits(self) -> (Option<u64>, Option<u64>) {
         (self.model.context, self.model.output)
     }
 
-    /// What a token costs that is put into the vendor's cache, in percent of one that is read: for minutes, and for hours.
+    /// Returns the price of a cache write as a percentage of the input token price, for lifetimes of minutes and of
+    /// hours.
     pub fn cache_write_percent(self) -> [u64; 2] {
         self.model.cache_write_percent
     }
 
-    /// Whether it is one of Anthropic's.
+    /// Returns whether this is a Claude model.
     pub(crate) fn is_claude(self) -> bool {
         self.model.names.iter().any(|name| name.starts_with("claude"))
     }
 
-    /// Whether it is one of OpenAI's.
+    /// Returns whether this is an OpenAI model.
     pub fn is_openais(self) -> bool {
         self.model.of == "openai"
     }
 
-    /// Whether OpenAI serves the model better behind its Responses.
+    /// Returns whether OpenAI serves the model better through the Responses API.
     pub fn wants_responses(self) -> bool {
         self.model.wants_responses
     }
@@ -230,33 +234,37 @@ fn fits(pattern: &str, name: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
 }
 
-/// What every model writes that is behind an API which wants a cap.
+/// The output length in tokens that every model supports, among the APIs that require an output limit.
 const OUTPUT_LEAST: u64 = 4_096;
 
 impl Profile {
-    /// The cap nearest to this one that the model takes.
+    /// Clamps an output token limit to the range that the model accepts.
     pub(crate) fn fitting_cap(self, cap: u64) -> u64 {
         cap.min(self.model.output.unwrap_or(u64::MAX)).max(self.vendor.output_min)
     }
 
-    /// Whether the cap has to have OpenAI's newer name: its models that think know no other, and older versions of Azure not this one.
+    /// Returns whether the output token limit must use OpenAI's newer field name. OpenAI's reasoning models accept only
+    /// that name, but older Azure versions do not accept it.
     pub(crate) fn insists_on_newer_cap(self) -> bool {
         self.model.of != "openai" || self.model.thinking != Form::None
     }
 }
 
 impl Model {
-    /// The most that it writes, or what each of its kind does.
+    /// Returns the model's maximum output tokens, or a limit that all such models support if the maximum is unknown.
     pub(crate) fn output_max(&self) -> u64 {
         self.output.unwrap_or(OUTPUT_LEAST)
     }
 
-    /// How Claude is told to think, where it does not take what stands there: budgets and words for none differ from one to the next.
+    /// Returns a replacement for a `thinking` value that this Claude model does not accept.
+    ///
+    /// Claude models differ in their support for budgets and in the value that disables thinking.
     pub(crate) fn form_of_thinking(&self, raw: &str) -> Option<String> {
         let mut fields = Fields::of("", raw).ok()?;
-        let (kind, display) = (fields.text("type").ok()??, fields.take("display"));
+        let kind = fields.text("type").ok()??;
+        let display = fields.take("display");
         let off = self.off.as_deref().unwrap_or("adaptive");
-        // Before the first that takes no sampling, budgets were still taken.
+        // Budgets are accepted by all models older than the first one that dropped sampling parameters.
         let taken = match (kind.as_str(), self.thinking) {
             ("enabled", Form::Effort) if self.sampling == Sampled::None => "adaptive",
             ("disabled" | "between_tools", Form::Effort) => off,
@@ -273,8 +281,8 @@ impl Model {
         })
     }
 
-    /// The model's word for an amount of thinking: the nearest that it takes, the larger of two. None where it may choose, or does not
-    /// think.
+    /// Returns the supported effort level nearest to `how`, preferring the higher level on a tie. Returns `None` if the
+    /// model may decide for itself or does not support reasoning.
     pub(crate) fn effort(&'static self, how: Thinking) -> Option<&'static str> {
         if self.thinking == Form::None {
             return None;
@@ -319,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn models_are_known_by_their_names_and_openais_by_their_host() {
+    fn models_are_identified_by_name_and_openai_models_by_host() {
         let form = |wire, host, model| Profile::of(wire, host, model).model.thinking;
         for (model, expected) in [
             ("claude-haiku-4-5-20251001", Form::Budget),
@@ -356,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn claude_is_told_to_think_in_the_form_that_it_takes() {
+    fn claude_gets_thinking_settings_in_the_form_it_accepts() {
         for (model, said, taken) in [
             ("claude-sonnet-5-5", r#"{"type":"enabled","budget_tokens":2000}"#, Some(r#"{"type":"adaptive"}"#)),
             ("claude-sonnet-5-5", r#"{"type":"disabled"}"#, Some(r#"{"type":"between_tools"}"#)),
@@ -372,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn an_effort_becomes_the_nearest_word_that_the_model_takes() {
+    fn an_effort_maps_to_the_nearest_level_the_model_accepts() {
         let effort = |wire, host, model, how| Profile::of(wire, host, model).model.effort(how);
         let openai = Some("api.openai.com");
         for (wire, host, model, how, expected) in [

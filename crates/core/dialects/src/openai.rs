@@ -1,6 +1,6 @@
-//! OpenAI chat completions.
+//! The OpenAI Chat Completions format.
 
-pub mod answer;
+pub mod summary;
 
 mod event;
 pub(crate) mod read;
@@ -10,9 +10,9 @@ pub(crate) mod usage;
 pub(crate) mod write;
 
 use super::Wire;
-use super::asked::{self, Names, RequestOutline, Top};
+use super::request_outline::{self, Names, RequestOutline, Top};
 use crate::error::Error;
-use crate::habits;
+use crate::litellm_fields;
 
 struct Chat;
 
@@ -36,17 +36,17 @@ impl Names for Chat {
             "metadata" => Top::Other("metadata"),
             "reasoning_effort" => Top::Other("reasoning_effort"),
             "web_search_options" => Top::Other("web_search_options"),
-            name => return habits::named(name),
+            name => return litellm_fields::named(name),
         })
     }
 }
 
-/// Reads the head of a chat completions request.
+/// Parses the outline of a Chat Completions request.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is missing or of a wrong type.
+/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn head(body: &[u8]) -> Result<RequestOutline, Error> {
-    asked::read::<Chat>(Wire::Chat, body)
+    request_outline::read::<Chat>(Wire::Chat, body)
 }
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_member_is_named() {
+    fn an_invalid_field_is_named_in_the_error() {
         for (members, expected) in [
             (r#","stream":1"#, "stream"),
             (r#","stream":"true""#, "stream"),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_for_is_read() {
+    fn request_parameters_are_parsed() {
         let body = with(
             r#", "max_tokens": 5,"max_completion_tokens" :9, "n":3,"stream":true,
                "stream_options":{"include_usage":true},"service_tier":"flex","metadata":{"model":"x","n":77}"#,
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_larger_of_repeated_members_counts() {
+    fn the_larger_of_duplicate_fields_counts() {
         let body = with(r#","max_tokens":50,"max_tokens":3,"n":4,"n":1,"m\u006fdel":"last""#);
         let request = read(body.as_bytes()).unwrap().head;
         assert_eq!((request.output_max, request.choices, request.model.as_str()), (Some(50), 4, "last"));
@@ -143,11 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn a_prompt_is_known_once_its_long_texts_were_counted() {
+    fn a_prompt_count_is_cached_once_its_long_texts_are_counted() {
         let turn =
             |number: u8| format!(r#"{{"role":"user","content":"{}"}}"#, format!("known {number} ").repeat(5_000));
         let body = format!(r#"{{"model":"m","messages":[{},{}]}}"#, turn(1), turn(2));
-        let (body, tokenizer) = (body.as_bytes(), Tokenizer::O200kBase);
+        let body = body.as_bytes();
+        let tokenizer = Tokenizer::O200kBase;
         let asked = read(body).unwrap();
         assert_eq!(asked.count_known_prompt(body, tokenizer), None);
         let counted = asked.count_prompt(body, Meter::new(tokenizer));

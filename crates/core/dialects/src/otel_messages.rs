@@ -1,10 +1,12 @@
-//! What was asked and answered, in the words of OpenTelemetry, for traces that are to hold it: texts, thoughts and calls of tools; pictures and
-//! files by their kind and size.
+//! Converts requests and responses to OpenTelemetry messages, for traces that record content.
 //!
-//! Source: <https://github.com/open-telemetry/semantic-conventions>, docs/gen-ai/gen-ai-input-messages.json and gen-ai-output-messages.json.
+//! Text, reasoning and tool calls are included. Images and files are described only by their type and size.
+//!
+//! Source: <https://github.com/open-telemetry/semantic-conventions>, docs/gen-ai/gen-ai-input-messages.json and
+//! gen-ai-output-messages.json.
 
-use crate::build::{Array, Object, array_text};
 use crate::chat::{Answer, Block, BlockContent, Event, Keep, Kind, Media, Part, Role, Source, Stop, arguments};
+use crate::json_writer::{Array, Object, array_text};
 use crate::sse::{Judge, Scanner};
 use crate::{Reader, Wire, read_request};
 use bytes::Bytes;
@@ -12,21 +14,22 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use simdutf8::basic::from_utf8;
 
-/// A conversation as two JSON texts: instructions that stand apart from it, if there are any, and its messages. One that translation has no
-/// words for is one part, as its client wrote it.
+/// Converts a request to two JSON texts: the separate system instructions, if any, and the messages.
+///
+/// A request that cannot be translated is recorded as a single part that contains the client's raw body.
 pub fn asked(from: Wire, body: &[u8]) -> Option<(Option<String>, String)> {
     let text = from_utf8(body).ok().filter(|_| !from.is_embedding())?;
     let Ok(request) = read_request(from, text) else {
         let whole = |parts: &mut Array<'_>| parts.object(|part| _ = part.text("type", "request").raw("content", text));
         return Some((None, array_text(|all| all.object(|one| _ = one.text("role", "user").array("parts", whole)))));
     };
-    // OpenAI's chat completions have them among the messages.
+    // Chat Completions keeps system instructions among the messages.
     let is_apart = |role: Role| role == Role::System && from != Wire::Chat;
     let apart = request.turns.iter().filter(|turn| is_apart(turn.role)).flat_map(|turn| &turn.parts);
     let instructions = array_text(|all| apart.for_each(|part| put_part(all, part)));
     let messages = array_text(|all| {
         for turn in request.turns.iter().filter(|turn| !is_apart(turn.role)) {
-            // What tools answered has a role of its own.
+            // Tool results have their own role.
             for parts in turn.parts.chunk_by(|a, b| is_result(a) == is_result(b)) {
                 let role = match turn.role {
                     _ if is_result(&parts[0]) => "tool",
@@ -46,7 +49,8 @@ fn is_result(part: &Part) -> bool {
     matches!(part, Part::ToolResult { .. })
 }
 
-/// An answer, whole or streamed, as a JSON text of one message; none where it is no answer.
+/// Converts a streaming or non-streaming response to a JSON array with one message. Returns `None` if the body is not a
+/// model response.
 pub fn answered(from: Wire, body: &Bytes) -> Option<String> {
     let mut read = Collector { reader: Reader::new(from, ""), events: Vec::new() };
     match body.trim_ascii_start().first()? {
@@ -77,7 +81,7 @@ pub fn answered(from: Wire, body: &Bytes) -> Option<String> {
     Some(array_text(|all| all.object(put)))
 }
 
-/// Gathers the events of a stream.
+/// A stream consumer that collects all parsed events.
 struct Collector {
     reader: Reader,
     events: Vec<Event>,
@@ -85,7 +89,7 @@ struct Collector {
 
 impl Judge for Collector {
     fn judge(&mut self, data: &[u8]) -> Keep {
-        // One that cannot be read says nothing here either.
+        // Skip events that cannot be parsed.
         let _ = self.reader.event(data, &mut self.events);
         Keep::All
     }
@@ -162,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conversation_is_told_in_messages() {
+    fn a_conversation_is_converted_to_messages() {
         let body = json!({
             "model": "m", "max_tokens": 9, "system": "Be brief.",
             "messages": [
@@ -191,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn instructions_among_the_messages_stay_there_and_what_has_no_word_is_told_as_it_is() {
+    fn inline_instructions_stay_in_place_and_unmapped_values_are_kept_verbatim() {
         let body =
             r#"{"model":"m","messages":[{"role":"system","content":"Be brief."},{"role":"user","content":"Hi"}]}"#;
         let (instructions, messages) = asked(Wire::Chat, body.as_bytes()).unwrap();
@@ -203,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_the_same_message_whole_and_in_pieces() {
+    fn streaming_and_non_streaming_responses_give_the_same_message() {
         let whole = r#"{"choices":[{"index":0,"message":{"role":"assistant","content":"hello world"},"finish_reason":"length"}]}"#;
         let pieces = "data: {\"choices\":[{\"index\":0,\"delta\":{\"content\":\"hello\"}}]}\n\n: ping\n\n\
                       data: {\"choices\":[{\"index\":0,\"delta\":{\"content\":\" world\"},\"finish_reason\":\"length\"}]}\n\ndata: [DONE]\n\n";

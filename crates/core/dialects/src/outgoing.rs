@@ -1,36 +1,43 @@
-//! Chooses how a request gets to its upstream: in the client's own bytes, or through the hub.
+//! Builds the upstream request body, either by editing the client's bytes or by translating through the intermediate
+//! representation.
 
-use crate::asked::RequestOutline;
 use crate::chat::{self, Changes};
+use crate::request_outline::RequestOutline;
 use crate::{Error, Pieces, Turned, Wire};
-use crate::{anthropic, billing, caches, embed, fields, fit, gemini, openai, responses, seals, splice};
+use crate::{
+    adapt, anthropic, billing_header, cache_breakpoints, embed, fields, gemini, openai, responses, signatures, splice,
+};
 use bytes::Bytes;
 use simdutf8::basic::from_utf8;
 use std::borrow::Cow;
 
-/// Bodies up to this many bytes are read and written in no time, when they have capacity: their JSON is, at a gigabyte a second. A context
-/// of 200,000 tokens has about so many.
+/// The largest body that takes negligible time to parse and write once its request has capacity.
+///
+/// JSON is processed at about a gigabyte per second. A context of 200,000 tokens has roughly this size.
 pub const SMALL_BYTES_MAX: usize = 1 << 20;
 
-/// A request as an upstream takes it.
+/// A request body that is ready to send upstream, with a record of the changes made to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpstreamBody {
-    /// Its body.
+    /// The serialized request.
     pub body: Pieces,
-    /// What has to be turned back in the answer.
+    /// The rewrites to reverse in the response.
     pub turned: Turned,
-    /// Members that the model does not take and the client does without: by OpenAI's names where they are known, else by their paths.
+    /// The omitted fields, which the model does not support and the client can work without. Known fields use OpenAI's
+    /// names, and other fields use their paths.
     pub left_out: Vec<Cow<'static, str>>,
-    /// Members that had to be changed for the model to take them: by OpenAI's names.
+    /// The fields that were changed so that the model accepts them, by OpenAI's names.
     pub changed: Vec<&'static str>,
 }
 
-/// Writes a request for an upstream: the client's own bytes where it speaks the same, else out of the hub.
+/// Builds the request body for an upstream. The client's bytes are reused if both sides use the same format, and the
+/// request is translated otherwise.
 ///
 /// # Errors
-/// Names what the upstream's dialect has no word for.
+/// Returns an error that names the field if the upstream's format cannot express part of the request.
 pub fn outgoing(asked: &RequestOutline, body: &Bytes, to: Wire, changes: Changes<'_>) -> Result<UpstreamBody, Error> {
-    let (cap, output_max) = (changes.output_max, fitting_cap(asked, to, changes));
+    let cap = changes.output_max;
+    let output_max = fitting_cap(asked, to, changes);
     let changes = Changes { output_max, ..changes };
     let mut changed = Vec::new();
     if cap.is_some_and(|cap| cap > 0) && cap != output_max {
@@ -42,11 +49,11 @@ pub fn outgoing(asked: &RequestOutline, body: &Bytes, to: Wire, changes: Changes
             changed.push("reasoning_effort");
         }
         let is_anthropics = to != Wire::Anthropic || changes.profile.is_claude();
-        let takes_out = seals::may_have_foreign(to, body) || !is_anthropics && billing::may_have(body);
+        let takes_out = signatures::may_have_foreign(to, body) || !is_anthropics && billing_header::may_have(body);
         if !takes_out {
             if to == Wire::Anthropic
                 && is_anthropics
-                && let Some(mended) = anthropic::mend::mended(&written.joined())
+                && let Some(mended) = anthropic::repair::mended(&written.joined())
             {
                 changed.push("messages");
                 return Ok(UpstreamBody { body: shared(body, mended.into()), changed, ..UpstreamBody::default() });
@@ -54,9 +61,10 @@ pub fn outgoing(asked: &RequestOutline, body: &Bytes, to: Wire, changes: Changes
             return Ok(UpstreamBody { body: written, changed, ..UpstreamBody::default() });
         }
         let written = written.joined();
-        let written = seals::without_foreign(to, &written).map_or(written, Bytes::from);
-        let written = if is_anthropics { written } else { billing::without(&written).map_or(written, Bytes::from) };
-        let mended = if to == Wire::Anthropic && is_anthropics { anthropic::mend::mended(&written) } else { None };
+        let written = signatures::without_foreign(to, &written).map_or(written, Bytes::from);
+        let written =
+            if is_anthropics { written } else { billing_header::without(&written).map_or(written, Bytes::from) };
+        let mended = if to == Wire::Anthropic && is_anthropics { anthropic::repair::mended(&written) } else { None };
         let written = mended.map_or(written, Bytes::from);
         return Ok(UpstreamBody { body: shared(body, written), changed, ..UpstreamBody::default() });
     }
@@ -70,12 +78,12 @@ pub fn outgoing(asked: &RequestOutline, body: &Bytes, to: Wire, changes: Changes
     }
     let mut request = chat::Request { bytes: text.len() + text.len() / 16 + 256, ..read_request(asked.wire, text)? };
     if !changes.profile.is_claude() {
-        billing::take_out(&mut request);
+        billing_header::take_out(&mut request);
     }
-    let fitted = fit::fit(&mut request, (asked.wire.family(), to.family()), changes.profile)?;
+    let fitted = adapt::fit(&mut request, (asked.wire.family(), to.family()), changes.profile)?;
     changed.extend(fitted.changed);
     if to == Wire::Anthropic {
-        caches::keep(&mut request, changes);
+        cache_breakpoints::keep(&mut request, changes);
     }
     let written = match to {
         Wire::Anthropic => anthropic::write::request(&request, &asked.head, changes),
@@ -89,21 +97,23 @@ pub fn outgoing(asked: &RequestOutline, body: &Bytes, to: Wire, changes: Changes
     Ok(UpstreamBody { body: shared(body, written.into()), turned: fitted.turned, left_out: fitted.left_out, changed })
 }
 
-/// The cap that the model takes in the place of the client's, or ours. Anthropic's clients fill its cache with one of 0.
+/// Clamps the client's or the gateway's output token limit to the model's range. A limit of 0 is kept in passthrough
+/// requests, because Anthropic clients use it to warm the cache.
 fn fitting_cap(asked: &RequestOutline, to: Wire, changes: Changes<'_>) -> Option<u64> {
     let fills_cache = |cap: &u64| *cap == 0 && asked.wire == to;
     changes.output_max.map(|cap| if fills_cache(&cap) { cap } else { changes.profile.fitting_cap(cap) })
 }
 
-/// What was written out of a body, which is held as long: a large one shares what it can with it.
+/// Wraps `written`, which was derived from `body`. Both stay in memory equally long, so a large request shares its long
+/// strings with `body`.
 pub fn shared(body: &Bytes, written: Bytes) -> Pieces {
     if body.len() <= SMALL_BYTES_MAX { written.into() } else { Pieces::sharing(body, &written) }
 }
 
-/// Reads a whole request.
+/// Parses a complete request into the intermediate representation.
 ///
 /// # Errors
-/// Names the first member that cannot be carried.
+/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn read_request(from: Wire, text: &str) -> Result<chat::Request, Error> {
     match from {
         Wire::Anthropic => anthropic::read::request(text),

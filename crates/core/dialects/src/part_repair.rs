@@ -1,19 +1,21 @@
-//! Parts of a conversation that a model refuses, and with them every later request of it, though they say nothing, or say it under a wrong label.
+//! Repairs blank or mislabeled content parts. A model would reject such a part, and with it every later request in the
+//! conversation.
 
 use crate::chat::{Kind, Media, Part, Request, Role, Source};
 use crate::models::Profile;
 
-/// How pictures begin in base64, and what they are.
+/// The base64 prefixes of image formats, with their media types.
 const PICTURES: [(&str, &str); 4] =
     [("/9j/", "image/jpeg"), ("iVBORw0KGgo", "image/png"), ("R0lGOD", "image/gif"), ("UklGR", "image/webp")];
 
-/// What a picture is by its first bytes, where it is labelled as another kind: browsers say `image/jpg`, and files have wrong names.
+/// Returns the correct media type of a mislabeled image, based on its first bytes. Browsers send `image/jpg`, and files
+/// can have the wrong extension.
 pub(crate) fn right_label(label: &str, data: &str) -> Option<&'static str> {
     let known = PICTURES.iter().find(|(start, _)| data.starts_with(start)).map(|(_, kind)| *kind);
     known.or((label == "image/jpg").then_some("image/jpeg")).filter(|kind| *kind != label)
 }
 
-/// Mends them; whether there were any.
+/// Repairs the parts that the model would reject. Returns whether the request changed.
 pub(crate) fn mend(request: &mut Request, profile: Profile) -> bool {
     let mut is_changed = false;
     for turn in &mut request.turns {
@@ -28,7 +30,7 @@ pub(crate) fn mend(request: &mut Request, profile: Profile) -> bool {
         *text = text.said().trim_end().into();
         is_changed = true;
     }
-    // Nobody has asked anything yet: what the system says is the question.
+    // The request has only system content, so send that content as the user's message.
     if !profile.vendor.later_system
         && request.turns.iter().all(|turn| turn.role == Role::System)
         && let Some(turn) = request.turns.last_mut()
@@ -40,9 +42,10 @@ pub(crate) fn mend(request: &mut Request, profile: Profile) -> bool {
 }
 
 fn mend_parts(parts: &mut Vec<Part>, takes_blanks: bool) -> bool {
-    let (count, mut is_changed) = (parts.len(), false);
+    let count = parts.len();
+    let mut is_changed = false;
     if !takes_blanks {
-        // One without a letter is left out without a word, as ever.
+        // Empty text is not blank. It is dropped later without being reported as a change.
         parts.retain(|part| !matches!(part, Part::Text(text) if text.is_blank()));
     }
     for part in parts.iter_mut() {

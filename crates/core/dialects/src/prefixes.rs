@@ -1,24 +1,27 @@
-//! The beginnings of a prompt by which an engine's cache may know it: its system prompt, what the requests before it in its conversation
-//! were, all of it, and its first bytes at lengths that double, for documents that many questions begin with.
+//! Hashes the prefixes of a prompt that an inference engine may have cached.
+//!
+//! The prefixes are the system prompt, the earlier requests in the conversation, the full prompt, and the leading bytes
+//! at doubling lengths. The doubling lengths match documents that many different questions start with.
 
-use crate::asked::RequestOutline;
 use crate::fields::{At, elements};
 use crate::json;
+use crate::request_outline::RequestOutline;
 use crate::tokens::Piece;
 use std::hash::{DefaultHasher, Hasher};
 
-/// The shortest beginning that is named by its length alone.
+/// The shortest prefix that is selected by length alone, in bytes.
 const FIRST_BYTES: u64 = 512;
 
-/// Earlier requests of a conversation that are named: the last one may have been withdrawn.
+/// The number of earlier requests in a conversation to hash. More than one is needed because the last may have been
+/// withdrawn.
 const EARLIER_MAX: usize = 2;
 
-/// The beginnings of one prompt.
+/// The prefix hashes of one prompt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prefixes {
-    /// Each as its bytes of text and their hash, the shortest first. The last is all of it.
+    /// The text length in bytes and the hash of each prefix, shortest first. The last entry covers the full prompt.
     pub hashes: Vec<(u64, u64)>,
-    /// A model has answered in it.
+    /// Whether the prompt already contains a model response.
     pub continues: bool,
 }
 
@@ -30,7 +33,8 @@ struct Reader {
 }
 
 impl Prefixes {
-    /// Reads them out of a request, in the order in which a model gets its parts: tools, instructions, turns.
+    /// Computes the prefix hashes of a request. Parts are hashed in the order in which a model receives them: tools,
+    /// instructions, then turns.
     pub fn of(asked: &RequestOutline, body: &[u8]) -> Self {
         let mut reader = Reader::default();
         let list = asked.wire.turns();
@@ -40,7 +44,9 @@ impl Prefixes {
         let (of_list, before): (Vec<_>, Vec<_>) = others.partition(|(name, _)| Some(*name) == list);
         before.into_iter().chain(of_list).for_each(|(_, raw)| reader.add_texts(raw));
 
-        let (mut system, mut earlier, mut was_answer) = (None, Vec::new(), false);
+        let mut system = None;
+        let mut earlier = Vec::new();
+        let mut was_answer = false;
         for turn in turns.iter().flatten() {
             let role = role(turn);
             if !["\"system\"", "\"developer\""].contains(&role) {
@@ -90,7 +96,7 @@ impl Reader {
     }
 }
 
-/// Whose turn it is, as JSON has it; of an item without a role, its type.
+/// Returns the raw JSON role of a turn, or the type of an item that has no role.
 fn role<'a>(turn: &At<'a>) -> &'a str {
     turn.fields().ok().and_then(|mut fields| fields.take("role").or_else(|| fields.take("type"))).unwrap_or_default()
 }
@@ -107,7 +113,7 @@ mod tests {
         Prefixes::of(&Wire::head(&Route::of(wire), &body).unwrap(), &body)
     }
 
-    /// The bytes of the longest beginning that both have.
+    /// Returns the length in bytes of the longest common prefix.
     fn shared(one: &Prefixes, other: &Prefixes) -> u64 {
         one.hashes.iter().filter(|hash| other.hashes.contains(hash)).map(|(bytes, _)| *bytes).max().unwrap_or(0)
     }

@@ -1,18 +1,20 @@
-//! What a target takes of requests as its operator configured it, where `models.toml` cannot know or is wrong.
+//! Operator overrides for a target's model capabilities, for cases where `models.toml` is incomplete or wrong.
 
 use crate::Wire;
 use crate::models::{self, Profile};
 
-/// Profiles of one target, by the form in which it is asked.
+/// The overridden profiles of one target, by wire format.
 #[derive(Clone, Debug, Default)]
 pub struct Own(Vec<(Wire, Profile)>);
 
 impl Own {
-    /// Reads lines like those of the table, as `forced_tools = false`, which change what holds for the model otherwise; `of = "openai"` or
-    /// `of = "compatible"` says whose models these are. What is made of them lives as long as the process.
+    /// Builds the profiles from lines in the syntax of `models.toml`, such as `forced_tools = false`.
+    ///
+    /// Each line overrides the model's default. `of = "openai"` or `of = "compatible"` selects the provider whose
+    /// defaults apply. The profiles live until the process exits.
     ///
     /// # Errors
-    /// Says what is wrong with a line.
+    /// Returns a description of the problem if a line is invalid.
     pub fn new(takes: &[String], host: Option<&str>, model: &str) -> Result<Self, String> {
         if takes.is_empty() {
             return Ok(Self::default());
@@ -31,7 +33,7 @@ impl Own {
         own.into_iter().collect::<Result<_, String>>().map(Self)
     }
 
-    /// What holds in this form; nothing where the operator said nothing.
+    /// Returns the profile for `wire`, or `None` if the operator configured no overrides.
     pub fn of(&self, wire: Wire) -> Option<Profile> {
         self.0.iter().find(|(own, _)| *own == wire).map(|(_, profile)| *profile)
     }
@@ -46,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_change_what_holds_otherwise() {
+    fn overrides_replace_the_defaults() {
         let none = own(&[]).unwrap();
         assert!(none.of(Wire::Chat).is_none());
         let changed = own(&["of = 'openai'", "forced_tools = false", "context = 9000", "tool_name_max = 40"]).unwrap();
@@ -58,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_says_nothing_is_refused_by_its_name() {
+    fn a_meaningless_override_is_rejected_by_name() {
         for (line, expected) in [
             ("forced_tool = false", "unknown field `forced_tool`"),
             ("forced_tools = 'no'", "forced_tools"),

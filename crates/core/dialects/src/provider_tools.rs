@@ -4,11 +4,11 @@
 //! `max_uses`) and Google (`Tool`).
 
 use crate::Wire;
-use crate::asked::RequestOutline;
-use crate::build::object_text;
 use crate::chat::{ImageOptions, model_name};
 use crate::fields::Members;
 use crate::json;
+use crate::json_writer::object_text;
+use crate::request_outline::RequestOutline;
 use simdutf8::basic::from_utf8;
 
 /// A provider-run tool that costs more than the tokens of its results.
@@ -29,7 +29,7 @@ pub enum ToolKind {
 }
 
 impl ToolKind {
-    /// Every kind.
+    /// All tool kinds.
     pub const ALL: [Self; 6] = [
         Self::WebSearch,
         Self::FileSearch,

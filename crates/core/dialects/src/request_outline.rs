@@ -1,17 +1,19 @@
-//! Reads the head of a request: what the gateway needs to know of it, and the places in the client's bytes that may have to
-//! change. Builds no tree. Every dialect says what its members mean ([`Names`]); what is done with them stands here.
+//! Parses the outline of a request without building a JSON tree.
 //!
-//! Where a member comes twice, parsers differ on which counts; the gateway then takes the one that asks for more, and
-//! changes every one of them, so that no upstream can read it otherwise.
+//! The outline contains the fields that the gateway needs and the byte ranges that it may have to rewrite. Each API
+//! format maps its field names through [`Names`], and this module handles the values.
+//!
+//! Parsers disagree on which duplicate of a field takes effect. The gateway therefore uses the value that requests the
+//! most and rewrites every duplicate, so that no upstream can interpret the request differently.
 
 use super::fields::{Members, elements};
 use super::json::{self, Field, Member, range_in};
 use super::{Wire, not_json, splice};
 use crate::chat::{Head, Service};
+use crate::endpoints::Kind;
 use crate::error::Error;
-use crate::kinds::Kind;
+use crate::hashed_chunks::{self, Cuts};
 use crate::model_fields::ModelField;
-use crate::stretches::{self, Cuts};
 use crate::tokens::{INLINE_BYTES_MAX, Meter, PER_REQUEST, Piece, TextHash, Tokenizer};
 use memchr::memmem::Finder;
 use serde::Deserialize;
@@ -20,29 +22,29 @@ use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// OpenAI's own bound on `n`.
+/// The maximum number of choices, which matches OpenAI's limit on `n`.
 const CHOICES_MAX: u64 = 128;
-/// No model writes more at once; larger numbers are mistakes.
+/// The largest accepted output token limit. No model generates more in one response, so larger values are mistakes.
 const OUTPUT_MAX: u64 = 1 << 31;
 
-/// A request as read, with the places in the client's bytes that may change.
+/// A partially parsed request, with the byte ranges of the body that may be rewritten.
 #[derive(Clone, Debug)]
 pub struct RequestOutline {
-    /// Its form.
+    /// The wire format of the request.
     pub wire: Wire,
-    /// Its kind, where it is no chat and no embedding.
+    /// The endpoint type, for endpoints other than chat and embeddings.
     pub kind: Option<&'static Kind>,
-    /// How many prompts it has that are answered each by itself.
+    /// The number of prompts in the request that are each completed separately.
     pub prompt_count: u64,
-    /// What the gateway needs to know.
+    /// The request parameters that the gateway needs.
     pub head: Head,
-    /// Just after the opening brace of the body.
+    /// The offset just after the opening brace of the body.
     pub(super) open: usize,
     pub(super) models: Vec<Range<usize>>,
     /// Whether a field besides `model` can make an upstream use another model.
     pub has_extra_model_fields: bool,
     pub(super) caps: Vec<Cap>,
-    /// Objects that lack the cap which belongs into them.
+    /// The objects that should contain the output token limit but omit it.
     pub(super) homes: Vec<Home>,
     pub(super) stream_options: Vec<Range<usize>>,
     prompts: Vec<NamedRange>,
@@ -51,7 +53,7 @@ pub struct RequestOutline {
     cuts: Cuts,
 }
 
-/// A member at the top, and where its value stands.
+/// The name of a top-level field and the byte range of its value.
 type NamedRange = (&'static str, Range<usize>);
 
 #[derive(Clone, Debug)]
@@ -62,26 +64,26 @@ pub(super) struct Cap {
 
 #[derive(Clone, Debug)]
 pub(super) struct Home {
-    /// Just after its opening brace.
+    /// The offset just after the opening brace of the object.
     pub(super) open: usize,
     pub(super) is_empty: bool,
 }
 
-/// What a member at the top of a request means.
+/// The meaning of a top-level request field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Top {
     Model,
-    /// What the model reads; by its name.
+    /// A named field that contains model input.
     Prompt(&'static str),
     Stream,
     StreamOptions,
-    /// An output cap; by its name.
+    /// A named field that contains an output token limit.
     Cap(&'static str),
     Choices,
     ServiceTier,
-    /// What the model reads too, as it stands; by its name.
+    /// A named field whose raw JSON also counts as model input.
     Schema(&'static str),
-    /// What later steps ask for; by its name.
+    /// A named field that later processing steps look up.
     Other(&'static str),
     /// Gemini's `generationConfig`.
     Generation,
@@ -93,15 +95,15 @@ fn extra_model_field(name: &str) -> Option<Top> {
     ModelField::from_name(name).map(|_| Top::ExtraModel)
 }
 
-/// What a dialect calls things.
+/// The field names of an API format.
 pub(crate) trait Names {
-    /// The member without which there is no request.
+    /// The name of the required prompt field.
     const PROMPT: &'static str;
-    /// Whether that has to be an array, of at least one element.
+    /// Whether the prompt field must be a non-empty array.
     const IS_LIST: bool = true;
-    /// Whether the model stands in the body.
+    /// Whether the body contains the model name.
     const HAS_MODEL: bool = true;
-    /// Knows a member by its name.
+    /// Returns the meaning of the top-level field `name`, or `None` if the field is not recognized.
     fn named(name: &str) -> Option<Top>;
 }
 
@@ -113,10 +115,10 @@ impl<N: Names> Field for KnownTop<N> {
     }
 }
 
-/// Reads a request's head.
+/// Parses the outline of a request.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is missing or of a wrong type.
+/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub(crate) fn read<N: Names>(wire: Wire, body: &[u8]) -> Result<RequestOutline, Error> {
     let text = utf8(body)?;
     let mut cuts = Cuts::default();
@@ -129,15 +131,16 @@ pub(crate) fn read<N: Names>(wire: Wire, body: &[u8]) -> Result<RequestOutline, 
         asked.take::<N>(text, top, raw)?;
     }
     if N::HAS_MODEL && asked.models.is_empty() {
-        return Err(Error::invalid("model", "you must provide a model parameter"));
+        return Err(Error::invalid("model", "You must provide a model parameter."));
     }
     if !has_prompt {
-        return Err(Error::invalid(N::PROMPT, format!("missing required parameter: '{}'", N::PROMPT)));
+        return Err(Error::invalid(N::PROMPT, format!("Missing required parameter: '{}'.", N::PROMPT)));
     }
     Ok(asked)
 }
 
-/// Reads the head of a request of a kind, whose members are `named` by its row.
+/// Parses the outline of a request to the endpoint type `kind`. `named` classifies fields according to that type's
+/// table entry.
 pub(crate) fn read_kind(
     kind: &'static Kind,
     body: &[u8],
@@ -155,7 +158,7 @@ pub(crate) fn read_kind(
     let mut asked = RequestOutline { kind: Some(kind), ..RequestOutline::empty(kind.wire, text) };
     for (name, raw) in members {
         match named(&name).or_else(|| extra_model_field(&name)) {
-            // As a form says it.
+            // Form fields are strings, so also accept a quoted `true`.
             Some(Top::Stream) => asked.head.stream |= raw.trim_matches('"').eq_ignore_ascii_case("true"),
             Some(top) => asked.take::<ByRow>(text, top, raw)?,
             None => {}
@@ -166,7 +169,7 @@ pub(crate) fn read_kind(
 
 fn utf8(body: &[u8]) -> Result<&str, Error> {
     from_utf8(body)
-        .map_err(|_| Error::Invalid { message: "the request body is not valid UTF-8".to_owned(), param: None })
+        .map_err(|_| Error::Invalid { message: "The request body is not valid UTF-8.".to_owned(), param: None })
 }
 
 impl RequestOutline {
@@ -189,18 +192,19 @@ impl RequestOutline {
         }
     }
 
-    /// What traces call it.
+    /// Returns the operation name used in traces.
     pub fn operation(&self) -> &'static str {
         self.kind.map_or_else(|| self.wire.operation(), |kind| kind.name)
     }
 
     fn take<N: Names>(&mut self, text: &str, top: Top, raw: &str) -> Result<(), Error> {
-        let (at, head) = (range_in(text, raw), &mut self.head);
+        let at = range_in(text, raw);
+        let head = &mut self.head;
         match top {
             Top::Model => {
                 head.model = string("model", raw)?.ok_or_else(|| wrong("model", "a string"))?;
                 if head.model.is_empty() {
-                    return Err(Error::invalid("model", "you must provide a model parameter"));
+                    return Err(Error::invalid("model", "You must provide a model parameter."));
                 }
                 self.models.push(at);
             }
@@ -234,8 +238,8 @@ impl RequestOutline {
     }
 
     fn take_cap(&mut self, name: &'static str, raw: &str, value: Range<usize>) -> Result<(), Error> {
-        // Anthropic's way to fill its cache without an answer (platform.claude.com, prompt caching).
-        // Evaluations ask old completions for the probabilities of a prompt in the same way.
+        // Anthropic accepts a limit of 0 to warm its cache without generating output (platform.claude.com, prompt
+        // caching). Evaluations use the same limit on legacy completions to get the log probabilities of a prompt.
         let least = u64::from(self.wire != Wire::Anthropic && !self.kind.is_some_and(Kind::is_like_chat));
         let cap = integer(name, raw, least, OUTPUT_MAX)?;
         self.head.output_max = self.head.output_max.max(cap);
@@ -279,11 +283,12 @@ impl RequestOutline {
         Ok(())
     }
 
-    /// Where a message of OpenAI's says that it is the developer's, which servers of other models do not know.
+    /// Returns the byte range of each `developer` role value in OpenAI messages. Servers for other models do not
+    /// recognize that role.
     pub(super) fn developers(&self, body: &[u8]) -> Vec<Range<usize>> {
         const DEVELOPER: &str = "\"developer\"";
         static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(DEVELOPER));
-        // Few have one, and all are searched.
+        // This runs for every request and few contain the role, so search the bytes before parsing.
         let prompts =
             self.prompts.iter().filter(|(_, at)| FINDER.find(&body[at.clone()]).is_some()).collect::<Vec<_>>();
         if prompts.is_empty() {
@@ -296,12 +301,12 @@ impl RequestOutline {
         members.filter(|(name, raw)| name == "role" && *raw == DEVELOPER).map(|(_, raw)| range_in(text, raw)).collect()
     }
 
-    /// Where such a member stands that later steps ask for.
+    /// Returns the byte range of a field that was recorded for later processing steps.
     pub(super) fn range_of(&self, name: &str) -> Option<Range<usize>> {
         self.others.iter().rfind(|(known, _)| *known == name).map(|(_, at)| at.clone())
     }
 
-    /// A member at the top of the body that was read; of one that stands there twice the last.
+    /// Returns the raw value of a recorded top-level field. If the field is duplicated, returns the last value.
     pub fn member<'a>(&self, body: &'a [u8], name: &str) -> Option<&'a str> {
         let mut known = self.others.iter().chain(&self.schemas).chain(&self.prompts);
         let (_, at) = known.rfind(|(known, _)| *known == name)?;
@@ -313,12 +318,13 @@ impl RequestOutline {
         self.schemas.iter().filter(|(name, _)| *name == "tools").filter_map(|(_, at)| body.get(at.clone()))
     }
 
-    /// What the model reads as messages, with their names.
+    /// Returns the name and raw value of each prompt field.
     pub fn prompts<'a>(&self, body: &'a [u8]) -> impl Iterator<Item = (&'static str, &'a str)> {
         self.prompts.iter().filter_map(|(name, at)| Some((*name, from_utf8(body.get(at.clone())?).ok()?)))
     }
 
-    /// What a request in Anthropic's words sets for thoughts, within its cap.
+    /// Returns the thinking budget of an Anthropic request, or 0 if none is set. The budget is part of the output token
+    /// limit.
     pub fn thoughts(&self, body: &[u8]) -> u64 {
         #[derive(Deserialize)]
         struct Thinking {
@@ -328,7 +334,7 @@ impl RequestOutline {
         set.and_then(|set| set.budget_tokens).unwrap_or(0)
     }
 
-    /// Who the client says that its user is, in `metadata`.
+    /// Returns the end user ID that the client provided in `metadata`.
     pub fn user_id(&self, body: &[u8]) -> Option<String> {
         #[derive(Deserialize)]
         struct Metadata {
@@ -337,14 +343,15 @@ impl RequestOutline {
         serde_json::from_str::<Metadata>(self.member(body, "metadata")?).ok()?.user_id
     }
 
-    /// The same as [`RequestOutline::count_prompt`], if no more than [`INLINE_BYTES_MAX`] of the text is new to the tokenizer.
+    /// Counts input tokens like [`RequestOutline::count_prompt`], but returns `None` if more than [`INLINE_BYTES_MAX`]
+    /// bytes of text are new to the tokenizer.
     pub fn count_known_prompt(&self, body: &[u8], tokenizer: Tokenizer) -> Option<u64> {
         let mut meter = Meter::new(tokenizer).with_room(INLINE_BYTES_MAX);
         let tokens = self.count_with(&mut meter, body);
         meter.had_room().then_some(tokens)
     }
 
-    /// Counts the prompt of the body that was read.
+    /// Counts the input tokens of the request body.
     pub fn count_prompt(&self, body: &[u8], mut meter: Meter) -> u64 {
         self.count_with(&mut meter, body)
     }
@@ -354,7 +361,7 @@ impl RequestOutline {
         for (_, prompt) in &self.prompts {
             for (stretch, hash) in self.cuts.stretches(prompt) {
                 let count = |meter: &mut Meter| json::written(text(&stretch), &mut |piece| meter.add(piece));
-                if stretch.len() >= stretches::BYTES_MIN / 2 {
+                if stretch.len() >= hashed_chunks::BYTES_MIN / 2 {
                     meter.add_known(hash.unwrap_or_else(|| TextHash::of(&body[stretch.clone()])), count)
                 } else {
                     count(meter)
@@ -396,7 +403,7 @@ impl Field for Budget {
 }
 
 fn check_list(name: &'static str, raw: &str) -> Result<(), Error> {
-    // Google takes one turn without its array too.
+    // Google also accepts a single turn that is not wrapped in an array.
     if name == "contents" && raw.starts_with('{') {
         return Ok(());
     }
@@ -404,7 +411,7 @@ fn check_list(name: &'static str, raw: &str) -> Result<(), Error> {
         return Err(wrong(name, "an array"));
     }
     if raw[1..].trim_start().starts_with(']') {
-        return Err(Error::invalid(name, format!("'{name}' must hold at least one element")));
+        return Err(Error::invalid(name, format!("'{name}' must contain at least one element.")));
     }
     Ok(())
 }
@@ -435,9 +442,9 @@ fn integer(param: &'static str, raw: &str, least: u64, most: u64) -> Result<Opti
     }
     match raw.parse::<u64>() {
         Ok(value) if (least..=most).contains(&value) => Ok(Some(value)),
-        Ok(value) if value < least => Err(Error::invalid(param, format!("'{param}' must be at least {least}"))),
-        Err(_) if raw.starts_with('-') => Err(Error::invalid(param, format!("'{param}' must be at least {least}"))),
-        _ => Err(Error::invalid(param, format!("'{param}' must be at most {most}"))),
+        Ok(value) if value < least => Err(Error::invalid(param, format!("'{param}' must be at least {least}."))),
+        Err(_) if raw.starts_with('-') => Err(Error::invalid(param, format!("'{param}' must be at least {least}."))),
+        _ => Err(Error::invalid(param, format!("'{param}' must be at most {most}."))),
     }
 }
 
@@ -448,10 +455,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_conversation_that_grows_is_counted_as_its_texts_are_and_only_what_is_new_takes_room() {
+    fn a_growing_conversation_is_counted_by_its_texts_and_only_new_text_is_cached() {
         let said = |turn: usize| format!("{turn}\t\"é\",\n").repeat([3, 900, 40][turn % 3]);
         for tokenizer in Tokenizer::COUNTING {
-            let (mut turns, mut expected) = (Vec::new(), PER_REQUEST);
+            let mut turns = Vec::new();
+            let mut expected = PER_REQUEST;
             for turn in 0..40 {
                 turns.push(json!({"role": "user", "content": said(turn)}));
                 expected += PER_MESSAGE + tokenizer.count(&said(turn));
@@ -464,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stretch_that_had_no_room_is_not_known_afterwards() {
+    fn a_chunk_that_did_not_fit_is_not_cached() {
         let turns: Vec<_> = (0..9).map(|turn| json!({"content": format!("new {turn} ").repeat(3_000)})).collect();
         let body = json!({"model": "m", "messages": turns}).to_string().into_bytes();
         let asked = Wire::head(&Route::of(Wire::Chat), &body).unwrap();
@@ -475,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn what_later_steps_ask_for_is_told_by_name_and_of_two_the_last_counts() {
+    fn recorded_fields_are_found_by_name_and_the_last_duplicate_wins() {
         let body = br#"{"model":"m","max_tokens":9,"messages":[{}],"tools":[1],"tools":[2],"metadata":{"user_id":"u"},
             "thinking":{"type":"enabled","budget_tokens":7}}"#;
         let asked = Wire::head(&Route::of(Wire::Anthropic), body).unwrap();

@@ -1,5 +1,6 @@
-//! OpenAI Responses. The conversation before a request is no part of this dialect: who reads a request here has it whole
-//! (`items.rs` puts it together).
+//! The OpenAI Responses format.
+//!
+//! The parser expects a request to contain the complete conversation. `items.rs` adds the stored history beforehand.
 
 pub mod items;
 pub(crate) mod read;
@@ -10,10 +11,10 @@ mod usage;
 pub(crate) mod write;
 
 use super::Wire;
-use super::asked::{self, Names, RequestOutline, Top};
 use super::json::{self, Field, Member};
+use super::request_outline::{self, Names, RequestOutline, Top};
 use crate::error::Error;
-use crate::habits;
+use crate::litellm_fields;
 use simdutf8::basic::from_utf8;
 
 struct Input;
@@ -35,25 +36,25 @@ impl Names for Input {
             "max_tool_calls" => Top::Other("max_tool_calls"),
             "metadata" => Top::Other("metadata"),
             "reasoning" => Top::Other("reasoning"),
-            name => return habits::named(name),
+            name => return litellm_fields::named(name),
         })
     }
 }
 
-/// Reads the head of a request for a response.
+/// Parses the outline of a Responses request.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is missing or of a wrong type.
+/// Returns [`Error::Invalid`] if a field is missing or has the wrong type. The error names the field.
 pub fn head(body: &[u8]) -> Result<RequestOutline, Error> {
-    asked::read::<Input>(Wire::Responses, body)
+    request_outline::read::<Input>(Wire::Responses, body)
 }
 
-/// What a request says of the conversation that it is a part of.
+/// The conversation state options of a Responses request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wishes {
-    /// Whether the response is to be kept.
+    /// Whether the response should be stored.
     pub store: bool,
-    /// The response that it goes on from.
+    /// The ID of the response that the request continues.
     pub previous: Option<String>,
 }
 
@@ -74,22 +75,26 @@ impl Field for Wish {
     }
 }
 
-/// Reads what a request says of its conversation. A body that cannot be read wishes for nothing, and is refused where it is
-/// read in earnest.
+/// Parses the conversation state options of a request. A malformed body yields the defaults and is rejected later by
+/// the full parser.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the member that is of a wrong type, or that no upstream is asked for.
+/// Returns [`Error::Invalid`] if a field has the wrong type or requests a background response. The error names the
+/// field.
 pub fn wishes(body: &[u8]) -> Result<Wishes, Error> {
     let mut wishes = Wishes { store: true, previous: None };
     let text = from_utf8(body).unwrap_or_default();
     for Member { field, raw } in json::members::<Wish>(text).unwrap_or_default() {
         match field {
-            // Nobody would learn of its end: neither who waits for it, nor who pays.
-            Wish::Background if asked::boolean("background", raw)? => {
-                return Err(Error::invalid("background", "responses in the background are not served"));
+            // Neither the waiting client nor billing would be notified when a background response completes.
+            Wish::Background if request_outline::boolean("background", raw)? => {
+                return Err(Error::invalid(
+                    "background",
+                    "Background responses are not supported. Remove the `background` parameter.",
+                ));
             }
             Wish::Background => {}
-            Wish::Store => wishes.store = raw == "null" || asked::boolean("store", raw)?,
+            Wish::Store => wishes.store = raw == "null" || request_outline::boolean("store", raw)?,
             Wish::Previous => {
                 let read = serde_json::from_str(raw);
                 wishes.previous = read.map_err(|_| super::fields::wrong("previous_response_id", "a string"))?;
@@ -104,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_response_is_kept_unless_it_says_otherwise_and_never_made_in_the_background() {
+    fn a_response_is_stored_by_default_and_never_runs_in_the_background() {
         let wishes = |body: &str| wishes(body.as_bytes()).map(|wishes| (wishes.store, wishes.previous));
         for (body, expected) in [
             ("{}", (true, None)),

@@ -1,16 +1,18 @@
-//! JSON schemas, as vendors want them. They stay text, with their members in the order in which they were written.
+//! Adapts JSON schemas to providers' requirements. Schemas stay in text form, which preserves their field order.
 
-use crate::build::{Object, object_text};
 use crate::fields::Members;
 use crate::json;
+use crate::json_writer::{Object, object_text};
 
-/// Schemas that stand deeper in another stay as they are, for their vendor to refuse: closing recurses.
+/// The maximum depth to which schemas are rewritten, which bounds recursion. Deeper schemas are forwarded unchanged for
+/// the provider to reject.
 const DEPTH_MAX: usize = 32;
 
 /// The schema of a tool without arguments.
 pub(crate) const NO_ARGUMENTS: &str = r#"{"type":"object","properties":{}}"#;
 
-/// The schema of a tool's arguments, which are an object: Anthropic wants it to say so, and OpenAI to have properties, even when there are none.
+/// Adds a missing `type` or `properties` field to a tool's parameter schema. Anthropic requires the object type, and
+/// OpenAI requires `properties` even if it is empty.
 pub(crate) fn with_properties(schema: String) -> String {
     let Ok(Members(members)) = serde_json::from_str::<Members<'_>>(&schema) else { return schema };
     let member = |wanted: &str| members.iter().find(|(name, _)| name == wanted).map(|(_, raw)| *raw);
@@ -29,9 +31,10 @@ pub(crate) fn with_properties(schema: String) -> String {
     })
 }
 
-/// Anthropic's structured outputs take closed objects, and no bounds on values.
+/// Rewrites a schema for Anthropic's structured outputs, which require closed objects and do not support value
+/// constraints.
 ///
-/// Source: `lib/_parse/_transform.py` of anthropic's Python SDK, 2026-12.
+/// Source: `lib/_parse/_transform.py` in Anthropic's Python SDK, 2026-12.
 pub(crate) fn closed(schema: &str) -> String {
     let Some(members) = Members::of(schema) else { return schema.to_owned() };
     object_text(|o| write_closed(o, &members, DEPTH_MAX - 1))
@@ -57,7 +60,7 @@ fn write_closed(o: &mut Object<'_>, Members(members): &Members<'_>, depth: usize
             }
             "items" => write_member(o, name, raw, depth),
             "anyOf" | "oneOf" | "allOf" => {
-                // It knows `anyOf` only, and of schemas that exclude each other any one fits.
+                // Anthropic does not support `oneOf`. For mutually exclusive schemas, `anyOf` is equivalent.
                 let name = if name == "oneOf" { "anyOf" } else { name };
                 o.array(name, |array| {
                     for choice in json::first_elements(raw) {
@@ -88,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_object_says_its_properties() {
+    fn an_object_schema_declares_its_properties() {
         for (schema, expected) in [
             (r#"{"type":"object"}"#, r#"{"type":"object","properties":{}}"#),
             (r#"{"type":"object","properties":{"b":{},"a":{}}}"#, r#"{"type":"object","properties":{"b":{},"a":{}}}"#),
@@ -100,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn anthropic_gets_closed_objects_without_bounds_in_the_order_that_was_written() {
+    fn anthropic_gets_closed_objects_without_bounds_in_the_original_order() {
         let schema = r##"{"type":"object","properties":{"z":{"type":"integer","minimum":1},"a":{"type":"array","maxItems":3,
             "items":{"type":"object","properties":{"x":{"$ref":"#/$defs/d"}}}},"minimum":{"oneOf":[{"type":"string","pattern":"a"},{"type":"null"}]}},
             "required":["z"],"additionalProperties":true,"$defs":{"d":{"type":"string","maxLength":2}}}"##;

@@ -1,17 +1,17 @@
-//! A body in pieces: what it has in common with the body that it was made of is held once. A picture, a file or a long text is the
-//! same bytes in every dialect.
+//! A segmented request body that shares memory with the body it was derived from. Images, files and long texts have the
+//! same bytes in every API format, so they are stored only once.
 
 use bytes::Bytes;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 
-/// A string from this many bytes on is not held twice.
+/// The minimum length of a string that is shared instead of copied, in bytes.
 const SHARED_MIN: usize = 1 << 10;
 
-/// So many bytes at the end of a string show where to look for it.
+/// The number of trailing bytes used as the lookup key for a string.
 const TAIL: usize = 32;
 
-/// Bytes that follow each other, in one piece or several.
+/// A byte sequence stored in one or more segments.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pieces {
     first: Bytes,
@@ -19,17 +19,17 @@ pub struct Pieces {
 }
 
 impl Pieces {
-    /// How many bytes they are.
+    /// Returns the total length in bytes.
     pub fn len(&self) -> usize {
         self.first.len() + self.rest.iter().map(Bytes::len).sum::<usize>()
     }
 
-    /// Whether there are none.
+    /// Returns whether the sequence is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// All of them in one piece.
+    /// Returns all segments as one contiguous buffer.
     pub fn joined(&self) -> Bytes {
         if self.rest.is_empty() {
             return self.first.clone();
@@ -40,7 +40,7 @@ impl Pieces {
         all.into()
     }
 
-    /// Puts bytes behind the others.
+    /// Appends a segment.
     pub(crate) fn push(&mut self, piece: Bytes) {
         match (piece.is_empty(), self.first.is_empty()) {
             (true, _) => {}
@@ -49,22 +49,25 @@ impl Pieces {
         }
     }
 
-    /// What was written out of `source`, with the long strings of it in their place there.
+    /// Splits `written` into segments in which the long strings that also occur in `source` refer to the memory of
+    /// `source`.
     pub fn sharing(source: &Bytes, written: &[u8]) -> Self {
         let mut known: HashMap<&[u8], VecDeque<Range<usize>>> = HashMap::new();
         for at in long_strings(source) {
             known.entry(&source[at.end - TAIL..at.end]).or_default().push_back(at);
         }
-        // What is not shared goes into one room, so that `written` can go.
-        let (mut own, mut parts) = (Vec::new(), Vec::new());
+        // Copy the unshared bytes into one buffer so that `written` can be freed.
+        let mut own = Vec::new();
+        let mut parts = Vec::new();
         let mut from = 0;
         for at in long_strings(written) {
-            // Strings that end alike mostly come in the same order.
+            // Strings with the same suffix usually appear in the same order in both bodies.
             let Some(alike) = known.get_mut(&written[at.end - TAIL..at.end]) else { continue };
             let Some(theirs) = alike.pop_front() else { continue };
             alike.push_back(theirs.clone());
-            let (ours, whole) = (&written[at.clone()], &source[theirs.clone()]);
-            // One may have a beginning that the other lacks: `data:image/png;base64,`.
+            let ours = &written[at.clone()];
+            let whole = &source[theirs.clone()];
+            // One string may have a prefix that the other lacks, such as `data:image/png;base64,`.
             let same = ours.len().min(whole.len());
             if !ours.ends_with(&whole[whole.len() - same..]) {
                 continue;
@@ -76,7 +79,8 @@ impl Pieces {
         own.extend_from_slice(&written[from..]);
         own.shrink_to_fit();
         let own = Bytes::from(own);
-        let (mut pieces, mut from) = (Self::default(), 0);
+        let mut pieces = Self::default();
+        let mut from = 0;
         for (until, shared) in parts {
             pieces.push(own.slice(from..until));
             pieces.push(source.slice(shared));
@@ -114,7 +118,7 @@ impl IntoIterator for Pieces {
     }
 }
 
-/// Where the long strings of a JSON text stand, without their quotes.
+/// Returns the byte ranges of the long strings in a JSON text, excluding their quotes.
 fn long_strings(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut from = 0;
     std::iter::from_fn(move || {
@@ -122,7 +126,7 @@ fn long_strings(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
             let start = from + memchr::memchr(b'"', text.get(from..)?)? + 1;
             let mut end = start + memchr::memchr2(b'"', b'\\', &text[start..])?;
             if text[end] != b'"' {
-                end += escapes::end(&text[end..])?;
+                end += json_string::end(&text[end..])?;
             }
             from = end + 1;
             if end - start >= SHARED_MIN {
@@ -142,8 +146,9 @@ mod tests {
     }
 
     #[test]
-    fn long_strings_are_held_once_also_behind_another_beginning() {
-        let (text, picture) = (long('a', r#"\"\\ "#), long('b', "/+"));
+    fn long_strings_are_shared_even_after_a_different_prefix() {
+        let text = long('a', r#"\"\\ "#);
+        let picture = long('b', "/+");
         let source = Bytes::from(format!(r#"{{"x":"{text}","url":"data:image/png;base64,{picture}"}}"#));
         let written = format!(r#"{{"data":"{picture}","y":["{text}","short"]}}"#);
         let pieces = Pieces::sharing(&source, written.as_bytes());
@@ -157,7 +162,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pieces_are_what_was_written(
+        fn segments_equal_the_written_bytes(
             source in prop::collection::vec((0..4usize, 0..3usize), 0..8),
             written in prop::collection::vec((0..4usize, 0..3usize), 0..8),
         ) {
@@ -168,7 +173,8 @@ mod tests {
                 });
                 ["\"".to_owned(), parts.collect()].concat()
             };
-            let (source, written) = (Bytes::from(text(&source)), text(&written));
+            let source = Bytes::from(text(&source));
+            let written = text(&written);
             prop_assert_eq!(Pieces::sharing(&source, written.as_bytes()).joined(), written);
         }
     }

@@ -1,14 +1,14 @@
 //! Limits the structure of JSON before anything parses it. A tiny value such as `{}` takes hundreds of times its size once parsed, so a limit
 //! on bytes does not bound memory. One pass counts the values, stops at the first limit that is exceeded, and allocates nothing.
 //!
-//! docs/input-limits.md lists these limits.
+//! docs/reference/input-limits.md lists these limits.
 
 mod scan;
 #[cfg(test)]
 mod tests;
 
+use crate::endpoints::Sent;
 use crate::error::Error;
-use crate::kinds::Sent;
 use crate::{Route, Wire};
 use serde_json::Value;
 
@@ -42,7 +42,7 @@ pub enum Input {
 }
 
 impl Input {
-    /// Returns the type of the requests on a route.
+    /// Returns the input type of the requests on a route.
     pub fn from_route(route: &Route) -> Self {
         match route.kind {
             Some(kind) if kind.sent != Sent::Socket => Self::Texts,
@@ -103,14 +103,15 @@ impl Item {
 pub struct Shape([usize; Item::TokenIds as usize + 1]);
 
 impl Shape {
-    /// Counts the values of a text. Syntax is not checked, because the parser that follows reports it better.
+    /// Counts the values of a text. Syntax is not checked, because the parser that follows reports syntax errors
+    /// better.
     ///
     /// # Errors
-    /// [`Error::Invalid`] names the first limit that the text exceeds.
+    /// Returns [`Error::Invalid`] for the first limit that the text exceeds.
     pub fn measure(input: Input, text: &[u8]) -> Result<Self, Error> {
         scan::scan(input, text).map_err(|(item, field)| {
             let message = format!(
-                "The request has more than {} {}, which is the limit. Split it into smaller requests.",
+                "A request cannot have more than {} {}. Split this one into smaller requests.",
                 grouped(input.limit(item)),
                 item.name()
             );
@@ -132,13 +133,13 @@ impl Shape {
 
 /// Whether a text certainly has at most `most` values. This is several times as fast as counting, but includes commas inside strings.
 pub fn is_within(text: &[u8], most: usize) -> bool {
-    text.len() < most || escapes::values_at_most(text) <= most
+    text.len() < most || json_string::values_at_most(text) <= most
 }
 
-/// Checks a request, and returns [`Shape::parsed_bytes`], or 0 for a request with few values.
+/// Checks a request and returns [`Shape::parsed_bytes`], or 0 for a request with few values.
 ///
 /// # Errors
-/// As [`Shape::measure`].
+/// Returns an error in the same cases as [`Shape::measure`].
 pub fn check(input: Input, text: &[u8]) -> Result<usize, Error> {
     if is_within(text, UNCOUNTED_VALUES_MAX) {
         return Ok(0);
@@ -167,18 +168,19 @@ pub fn tree(text: &(impl AsRef<[u8]> + ?Sized)) -> Option<Value> {
     is_small_tree(text.as_ref()).then(|| serde_json::from_slice(text.as_ref()).ok()).flatten()
 }
 
-/// Checks the bytes that a translation writes because it repeats a namespace's name and description for each of its tools.
+/// Checks the bytes that a translation writes because it repeats a namespace's name and description for each of its
+/// tools.
 ///
 /// # Errors
-/// [`Error::Invalid`] for the field `tools`.
+/// Returns [`Error::Invalid`] for the field `tools` if the repeated bytes exceed the limit.
 pub(crate) fn check_repeated(repeated: usize, request_bytes: usize) -> Result<(), Error> {
     let limit = request_bytes + REPEATED_BYTES_MAX;
     if repeated <= limit {
         return Ok(());
     }
     let message = format!(
-        "This model's provider has no tool namespaces, and copying the names and descriptions of namespaces into their tools takes more than \
-         {} bytes, which is the limit. Shorten the descriptions.",
+        "This model's provider does not support tool namespaces, so the gateway copies each namespace's name and \
+         description into its tools. The copies exceed the limit of {} bytes. Shorten the descriptions.",
         grouped(limit)
     );
     Err(Error::invalid("tools", message))

@@ -1,12 +1,14 @@
-//! A request without the seals of its vendor: for another account there, which refuses them.
+//! Removes a provider's reasoning signatures from a request, so that the request can be sent to another account at that
+//! provider, which would reject them.
 
 use crate::Wire;
-use crate::build::{Array, Object, array_text, object_text};
 use crate::fields::{At, Fields, Members, elements};
 use crate::gemini::write::NO_SIGNATURE;
+use crate::json_writer::{Array, Object, array_text, object_text};
 
-/// Takes sealed thoughts out of a request as its provider gets it; nothing where there are none. Calls stay: Gemini takes its own word in
-/// the place of their seals.
+/// Removes signed reasoning from an upstream request body. Returns `None` if there is none.
+///
+/// Tool calls are kept. For Gemini, their signatures are replaced with Google's placeholder.
 pub fn without_seals(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     let (list, inner) = wire.sealed_lists()?;
     let mut has_seals = false;
@@ -22,7 +24,7 @@ pub fn without_seals(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     has_seals.then(|| written.into_bytes())
 }
 
-/// An object in which the elements of one list are written anew.
+/// Serializes an object, calling `write` to rewrite each element of the array field `list`.
 fn members_text(
     members: &[(std::borrow::Cow<'_, str>, &str)],
     list: &str,
@@ -40,7 +42,7 @@ fn members_text(
     })
 }
 
-/// Writes a part without its seal, and says whether it had one.
+/// Writes a part without its signature, or omits a signed reasoning block. Returns whether the part was signed.
 fn put(array: &mut Array<'_>, part: &At<'_>, wire: Wire) -> bool {
     let is_sealed = match wire {
         Wire::Gemini => return put_geminis(array, part),
@@ -89,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn sealed_thoughts_go_and_all_else_stays() {
+    fn signed_reasoning_is_removed_and_everything_else_stays() {
         let text = json!({"type": "text", "text": "hm"});
         let thoughts = json!({"type": "thinking", "thinking": "hm", "signature": "EqQB"});
         let said = |parts: Value| json!({"model": "m", "messages": [{"role": "user", "content": "a"}, {"role": "assistant", "content": parts}], "x": 1});

@@ -1,47 +1,51 @@
-//! Seals that vendors put on their models' thoughts. Each reads its own only, so that one which passed through a client of another
-//! dialect says whose it is.
+//! Handles the signatures ("seals") that providers attach to their models' reasoning.
+//!
+//! A provider accepts only its own signatures. A signature that is sent to a client of another API format is therefore
+//! tagged with the provider's name.
 
-use crate::build::{Array, Object, array_text, object_text};
 use crate::chat::{Part, Request};
 use crate::fields::{At, Fields, Members, elements};
 use crate::gemini::write::NO_SIGNATURE;
+use crate::json_writer::{Array, Object, array_text, object_text};
 use crate::{Family, Wire};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use memchr::memmem;
 
-/// Stands between a vendor and its seal. No seal holds it.
+/// The separator between the provider name and the signature. Signatures never contain this character.
 const OF: char = ':';
 
-/// How thoughts begin that go along with a call: as base64, since a seal is bytes for Google's clients.
+/// The prefix of reasoning text that is stored in a tool call's signature. The result is base64-encoded, because Gemini
+/// clients treat signatures as bytes.
 const CARRIED: &[u8] = b"tokligence-thoughts:";
 
-/// Thoughts without a seal of their own, as the seal of the call behind them: Gemini's agents send back that one only.
+/// Encodes unsigned reasoning as the signature of the following tool call. Gemini agents send back only that signature.
 pub(crate) fn carry(thoughts: &str) -> String {
     STANDARD.encode([CARRIED, thoughts.as_bytes()].concat())
 }
 
-/// The thoughts that a call's seal carries.
+/// Decodes the reasoning that [`carry`] stored in a tool call's signature.
 pub(crate) fn carried(seal: &str) -> Option<String> {
-    // Three bytes are four characters.
+    // Base64 encodes groups of three bytes, so only complete groups form a stable prefix.
     let start = STANDARD.encode(&CARRIED[..CARRIED.len() / 3 * 3]);
     let bytes = STANDARD.decode(Some(seal).filter(|seal| seal.starts_with(&start))?).ok()?;
     String::from_utf8(bytes.strip_prefix(CARRIED)?.to_vec()).ok()
 }
 
-/// A seal as the client of another vendor keeps it. Google's take it for bytes, which are base64 in JSON.
+/// Tags a signature with its provider's name for a client of another API family. The result is base64-encoded for
+/// Gemini clients, which treat signatures as bytes.
 pub(crate) fn named(vendor: &str, seal: &str, client: Family) -> String {
     let named = format!("{vendor}{OF}{seal}");
     if client.vendor().seals_are_bytes { STANDARD.encode(named) } else { named }
 }
 
-/// Reads a seal that one of Google's clients has kept.
+/// Decodes a tagged, base64-encoded signature that a Gemini client sent back.
 fn of_bytes(seal: &str) -> Option<String> {
     let is_named = Family::ALL.iter().any(|family| seal.starts_with(&family.vendor().seals[1][1..]));
     String::from_utf8(STANDARD.decode(Some(seal).filter(|_| is_named)?).ok()?).ok()
 }
 
-/// Takes off seals that the vendor at hand refuses.
+/// Removes the signatures that the target provider would reject, and strips the tags from the others.
 pub(crate) fn fit(request: &mut Request, from: Family, to: Family) {
     let fits = |seal: &mut String| {
         if let Some(named) = from.vendor().seals_are_bytes.then(|| of_bytes(seal)).flatten() {
@@ -72,12 +76,13 @@ pub(crate) fn fit(request: &mut Request, from: Family, to: Family) {
     }
 }
 
-/// OpenAI's sealed thoughts are Fernet tokens, which begin alike.
+/// Returns whether a signature is from OpenAI. OpenAI's encrypted reasoning is a Fernet token, which has a fixed
+/// prefix.
 fn is_openais(seal: &str) -> bool {
     seal.starts_with("gAAAA")
 }
 
-/// Whether a request that passes as it is can have thoughts of other vendors.
+/// Returns whether a passthrough request may contain reasoning from other providers.
 pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
     if wire.sealed_lists().is_none() {
         return false;
@@ -86,7 +91,7 @@ pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
     others(wire.family()).any(is_there) || wire.family().vendor().seals_are_bytes && is_there(&carried_start())
 }
 
-/// A request that passes as it is, without the thoughts of other vendors; nothing where there are none.
+/// Returns a passthrough request without reasoning from other providers, or `None` if it has no such reasoning.
 pub(crate) fn without_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     let (list, inner) = wire.sealed_lists()?;
     let own = wire.family();
@@ -110,20 +115,23 @@ pub(crate) fn without_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     Some(written.into_bytes())
 }
 
-/// Where the first string stands that begins so, with its quote. An escaped quote begins none: agents read files that have anything in them.
+/// Returns the offset of the first JSON string that starts with `start`, which includes the opening quote.
+///
+/// Escaped quotes are skipped, because agents read files that can contain anything.
 fn string_with(body: &[u8], start: &str) -> Option<usize> {
     memmem::find_iter(body, start).find(|at| !body[..*at].ends_with(b"\\"))
 }
 
-/// How a seal that carries thoughts begins, as JSON.
+/// Returns the JSON prefix of a signature that contains reasoning text, including the opening quote.
 fn carried_start() -> String {
     format!("\"{}", STANDARD.encode(&CARRIED[..CARRIED.len() / 3 * 3]))
 }
 
-/// A request for Gemini with Google's word for a missing seal where a call carries the thoughts of another model.
+/// Replaces each signature that contains another model's reasoning with Google's placeholder for a missing signature.
 fn without_carried(body: &[u8]) -> Option<Vec<u8>> {
     let start = carried_start();
-    let (mut out, mut rest) = (Vec::new(), body);
+    let mut out = Vec::new();
+    let mut rest = body;
     while let Some(at) = string_with(rest, &start) {
         let end = at + 1 + memchr::memchr(b'"', &rest[at + 1..])?;
         out.extend_from_slice(&rest[..=at]);
@@ -133,7 +141,7 @@ fn without_carried(body: &[u8]) -> Option<Vec<u8>> {
     (rest.len() < body.len()).then(|| [&out, rest].concat())
 }
 
-/// How the seals of other vendors begin, as JSON.
+/// Returns the JSON prefixes of other providers' tagged signatures.
 fn others(own: Family) -> impl Iterator<Item = &'static str> {
     let forms = if own.vendor().seals_are_bytes { 2 } else { 1 };
     let others = Family::ALL.into_iter().filter(move |family| *family != own);
@@ -173,7 +181,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_text_that_quotes_a_seal_has_none() {
+    fn text_that_quotes_a_signature_is_not_signed() {
         for (wire, seal) in [(Wire::Anthropic, "openai:a".to_owned()), (Wire::Gemini, carry("hm"))] {
             let body = |text: String| json!({"contents": [{"parts": [{"text": text}]}]}).to_string().into_bytes();
             assert!(may_have_foreign(wire, &body(seal.clone())));

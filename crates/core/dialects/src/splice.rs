@@ -1,20 +1,22 @@
-//! Changes a client's bytes as little as the gateway must: the model, an output cap where there is none, and the wish
-//! for usage at the end of a stream. Every other byte stays as it is.
+//! Makes minimal in-place edits to a client's request body.
+//!
+//! The edits set the model, add a missing output token limit, and request usage at the end of a stream. Bytes outside
+//! the edits are preserved.
 
 use super::Wire;
-use super::asked::{RequestOutline, boolean};
-use super::build::quoted;
 use super::fields::{Fields, wrong};
 use super::json::{self, Field, range_in};
+use super::json_writer::quoted;
+use super::request_outline::{RequestOutline, boolean};
 use crate::chat::{Changes, Effort, Thinking};
 use crate::error::Error;
-use crate::pieces::Pieces;
+use crate::segmented_bytes::Pieces;
 use crate::tokens::INLINE_BYTES_MAX;
 use bytes::Bytes;
 use simdutf8::basic::from_utf8;
 use std::ops::Range;
 
-/// Applies the changes to the body that was read; whether the model thinks otherwise than it was asked to.
+/// Applies `changes` to the request body. Returns the new body and whether the reasoning setting was changed.
 pub(crate) fn splice(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) -> (Pieces, bool) {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     let mut first = String::new();
@@ -48,7 +50,7 @@ pub(crate) fn splice(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>)
     (apply(body, edits), thinking.is_some())
 }
 
-/// Gives the cap the name that the model knows.
+/// Renames `max_tokens` to the field name that the model requires.
 fn rename_caps(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>, edits: &mut Vec<(Range<usize>, String)>) {
     const OLDER: &[u8] = b"\"max_tokens\"";
     if changes.output_field == "max_tokens" || !changes.profile.insists_on_newer_cap() {
@@ -62,7 +64,7 @@ fn rename_caps(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>, edits
     }
 }
 
-/// What the model takes for the amount of thinking, where it does not take what its client says.
+/// Returns an edit that replaces the client's reasoning setting if the model does not support it.
 fn other_thinking(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) -> Option<(Range<usize>, String)> {
     let member = |name: &str| from_utf8(&body[asked.range_of(name)?]).ok();
     let raw = match asked.wire {
@@ -80,8 +82,8 @@ fn other_thinking(asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) ->
     Some((range_in(body, raw), quoted(taken)))
 }
 
-/// Writes the cap where there is none. Where members come twice, one without a number would be no cap to a parser that
-/// takes that one.
+/// Adds the edits that set the output token limit. A duplicate field that is `null` also gets the limit, because a
+/// parser that uses that duplicate would otherwise see no limit.
 fn splice_caps(
     asked: &RequestOutline,
     changes: Changes<'_>,
@@ -94,7 +96,7 @@ fn splice_caps(
     let (home, field) = asked.wire.output_cap().unwrap_or(("", changes.output_field));
     let Some(cap) = changes.output_max else { return };
     let is_capped = asked.head.output_max.is_some();
-    // A caller within a strict allowance gets less than it asks for, and a model the least that it takes.
+    // Replace the client's limit if a strict allowance lowered it, or if it is below the model's minimum.
     let least = changes.profile.vendor.output_min;
     let is_lowered = asked.head.output_max.is_some_and(|asked| asked > cap || asked > 0 && asked < least);
     if !is_capped || is_lowered || asked.caps.len() > 1 {
@@ -114,7 +116,7 @@ fn splice_caps(
     }
 }
 
-/// Whether `stream_options` asks for usage.
+/// Returns whether `stream_options` requests usage.
 pub(super) fn wants_usage(raw: &str) -> Result<bool, Error> {
     if raw == "null" {
         return Ok(false);
@@ -149,12 +151,13 @@ fn ask_for_usage(body: &Bytes, at: &Range<usize>) -> Vec<(Range<usize>, String)>
     off.map(|part| (at.start + part.start..at.start + part.end, "true".to_owned())).collect()
 }
 
-/// A small body is copied, which costs less than pieces do on their way; of a large one the rest stays where it is.
+/// Applies the edits to `body`. A small body is copied, which is cheaper than sending segments. A large body shares its
+/// unchanged bytes with the result.
 fn apply(body: &Bytes, mut edits: Vec<(Range<usize>, String)>) -> Pieces {
     if edits.is_empty() {
         return body.clone().into();
     }
-    // What is put in goes before what is replaced at the same place.
+    // An insertion sorts before a replacement at the same offset.
     edits.sort_by_key(|(at, _)| (at.start, at.end));
     let mut from = 0;
     if body.len() > INLINE_BYTES_MAX {
@@ -196,18 +199,19 @@ mod tests {
     }
 
     #[test]
-    fn a_cap_that_stands_first_in_a_stream_is_renamed() {
+    fn a_cap_that_is_the_first_field_of_a_stream_request_is_renamed() {
         let body =
             Bytes::from(r#"{"max_tokens":50,"model":"o3","messages":[{"role":"user","content":"a"}],"stream":true}"#);
         let profile = crate::models::Profile::of(Wire::Chat, Some("api.openai.com"), "o3");
-        let (output_max, output_field) = (Some(50), "max_completion_tokens");
+        let output_max = Some(50);
+        let output_field = "max_completion_tokens";
         let changes = Changes { model: "o3", output_max, output_field, profile, caching: Caching::Off };
         let written = splice(&read(&body).unwrap(), &body, changes).0.joined();
         assert!(written.starts_with(br#"{"stream_options":{"include_usage":true},"max_completion_tokens":50,"#));
     }
 
     #[test]
-    fn only_what_must_change_changes() {
+    fn only_required_edits_are_made() {
         let messages = r#""messages":[{"role":"user","content":"model"}]"#;
         for (sent, expected) in [
             (r#"{"model":"m",M,"max_tokens":7}"#, r#"{"model":"m",M,"max_tokens":7}"#),
@@ -283,7 +287,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_spliced_body_differs_in_the_changed_members_only(sent in sent(), pretty in any::<bool>()) {
+        fn a_spliced_body_differs_only_in_the_changed_fields(sent in sent(), pretty in any::<bool>()) {
             let body = if pretty { serde_json::to_string_pretty(&sent) } else { serde_json::to_string(&sent) }.unwrap();
             let got: Map<String, Value> = serde_json::from_str(&spliced(&body, "upstream")).unwrap();
             let mut expected = sent.clone();

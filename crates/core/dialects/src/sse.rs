@@ -1,8 +1,10 @@
-//! Scans a stream of server-sent events as it passes: cuts it at the ends of events, shows each event's data to the
-//! dialect, and leaves out what the dialect says. Bytes that stay are not copied unless an event was split over chunks.
+//! An incremental scanner for server-sent events.
 //!
-//! Lines end with LF or CRLF. Source: WHATWG HTML, 9.2.6 (2026-11); a lone CR as a line end is not produced by any
-//! known upstream and is taken as data.
+//! The scanner splits a stream at event boundaries, passes each event's data to a [`Judge`], and removes the parts that
+//! the judge drops. Forwarded bytes are not copied unless an event spans several chunks.
+//!
+//! Lines end with LF or CRLF. Source: WHATWG HTML, 9.2.6 (2026-11). No known upstream ends lines with a lone CR, so a
+//! lone CR is treated as data.
 
 use crate::chat::Keep;
 use bytes::{Bytes, BytesMut};
@@ -21,38 +23,38 @@ pub fn write(out: &mut Vec<u8>, name: Option<&str>, data: &str) {
     out.extend_from_slice(b"\n\n");
 }
 
-/// An event is longer than allowed.
+/// The error returned when an event exceeds the size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EventTooLarge;
 
-/// What `Scanner::push` asks about each event's data.
+/// A consumer that inspects the data of each event for [`Scanner::push`].
 pub trait Judge {
-    /// Says what of an event the client is to see.
+    /// Returns which part of an event to forward to the client.
     fn judge(&mut self, data: &[u8]) -> Keep;
-    /// Whether the stream's end mark was seen, after which nothing more counts.
+    /// Returns whether the end-of-stream marker has been seen. Everything after the marker is ignored.
     fn is_done(&self) -> bool;
 }
 
-/// The scanner of one stream.
+/// The scanner state for one stream.
 #[derive(Debug)]
 pub struct Scanner {
-    /// The event that is not complete yet.
+    /// The buffered bytes of the incomplete event.
     carry: BytesMut,
-    /// Where in it the first line stands that is not complete.
+    /// The offset in `carry` of the first incomplete line.
     line: usize,
     event_bytes_max: usize,
 }
 
 impl Scanner {
-    /// Longer events are refused.
+    /// Creates a scanner that rejects events longer than `event_bytes_max`.
     pub fn new(event_bytes_max: usize) -> Self {
         Self { carry: BytesMut::new(), line: 0, event_bytes_max }
     }
 
-    /// Takes the next bytes and gives those that may go on: whole events only.
+    /// Processes the next chunk and returns the bytes to forward, which consist only of complete events.
     ///
     /// # Errors
-    /// When an event is longer than allowed.
+    /// Returns an error if an event exceeds the size limit.
     pub fn push(&mut self, chunk: Bytes, judge: &mut impl Judge) -> Result<Bytes, EventTooLarge> {
         if !self.carry.is_empty() {
             self.carry.extend_from_slice(&chunk);
@@ -71,7 +73,7 @@ impl Scanner {
         Ok(cut(chunk.slice(..scan.end), &scan.cuts))
     }
 
-    /// Takes the end of the stream and gives what is left: an event that lacks its blank line.
+    /// Handles the end of the stream and returns the last event if it lacks its terminating blank line.
     pub fn finish(&mut self, judge: &mut impl Judge) -> Bytes {
         let rest = self.carry.split().freeze();
         self.line = 0;
@@ -88,11 +90,11 @@ impl Scanner {
 }
 
 struct Scan {
-    /// After the last whole event.
+    /// The offset just after the last complete event.
     end: usize,
-    /// The start of the line that is not complete.
+    /// The offset of the incomplete line.
     line: usize,
-    /// What is left out, in order.
+    /// The byte ranges to remove, in order.
     cuts: Vec<Range<usize>>,
 }
 
@@ -135,10 +137,11 @@ fn end_event(
     Ok(())
 }
 
-/// The data of an event and, when it is one line, where that stands.
+/// Returns the data of an event, together with its offset if the data is a single line.
 fn data_of(event: &[u8]) -> Option<(Cow<'_, [u8]>, Option<usize>)> {
     let mut found: Option<(Cow<'_, [u8]>, Option<usize>)> = None;
-    let (mut start, mut rest) = (0, event);
+    let mut start = 0;
+    let mut rest = event;
     while !rest.is_empty() {
         let (line, after) = rest.split_at(memchr::memchr(b'\n', rest).map_or(rest.len(), |end| end + 1));
         rest = after;
@@ -204,7 +207,9 @@ mod tests {
     }
 
     fn run(chunks: &[&[u8]]) -> (Vec<u8>, Vec<String>) {
-        let (mut scanner, mut notes, mut out) = (Scanner::new(1 << 20), Notes::default(), Vec::new());
+        let mut scanner = Scanner::new(1 << 20);
+        let mut notes = Notes::default();
+        let mut out = Vec::new();
         for chunk in chunks {
             out.extend_from_slice(&scanner.push(Bytes::copy_from_slice(chunk), &mut notes).unwrap());
         }
@@ -213,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_shown_and_left_out_as_told() {
+    fn events_are_forwarded_or_dropped_as_directed() {
         let (out, data) =
             run(&[b": hi\n\ndata: a\n\ndata:drop\r\n\r\nevent: x\ndata: xcuty\nid: 1\n\ndata: [DONE]\n\nlate"]);
         assert_eq!(data, ["a", "drop", "xcuty", "[DONE]"]);
@@ -221,15 +226,16 @@ mod tests {
     }
 
     #[test]
-    fn several_data_lines_are_one_text() {
+    fn multiple_data_lines_are_joined() {
         let (out, data) = run(&[b"data: a\ndata: b\n\ndata: tail"]);
         assert_eq!(data, ["a\nb", "tail"]);
         assert_eq!(out, b"data: a\ndata: b\n\ndata: tail");
     }
 
     #[test]
-    fn an_event_without_end_is_bounded() {
-        let (mut scanner, mut notes) = (Scanner::new(10), Notes::default());
+    fn an_unterminated_event_is_bounded() {
+        let mut scanner = Scanner::new(10);
+        let mut notes = Notes::default();
         assert_eq!(scanner.push(Bytes::from_static(b"data: 123"), &mut notes), Ok(Bytes::new()));
         assert_eq!(scanner.push(Bytes::from_static(b"456"), &mut notes), Err(EventTooLarge));
     }

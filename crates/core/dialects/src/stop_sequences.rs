@@ -1,15 +1,17 @@
-//! Ends an answer at stop words that its model does not take. What the model writes behind them is read, since it is paid for, and goes no further.
+//! Ends a response at stop sequences that the model does not support.
+//!
+//! Output after the stop sequence is still read, because it is billed, but it is not forwarded.
 
 use crate::chat::{Block, Event, Stop};
 
-/// Cuts the texts of one answer.
+/// A filter that truncates the text of one response at the first stop sequence.
 #[derive(Debug)]
 pub(crate) struct Cutter {
     words: Vec<String>,
-    /// The end of the open text that may be the beginning of a word.
+    /// The buffered end of the open text block, which may be the start of a stop sequence.
     held: String,
     is_text: bool,
-    /// The word at which the answer ended.
+    /// The stop sequence that ended the response.
     stopped: Option<String>,
 }
 
@@ -19,7 +21,7 @@ impl Cutter {
         (!words.is_empty()).then_some(Self { words, held: String::new(), is_text: false, stopped: None })
     }
 
-    /// Cuts the events from `from` on.
+    /// Filters the events at index `from` and later, in place.
     pub(crate) fn cut(&mut self, events: &mut Vec<Event>, from: usize) {
         for event in events.split_off(from) {
             match event {
@@ -46,7 +48,7 @@ impl Cutter {
         }
     }
 
-    /// Lets go on what is before a word, and what cannot be the beginning of one.
+    /// Emits the buffered text that precedes a stop sequence or cannot be the start of one.
     fn pass(&mut self, events: &mut Vec<Event>) {
         let found = self.words.iter().filter_map(|word| Some((self.held.find(word.as_str())?, word))).min();
         if let Some((at, word)) = found {
@@ -72,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_ends_before_its_stop_word_however_it_is_cut() {
+    fn a_response_ends_before_its_stop_sequence_however_it_is_chunked() {
         let text = "one line\n\nand another";
         for size in 1..text.len() {
             let mut cutter = Cutter::new(&["\n\n".to_owned()]).unwrap();

@@ -1,12 +1,14 @@
-//! Every text of a body, wherever it stands: known members and unknown ones, names, numbers in the arguments of tools, JSON within texts,
-//! files of text. What is found can be replaced where it stands; every other byte stays as it is.
+//! Visits every text in a request or response body and replaces texts in place.
 //!
-//! Bodies are taken for JSON that was read before; of anything else some texts may be missed.
+//! This covers known and unknown fields, field names, numbers in tool arguments, JSON nested in strings, and text
+//! files. Bytes outside the replacements are preserved.
+//!
+//! The body is assumed to be JSON that has already been validated. In any other input, some texts may be missed.
 
 mod outline;
 pub mod stream;
 
-use crate::build::quoted;
+use crate::json_writer::quoted;
 use crate::shape;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE};
@@ -17,52 +19,52 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use stream::Lane;
 
-/// JSON in a text in JSON in a text is looked at as often.
+/// The maximum number of levels of JSON nested in strings that are visited.
 const DEPTH_MAX: usize = 4;
 
 /// The bytes of a field name, tool name or media type that describe a text. They are read again for every value that they describe.
 const LABEL_BYTES_MAX: usize = 256;
 
-/// Where a text stands.
+/// The context in which a text appears.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place<'a> {
-    /// The name of the member whose value it is, or that its array is.
+    /// The name of the field that contains the text, either directly or in an array.
     pub member: Cow<'a, str>,
-    /// The tool whose arguments it is a part of.
+    /// The name of the tool, if the text is part of a tool call's arguments.
     pub tool: Option<Cow<'a, str>>,
-    /// It is a thought.
+    /// The signature status, if the text is model reasoning.
     pub thought: Option<Thought>,
 }
 
-/// What becomes of a thought that is changed.
+/// The signature status of a reasoning text, which determines whether it can be edited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Thought {
-    /// Its vendor refuses it, since it has a seal.
+    /// The reasoning is signed, so its provider rejects any edit.
     Sealed,
-    /// Nothing.
+    /// The reasoning is unsigned and can be edited.
     Open,
 }
 
-/// Looks at texts.
+/// A visitor for the texts in a body.
 pub trait Look {
-    /// Sees a text, and gives what is to stand there instead.
+    /// Visits a text and returns its replacement, or `None` to keep it.
     fn text(&mut self, place: &Place<'_>, text: &str) -> Option<String>;
 
-    /// There is something that nobody here can read: a picture, a PDF, a file by its id.
+    /// Reports content that the gateway cannot inspect, such as an image, a PDF or a file referenced by ID.
     fn unreadable(&mut self);
 
-    /// Sees the next piece of a text that comes in pieces, and gives what goes on of it.
+    /// Visits the next chunk of a streamed text and returns the text to forward instead, or `None` to keep the chunk.
     fn piece(&mut self, _: Lane, _: &str) -> Option<String> {
         None
     }
 }
 
-/// Shows every text of a body; gives the body with what was replaced, if anything was.
+/// Passes every text in `body` to `looker`. Returns the edited body, or `None` if nothing was replaced.
 pub fn look(body: &str, looker: &mut dyn Look) -> Option<String> {
     inner(body, &Place::default(), &[], looker, 0)
 }
 
-/// The same for an event of a stream that has these pieces.
+/// Works like [`look`] for a stream event. `pieces` lists the chunks of streamed text in the event.
 pub fn look_at_event(event: &str, pieces: &[(Range<usize>, Lane)], looker: &mut dyn Look) -> Option<String> {
     inner(event, &Place::default(), pieces, looker, 0)
 }
@@ -111,7 +113,8 @@ fn text(
     looker: &mut dyn Look,
     depth: usize,
 ) -> Option<String> {
-    let (raw, member) = (&body[token.at.clone()], name(body, token));
+    let raw = &body[token.at.clone()];
+    let member = name(body, token);
     match kind(body, &outline.frames[token.frame], member, raw) {
         Kind::Mark => None,
         Kind::Unreadable => {
@@ -133,7 +136,8 @@ fn text(
             if is_elsewhere {
                 looker.unreadable();
             }
-            let (place, text) = (place(body, outline, token, outer), unescaped(raw));
+            let place = place(body, outline, token, outer);
+            let text = unescaped(raw);
             if depth < DEPTH_MAX && is_json(&text) {
                 return inner(&text, &place, &[], looker, depth + 1).map(|text| quoted(&text));
             }
@@ -167,16 +171,16 @@ fn thought(body: &str, frame: &Frame, member: &str) -> Option<Thought> {
     }
 }
 
-/// What a text is.
+/// The classification of a JSON string.
 enum Kind {
-    /// An id, a type, a seal.
+    /// Protocol metadata, such as an ID, a type or a signature.
     Mark,
-    /// What nobody here can read.
+    /// Content that the gateway cannot inspect.
     Unreadable,
-    /// Text in base64, which stands there.
+    /// Base64-encoded text at the given byte range.
     Encoded(Range<usize>),
     Text {
-        /// It names something that stands elsewhere, and that nobody here can read.
+        /// Whether the text refers to external content that the gateway cannot inspect.
         is_elsewhere: bool,
     },
 }
@@ -253,7 +257,7 @@ fn decoded(encoded: &str) -> Option<String> {
     String::from_utf8(bytes.or_else(|_| URL_SAFE.decode(&unescaped)).ok()?).ok()
 }
 
-/// Members whose values are somebody's data, not a vendor's.
+/// Returns whether a field contains application data rather than provider-defined structure.
 pub(crate) fn is_data(member: &str) -> bool {
     matches!(member, "input" | "args" | "arguments" | "response" | "result" | "output" | "partial_json")
 }
@@ -276,7 +280,7 @@ fn unescaped_name(name: &str) -> Cow<'_, str> {
     if name.contains('\\') { unescaped_owned(&["\"", name, "\""].concat()).into() } else { name.into() }
 }
 
-/// What a JSON string says.
+/// Decodes a JSON string literal.
 fn unescaped(raw: &str) -> Cow<'_, str> {
     if raw.contains('\\') { unescaped_owned(raw).into() } else { raw[1..raw.len() - 1].into() }
 }
@@ -292,10 +296,11 @@ fn is_json(text: &str) -> bool {
         && serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// Puts texts in the places of others.
+/// Returns `text` with each byte range in `edits` replaced by its new text.
 pub fn replaced(text: &str, edits: &[(Range<usize>, String)]) -> String {
     let added: usize = edits.iter().map(|(_, text)| text.len()).sum();
-    let (mut out, mut from) = (String::with_capacity(text.len() + added), 0);
+    let mut out = String::with_capacity(text.len() + added);
+    let mut from = 0;
     for (at, new) in edits {
         out.push_str(&text[from..at.start]);
         out.push_str(new);

@@ -1,17 +1,20 @@
-//! Puts letters together that a stream cut in half. Programs in JavaScript cut texts between the two halves of an emoji, and write each as an escape
-//! of its own event, where it is none for readers of UTF-8.
+//! Rejoins UTF-16 surrogate pairs that are split across stream events.
+//!
+//! JavaScript programs can split a string between the two halves of an emoji and send each half as an escape in a
+//! separate event. A UTF-8 parser cannot decode such a lone surrogate.
 
 use std::borrow::Cow;
 
-/// Characters of an escape: `\ud83c`.
+/// The length of a Unicode escape such as `\ud83c`.
 const ESCAPE: usize = 6;
 
-/// A half that waits for the other.
+/// A high surrogate that is buffered until its low surrogate arrives.
 #[derive(Debug, Default)]
 pub(crate) struct Halves(Option<String>);
 
 impl Halves {
-    /// An event's data, with the half that came before it, and without one that it ends a text with.
+    /// Returns the event data with any buffered high surrogate rejoined to its low surrogate. A high surrogate at the
+    /// end of a string is removed and buffered for the next event.
     pub(crate) fn join<'a>(&mut self, data: &'a str) -> Cow<'a, str> {
         let waiting = self.0.take();
         if !data.contains('\\') {
@@ -40,10 +43,10 @@ fn is_low(half: &str) -> bool {
     matches!(half.as_bytes(), [b'c'..=b'f' | b'C'..=b'F', ..])
 }
 
-/// Where the first escape of such a half stands that is in the right place.
+/// Returns the offset of the first surrogate escape whose value matches `is` and whose position matches `is_there`.
 fn first(text: &str, is: fn(&str) -> bool, is_there: impl Fn(&str, usize) -> bool) -> Option<usize> {
     let mut escapes = text.match_indices("\\u").filter(|(at, _)| {
-        // A backslash before it makes a text of it.
+        // An escaped backslash does not start an escape sequence.
         text[..*at].bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 0
     });
     escapes.find_map(|(at, _)| {
@@ -58,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn halves_of_two_events_are_one_letter() {
+    fn a_surrogate_pair_split_across_events_is_rejoined() {
         let joined = |events: &[&str]| {
             let mut halves = Halves::default();
             events.iter().map(|event| halves.join(event).into_owned()).collect::<Vec<_>>()

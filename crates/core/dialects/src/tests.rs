@@ -1,9 +1,9 @@
-//! What is said in one dialect, as the others say it: requests, answers and streams in pairs, and that nothing makes a
-//! reader or a writer fall over.
+//! Tests the translation of requests, responses and streams between each pair of API formats, and that no input crashes
+//! a reader or a writer.
 
+mod adaptation;
 mod again;
 mod answers;
-mod fits;
 mod fixtures;
 mod fuzz;
 mod garbage;
@@ -25,7 +25,7 @@ fn asked(wire: Wire, body: &Value) -> Result<(RequestOutline, Bytes), Error> {
     Ok((Wire::head(&Route { model, ..Route::of(wire) }, &body)?, body))
 }
 
-/// A request of one dialect in another.
+/// Translates a request from one API format to another.
 fn translated(from: Wire, to: Wire, body: &Value) -> Result<Value, Error> {
     let (asked, body) = asked(from, body)?;
     let output_max = Some(asked.head.output_max.unwrap_or(1_024));
@@ -64,7 +64,7 @@ fn with(mut base: Value, more: Value) -> Value {
     base
 }
 
-/// Checks that `expected` is what `got` says, member by member; what else `got` holds is of no interest.
+/// Asserts that `got` has every field of `expected` with the same value. Other fields of `got` are ignored.
 fn holds(got: &Value, expected: &Value, case: &str) {
     for (name, value) in expected.as_object().unwrap() {
         assert_eq!(&got[name], value, "{case}: {name} of {got}");

@@ -1,40 +1,43 @@
-//! Counts tokens before the upstream does: of the prompt for the reservation, of the answer when it breaks off. Knows
-//! texts only; which texts of a request count is the dialect's business.
+//! Counts tokens before the upstream reports them: input tokens for the reservation, and output tokens for interrupted
+//! responses.
+//!
+//! This module only counts text. Each API format determines which texts of a request are counted.
 
-mod memo;
+mod count_cache;
 
-pub(crate) use memo::{TextHash, hasher};
+pub(crate) use count_cache::{TextHash, hasher};
 
 use crate::json::{self, Written};
-use memo::{BYTES_MIN, Memo};
+use count_cache::{BYTES_MIN, Memo};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 use tokenizer::Vocabulary;
 
-/// Tokens added for each message: its role and its marks.
+/// The tokens added per message for its role and delimiters.
 pub const PER_MESSAGE: u64 = 4;
-/// Tokens added to each request: the start of the answer, and a margin.
+/// The tokens added per request for the start of the response, plus a safety margin.
 pub const PER_REQUEST: u64 = 8;
-/// Tokens taken for an image: the most that OpenAI's tiling of one gives.
+/// The tokens counted per image, which is the maximum under OpenAI's tiling scheme.
 pub const PER_IMAGE: u64 = 1_445;
-/// Bodies above this many bytes are counted off the reactor.
+/// The largest body that is counted on the async runtime's threads, in bytes.
 pub const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// Text is handed to the tokenizer in slices of at most this, so that one endless word stays linear.
+/// The maximum size of a slice passed to the tokenizer, in bytes. Slicing keeps the cost linear for a single very long
+/// word.
 const SLICE: usize = 16 << 10;
 
-/// Tells texts with escapes from others that say just that.
+/// The cache salt bit that distinguishes an escaped JSON string from plain text with the same bytes.
 const ESCAPED: u8 = 1 << 7;
-/// Tells parts of requests from texts.
+/// The cache salt bit that distinguishes request fragments from texts.
 const OF_REQUEST: u8 = 1 << 6;
 
 static MEMO: LazyLock<Memo> = LazyLock::new(Memo::new);
 
-/// How prompts are counted.
+/// The method used to count input tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tokenizer {
-    /// The model's own where it is known, else an estimate.
+    /// The model's own tokenizer if it is known, or an estimate otherwise.
     #[default]
     #[serde(rename = "auto")]
     Auto,
@@ -44,19 +47,19 @@ pub enum Tokenizer {
     /// OpenAI's older vocabulary.
     #[serde(rename = "cl100k_base")]
     Cl100kBase,
-    /// One token for each byte, the safe bound.
+    /// One token per byte, which is a safe upper bound.
     #[serde(rename = "bytes")]
     Bytes,
-    /// One and a half of what OpenAI's newer vocabulary gives, for vendors that keep their own to themselves.
+    /// An estimate of 1.5 times the `o200k_base` count, for providers that do not publish their tokenizer.
     #[serde(rename = "estimate")]
     Estimate,
 }
 
 impl Tokenizer {
-    /// Those that count.
+    /// All tokenizers except `Auto`, which only selects one of the others.
     pub const COUNTING: [Self; 4] = [Self::O200kBase, Self::Cl100kBase, Self::Bytes, Self::Estimate];
 
-    /// Its name in configuration and metrics.
+    /// Returns the name used in configuration and metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Auto => "auto",
@@ -67,7 +70,8 @@ impl Tokenizer {
         }
     }
 
-    /// The one that counts for a model, where every upstream of it speaks as OpenAI does or not.
+    /// Resolves `Auto` to the tokenizer for `model`. `is_openais` indicates that every upstream of the model uses
+    /// OpenAI's API format.
     pub fn of(self, model: &str, is_openais: bool) -> Self {
         let older = ["gpt-4-", "gpt-3.5", "text-embedding-"];
         let is_older = model == "gpt-4" || older.iter().any(|start| model.starts_with(start));
@@ -87,7 +91,8 @@ impl Tokenizer {
         self.count_within(Written::Plain(text), &mut room).unwrap_or_default()
     }
 
-    /// The same, if the text is known or has no more bytes than there is `room` for; takes these from it.
+    /// Counts the tokens of a text that is cached or fits within `room` bytes, and returns `None` otherwise. The length
+    /// of an uncached text is subtracted from `room`.
     fn count_within(self, written: Written<'_>, room: &mut usize) -> Option<u64> {
         let read = || match written {
             Written::Plain(text) => Cow::Borrowed(text),
@@ -104,7 +109,7 @@ impl Tokenizer {
             *room = room.checked_sub(text.len())?;
             Some(slices(&text).map(|slice| vocabulary.count(slice) as u64).sum())
         };
-        // A long text is known by how it stands there, so that one which comes again is not even read.
+        // Long texts are cached by their raw form, so a repeated text does not even have to be decoded.
         match written {
             Written::Plain(text) if text.len() >= BYTES_MIN => MEMO.count(salt, TextHash::of(text.as_bytes()), count),
             Written::Escaped(text) if text.len() >= BYTES_MIN => {
@@ -116,7 +121,7 @@ impl Tokenizer {
 }
 
 impl Tokenizer {
-    /// The text that token numbers stand for; none where the model's vocabulary is not known.
+    /// Decodes token IDs to text. Returns `None` if the model's vocabulary is unknown.
     pub fn text(self, tokens: &[u32]) -> Option<String> {
         match self {
             Self::O200kBase => Some(Vocabulary::O200kBase.text(tokens)),
@@ -126,13 +131,15 @@ impl Tokenizer {
     }
 }
 
-/// An upper estimate of what another vendor's tokenizer gives, by what OpenAI's gives: half as much again. From memory of
-/// the vendors' own comparisons, no page was opened; `tokligence_prompt_count_ratio` shows how it holds.
+/// Returns an upper estimate for another provider's tokenizer: 1.5 times OpenAI's count.
+///
+/// The factor is based on the providers' own comparisons but has not been checked against them. The
+/// `tokligence_prompt_count_ratio` metric shows how accurate it is.
 fn estimated(tokens: u64) -> u64 {
     tokens.saturating_mul(3).div_ceil(2)
 }
 
-/// Builds the tables of a tokenizer, which takes a moment at first use.
+/// Builds a tokenizer's tables ahead of time, which would otherwise delay its first use.
 pub fn warm_up(tokenizer: Tokenizer) {
     tokenizer.count("a");
 }
@@ -148,32 +155,32 @@ fn slices(mut rest: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Something in a request or an answer that costs tokens.
+/// An element of a request or response that costs tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// One message begins.
+    /// The start of a message.
     Message,
-    /// Text that the model reads or wrote.
+    /// Input or output text.
     Text(&'a str),
-    /// The same as it stands in JSON, with its quotes and escapes.
+    /// Text as a JSON string literal, including its quotes and escapes.
     Escaped(&'a str),
-    /// A picture.
+    /// An image.
     Image,
-    /// Anything else, by its length in bytes.
+    /// Any other content, measured by its length in bytes.
     Opaque(usize),
 }
 
-/// A running count.
+/// A running token count.
 #[derive(Debug)]
 pub struct Meter {
     tokenizer: Tokenizer,
     counted: u64,
     text: String,
-    /// Bytes of new text that it may still count; none once there were more.
+    /// The number of uncached bytes that may still be counted, or `None` once that limit has been exceeded.
     room: Option<usize>,
 }
 
-/// Where a count stood.
+/// A checkpoint of a [`Meter`].
 #[derive(Debug)]
 pub(crate) struct Mark {
     counted: u64,
@@ -181,27 +188,27 @@ pub(crate) struct Mark {
 }
 
 impl Meter {
-    /// Nothing is counted yet.
+    /// Creates a meter with a count of zero.
     pub fn new(tokenizer: Tokenizer) -> Self {
         Self { tokenizer, counted: 0, text: String::new(), room: Some(usize::MAX) }
     }
 
-    /// The same, which counts no more than so many bytes of text that the tokenizer does not know yet.
+    /// Limits the meter to counting at most `bytes` bytes of uncached text.
     pub(crate) fn with_room(self, bytes: usize) -> Self {
         Self { room: Some(bytes), ..self }
     }
 
-    /// Whether everything was counted.
+    /// Returns whether all text was counted without exceeding the limit.
     pub(crate) fn had_room(&self) -> bool {
         self.room.is_some()
     }
 
-    /// What it counts with.
+    /// Returns the tokenizer that the meter uses.
     pub fn tokenizer(&self) -> Tokenizer {
         self.tokenizer
     }
 
-    /// Adds a piece at once.
+    /// Counts a piece immediately.
     pub fn add(&mut self, piece: Piece<'_>) {
         self.counted = self.counted.saturating_add(match piece {
             Piece::Message => PER_MESSAGE,
@@ -213,7 +220,8 @@ impl Meter {
         });
     }
 
-    /// Adds what a part of a request came to before, without a look into it; `count` adds the pieces of one that is new.
+    /// Adds the cached token count of a request fragment without reading the fragment. On a cache miss, calls `count`
+    /// to add its pieces.
     pub(crate) fn add_known(&mut self, part: TextHash, count: impl FnOnce(&mut Self)) {
         if !self.had_room() {
             return;
@@ -235,7 +243,8 @@ impl Meter {
         counted.unwrap_or_default()
     }
 
-    /// Adds a piece that may be a part of a word: texts are gathered, and counted only when needed or when many.
+    /// Adds a piece that may be a partial word. Text is buffered and counted only when the total is needed or the
+    /// buffer is full.
     pub fn gather(&mut self, piece: Piece<'_>) {
         match piece {
             Piece::Text(text) if self.text.len() + text.len() <= SLICE => self.text.push_str(text),
@@ -248,7 +257,8 @@ impl Meter {
         }
     }
 
-    /// Marks where the count stands before texts of so many bytes are gathered; none where that is too much to take back.
+    /// Creates a checkpoint before up to `bytes` bytes of text are buffered. Returns `None` if that is too much text to
+    /// roll back.
     pub(crate) fn mark(&mut self, bytes: usize) -> Option<Mark> {
         if bytes > SLICE {
             return None;
@@ -259,13 +269,13 @@ impl Meter {
         Some(Mark { counted: self.counted, gathered: self.text.len() })
     }
 
-    /// Takes back what was gathered since.
+    /// Rolls back everything that was added since `mark`.
     pub(crate) fn go_back(&mut self, mark: &Mark) {
         self.counted = mark.counted;
         self.text.truncate(mark.gathered);
     }
 
-    /// The count so far.
+    /// Returns the token count so far.
     pub fn tokens(&mut self) -> u64 {
         self.flush();
         self.counted
@@ -282,7 +292,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_are_those_of_the_vocabulary() {
+    fn counts_match_the_vocabulary() {
         assert_eq!(Tokenizer::O200kBase.count("hello world"), 2);
         assert_eq!(Tokenizer::Cl100kBase.count("hello world"), 2);
         assert_eq!(Tokenizer::Bytes.count("hello wörld"), 12);
@@ -297,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gathered_count_does_not_depend_on_the_cuts() {
+    fn an_accumulated_count_does_not_depend_on_chunking() {
         let mut meter = Meter::new(Tokenizer::O200kBase);
         for part in ["hel", "lo wo", "rld"] {
             meter.gather(Piece::Text(part));

@@ -1,64 +1,75 @@
-//! What is particular to each vendor beside how its dialect is written: a row for each. Whoever deals with vendors asks the row, so that a new
-//! one is added here.
+//! A table of provider-specific details other than the body format, with one entry per provider.
+//!
+//! All code that depends on the provider reads this table, so a new provider is added here.
 
 use crate::{Family, Wire};
 
-/// What is particular to a vendor's API, and to clients that are made for it.
+/// The details specific to a provider's API and to the clients built for it.
 #[derive(Debug)]
 pub struct Vendor {
-    /// Its name in the configuration, in `models.toml` and before the seals of its thoughts.
+    /// The provider name used in the configuration, in `models.toml` and as the tag on reasoning signatures.
     pub name: &'static str,
-    /// Its name in traces. Source: OpenTelemetry, "Semantic conventions for generative AI", `gen_ai.provider.name`.
+    /// The provider name used in traces. Source: OpenTelemetry, "Semantic conventions for generative AI",
+    /// `gen_ai.provider.name`.
     pub name_in_traces: &'static str,
-    /// What traces call a request for an answer. Source: as above, `gen_ai.operation.name`.
+    /// The operation name of a generation request in traces. Source: OpenTelemetry, `gen_ai.operation.name`.
     pub operation: &'static str,
-    /// Where its API is, and the version behind that, which many leave out. Sources: <https://platform.openai.com/docs/api-reference>,
-    /// <https://docs.anthropic.com/en/api/overview>, <https://ai.google.dev/api>
+    /// The API host and the version path, which users often omit.
+    ///
+    /// Sources: <https://platform.openai.com/docs/api-reference>, <https://docs.anthropic.com/en/api/overview>,
+    /// <https://ai.google.dev/api>
     pub host: (&'static str, &'static str),
-    /// How the names of its models begin; `#` is a digit. Models of open weights, as `gpt-oss`, are at whoever runs them.
+    /// The name prefixes of the provider's models, where `#` matches a digit. Open-weight models such as `gpt-oss` are
+    /// excluded because anyone can host them.
     pub models: &'static [&'static str],
-    /// Where its own SDK finds a key: `openai/_client.py`, `anthropic/_client.py`, `google/genai/_api_client.py`.
+    /// The environment variable from which the provider's SDK reads the API key. Sources: `openai/_client.py`,
+    /// `anthropic/_client.py`, `google/genai/_api_client.py`.
     pub key_variable: &'static str,
-    /// Endpoints that people leave at the end of its base URL; one with `/` at its end has more behind it.
+    /// The endpoint paths that users mistakenly leave at the end of a base URL. A trailing `/` means that more path
+    /// follows.
     pub endpoints: &'static [&'static str],
-    /// Whether its own SDK adds the version to a base URL, so that people give it without one.
+    /// Whether the provider's SDK appends the API version to a base URL, so that users configure the URL without it.
     pub sdk_adds_version: bool,
-    /// The header that carries a key, and what stands before the key there.
+    /// The name of the API key header and the prefix of its value.
     pub key: (&'static str, &'static str),
-    /// A header that each request needs, and its value where the client says none.
+    /// A header that every request requires, with the value to use if the client omits it.
     pub needs_header: Option<(&'static str, &'static str)>,
-    /// How headers begin that clients send to it alone, with those of its SDK. What is new begins so, too.
+    /// The name prefixes of provider-specific client headers, including SDK headers. Prefixes also match headers added
+    /// in the future.
     pub client_headers: &'static [&'static str],
-    /// Those of them that stay here: they have to fit the key, which is the gateway's, or say who asks.
+    /// The prefixes of client headers that are not forwarded. These headers must match the API key, which is the
+    /// gateway's, or they identify the caller.
     pub held_back: &'static [&'static str],
-    /// The status with which it refuses a key that it does not know.
+    /// The HTTP status that the provider returns for an unknown API key.
     pub refuses_key_with: u16,
-    /// How much a token of a prompt counts in its limits that it reads out of its cache, in percent. Sources: Anthropic, "Rate limits",
-    /// "cache-aware ITPM"; OpenAI, "Prompt caching", "Does prompt caching affect rate limits?".
+    /// The percentage at which cached input tokens count toward the provider's rate limits.
+    ///
+    /// Sources: Anthropic, "Rate limits", "cache-aware ITPM"; OpenAI, "Prompt caching", "Does prompt caching affect
+    /// rate limits?".
     pub cached_input_percent: u8,
-    /// The form in which it is asked for answers, and for embeddings, where it has those.
+    /// The wire formats for generation requests and, if supported, for embeddings requests.
     pub wires: (Wire, Option<Wire>),
-    /// What stands in answers of its models that may be none.
+    /// The substrings that indicate that a response with a success status may be a failure.
     pub failure_marks: &'static [&'static str],
-    /// The status that its clients take for an overload.
+    /// The HTTP status that the provider's clients interpret as overload.
     pub overloaded: u16,
-    /// What stands before the data of an event with an error.
+    /// The text that precedes the data line of an error event in a stream.
     pub error_event: &'static str,
-    /// What keeps a stream open and says nothing.
+    /// The keep-alive message for streams.
     pub ping: &'static str,
-    /// Whether its clients pass over comments in a stream. Google's SDK for Python takes every line for JSON that is neither empty nor data
-    /// (`google/genai/_api_client.py`).
+    /// Whether the provider's clients ignore comments in a stream. Google's Python SDK parses every non-empty line that
+    /// is not a data line as JSON (`google/genai/_api_client.py`).
     pub takes_comments: bool,
-    /// Another header of a reply that has the request's id.
+    /// An additional response header that contains the request ID.
     pub request_id: Option<&'static str>,
-    /// Headers of what is left of requests and of tokens: the limit, the rest, and when it is full again.
+    /// The rate limit headers for requests and for tokens, each as the limit, the remaining amount and the reset time.
     pub limits: [[&'static str; 3]; 2],
-    /// Whether that is a moment, and not a time span.
+    /// Whether the reset headers contain a timestamp instead of a duration.
     pub resets_at_moments: bool,
-    /// How seals of its thoughts begin, as JSON, where a client of another vendor keeps them: as text, and as the bytes that Google's take
-    /// them for, which are base64.
+    /// The JSON prefixes of this provider's tagged signatures, as kept by clients of other providers. The first is
+    /// plain text, and the second is the base64 form used for Gemini clients.
     pub seals: [&'static str; 2],
-    /// Whether its clients take seals for bytes.
+    /// Whether the provider's clients treat signatures as bytes.
     pub seals_are_bytes: bool,
 }
 
@@ -67,7 +78,7 @@ const OPENAI_LIMITS: [[&str; 3]; 2] = [
     ["x-ratelimit-limit-tokens", "x-ratelimit-remaining-tokens", "x-ratelimit-reset-tokens"],
 ];
 
-/// Every vendor, in the order of [`Family`].
+/// All providers, in the order of [`Family`].
 static VENDORS: [Vendor; Family::ALL.len()] = [
     Vendor {
         name: "openai",
@@ -92,7 +103,7 @@ static VENDORS: [Vendor; Family::ALL.len()] = [
         key: ("authorization", "Bearer "),
         needs_header: None,
         client_headers: &["openai-", "x-openai-", "x-client-request-id", "x-stainless-"],
-        // openai SDK: `organization`, `project`.
+        // These are the `organization` and `project` options of the OpenAI SDK.
         held_back: &["openai-organization", "openai-project"],
         refuses_key_with: 401,
         cached_input_percent: 100,
@@ -158,9 +169,10 @@ static VENDORS: [Vendor; Family::ALL.len()] = [
         key: ("x-goog-api-key", ""),
         needs_header: None,
         client_headers: &["x-goog-", "x-gemini-"],
-        // A project that is billed; and what Google's own login proxy says of people: cloud.google.com/iap/docs/identity-howto.
+        // These headers include the billing project and the user identity from Google's Identity-Aware Proxy
+        // (cloud.google.com/iap/docs/identity-howto).
         held_back: &["x-goog-api-key", "x-goog-user-project", "x-goog-authenticated-user-", "x-goog-iap-"],
-        // Its word is `API_KEY_INVALID`.
+        // The error reason is `API_KEY_INVALID`.
         refuses_key_with: 400,
         cached_input_percent: 100,
         wires: (Wire::Gemini, Some(Wire::GeminiEmbedBatch)),
@@ -178,7 +190,7 @@ static VENDORS: [Vendor; Family::ALL.len()] = [
 ];
 
 impl Family {
-    /// Whose model has a name that no other vendor gives.
+    /// Returns the family of a model whose name is unique to one provider.
     pub fn of_model(name: &str) -> Option<Self> {
         let begins = |begin: &str| match begin.strip_suffix('#') {
             Some(begin) => name.strip_prefix(begin).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit())),
@@ -187,20 +199,21 @@ impl Family {
         Self::ALL.into_iter().find(|family| family.vendor().models.iter().any(|begin| begins(begin)))
     }
 
-    /// What is particular to its vendor.
+    /// Returns the provider details for this family.
     pub fn vendor(self) -> &'static Vendor {
         &VENDORS[self as usize]
     }
 }
 
 impl Vendor {
-    /// Whether a header of a client's is for it.
+    /// Returns whether a client header should be forwarded to this provider.
     pub fn knows_header(&self, name: &str) -> bool {
         let is_among = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
         is_among(self.client_headers) && !is_among(self.held_back)
     }
 
-    /// The form in which it takes a request that came in `wire`; none where it has no such thing.
+    /// Returns the format in which this provider accepts a request received as `wire`, or `None` if it has no
+    /// equivalent endpoint.
     pub fn takes(&self, wire: Wire) -> Option<Wire> {
         let (answers, embeddings) = self.wires;
         match wire.is_embedding() {
@@ -217,7 +230,7 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
 
     #[test]
-    fn each_row_is_of_its_family_and_its_seals_bear_its_name() {
+    fn each_entry_matches_its_family_and_its_signatures_carry_its_name() {
         for family in Family::ALL {
             let vendor = family.vendor();
             assert_eq!(vendor.wires.0.family(), family);
@@ -228,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn embeddings_keep_their_form_where_the_vendor_has_it() {
+    fn embeddings_keep_their_format_where_the_provider_supports_it() {
         let [openai, anthropic, gemini] = Family::ALL.map(Family::vendor);
         assert_eq!(gemini.takes(Wire::GeminiEmbed), Some(Wire::GeminiEmbed));
         assert_eq!(gemini.takes(Wire::Embeddings), Some(Wire::GeminiEmbedBatch));

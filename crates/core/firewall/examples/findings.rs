@@ -1,5 +1,7 @@
-//! Writes what all built-in rules find in a JSON list of texts on standard input, for `tests/firewall/documents.py`. Its argument says how often
-//! they are looked at, so that the time of one look can be told from that of the start.
+//! Prints the matches of all built-in rules in a JSON list of texts from standard input, for
+//! `tests/firewall/documents.py`.
+//!
+//! The argument is the number of times to scan the texts, so that the scan time can be separated from the startup time.
 
 use firewall::builtin;
 use firewall::rules::{For, Mode, Rule, RuleSet, Whose};
@@ -15,7 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let modes = scanner.modes(Whose::default(), Way::Request);
     let mut found = Vec::new();
     for round in 0..rounds {
-        // As the value of another member a text is new to the scanner.
+        // Use a different member name in each round to bypass the scanner's cache of clean texts.
         let member = round.to_string();
         found = texts.iter().map(|text| scanner.find(&modes, text, &member)).collect();
     }

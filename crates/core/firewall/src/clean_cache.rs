@@ -1,16 +1,19 @@
-//! Remembers texts in which nothing was found. Conversations come again with every turn, so that most texts are looked at once. Holds no
-//! text: a keyed hash.
+//! Caches which texts had no matches.
+//!
+//! Clients resend the whole conversation with every turn, so the cache lets most texts be scanned only once. The cache
+//! stores only keyed hashes, and never the text.
 
 use crate::rules::Mode;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Shorter texts are looked at as fast as they are looked up.
+/// The minimum length of a cached text. Scanning a shorter text is as fast as looking it up.
 pub(crate) const BYTES_MIN: usize = 128;
 const SLOTS: usize = 1 << 14;
 
-/// A table of fixed size; a newer text takes the place of an older one. Two texts are mixed up once in 2^64 lookups, and nobody outside can
-/// bring that about, since the hash is keyed.
+/// A fixed-size cache of the hashes of texts without matches, in which a newer entry overwrites an older entry.
+///
+/// A false hit occurs once in 2^64 lookups. An attacker cannot cause a false hit, because the hash is keyed.
 #[derive(Debug)]
 pub(crate) struct CleanTexts {
     key: RandomState,
@@ -24,23 +27,23 @@ impl Default for CleanTexts {
 }
 
 impl CleanTexts {
-    /// What a text is known by, for rules that do this with it.
+    /// Returns the cache key for a text, its member name and the set of rules that `modes` enables.
     pub(crate) fn hash(&self, modes: &[Mode], text: &str, member: &str) -> u64 {
         let mut hasher = self.key.build_hasher();
         modes.iter().for_each(|&mode| hasher.write_u8(u8::from(mode != Mode::Disabled)));
         hasher.write(member.as_bytes());
         hasher.write_u8(0xff);
         hasher.write(text.as_bytes());
-        // An empty slot is 0.
+        // Never return 0, which marks an empty slot.
         hasher.finish() | 1
     }
 
-    /// Whether nothing was found in it.
+    /// Returns whether the text with this hash is known to have no matches.
     pub(crate) fn has(&self, hash: u64) -> bool {
         self.slot(hash).load(Ordering::Relaxed) == hash
     }
 
-    /// Nothing was found in it.
+    /// Records that the text with this hash has no matches.
     pub(crate) fn add(&self, hash: u64) {
         self.slot(hash).store(hash, Ordering::Relaxed);
     }

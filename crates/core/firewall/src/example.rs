@@ -1,19 +1,20 @@
-//! A match as operators may see it, to tell false alarms: the shape of the value, and what stands beside it. No word is shown but those of a
-//! fixed list, which say what a number is and nothing of anybody.
+//! Masks a match and its context, so that operators can identify false positives.
+//!
+//! An example shows only the shape of the value and of the surrounding text. The only words that stay readable come
+//! from a fixed list. These words indicate the type of a number but reveal nothing about a person.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::LazyLock;
 
-/// What is shown before a value, of it, and behind it.
-///
-/// Units: characters.
+/// The maximum numbers of characters that are shown before a value, of the value itself and after the value.
 const SHOWN: [usize; 3] = [28, 40, 12];
 
 static WORDS: LazyLock<BTreeSet<&str>> =
     LazyLock::new(|| include_str!("example_words.txt").split_whitespace().collect());
 
-/// As `part no. [###-###-####] xx xxxxx`. `member` is the name of the member whose value the text is.
+/// Returns a masked example of a match, e.g. `part no. [###-###-####] xx xxxxx`. `member` is the name of the JSON
+/// member that contains `text`.
 pub fn masked(text: &str, at: Range<usize>, member: &str) -> String {
     let line = |letter: &char| *letter != '\n';
     let before: Vec<char> = text[..at.start].chars().rev().take(SHOWN[0]).take_while(line).collect();
@@ -21,7 +22,7 @@ pub fn masked(text: &str, at: Range<usize>, member: &str) -> String {
     let behind: String = text[at.end..].chars().take(SHOWN[2]).take_while(line).collect();
     let value: String = text[at.clone()].chars().take(SHOWN[1]).collect();
     let cut = if value.len() < at.len() { "…" } else { "" };
-    // Of a mail address the host tells most.
+    // The domain is the most informative part of an email address.
     let value = match value.rsplit_once('@') {
         Some((who, host)) => format!("{}@{}", shape(who), known_words(host)),
         None => shape(&value),
@@ -42,9 +43,10 @@ fn shape(text: &str) -> String {
     text.chars().map(sign).collect()
 }
 
-/// The words of the list as they are, also within `orderId`, and the shape of all else.
+/// Masks `text` except for the listed words, which are also recognized inside identifiers such as `orderId`.
 fn known_words(text: &str) -> String {
-    let (mut shown, mut rest) = (String::new(), text);
+    let mut shown = String::new();
+    let mut rest = text;
     while let Some(first) = rest.chars().next() {
         let mut last = first;
         let ends = |&(_, next): &(usize, char)| {
@@ -63,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_example_says_what_a_value_is_and_nothing_of_anybody() {
+    fn an_example_shows_the_shape_of_a_value_and_no_personal_data() {
         for (text, value, member, expected) in [
             ("old\nPart no. 301-255-1180-B is out", "301-255-1180", "content", "Part no. [###-###-####]-X is xxx"),
             ("call john smith: +44 20 7946 0958", "+44 20 7946 0958", "text", "call xxxx xxxxx: [+## ## #### ####]"),

@@ -1,30 +1,32 @@
-//! The arguments of a tool on their way to the client: JSON that comes in pieces, cut anywhere. Each text in it is looked at as it reads
-//! without its escapes; what is not replaced goes on byte for byte.
+//! Filters the arguments of a tool call as they stream to the client.
+//!
+//! The arguments are JSON that arrives in chunks, which can be split at any position. Each string is scanned in its
+//! unescaped form. Everything that is not replaced is forwarded byte for byte.
 
-use crate::answer::{AnswerText, Goes, Step};
+use crate::placeholder::StandIns;
+use crate::response_filter::{AnswerText, Goes, Step};
 use crate::rules::Mode;
 use crate::scan::{Modes, Scanner};
-use crate::stand_in::StandIns;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Numbers with fewer digits say nothing of anybody.
+/// The minimum number of digits in a scanned number. Shorter numbers cannot identify a person.
 const DIGITS_MIN: usize = 7;
-/// As much is remembered of a member's name.
+/// The number of bytes that are kept of a member's name.
 const NAME_MAX: usize = 64;
 
-/// JSON on its way.
+/// A streaming filter for a JSON document.
 #[derive(Debug)]
 pub struct JsonText {
     scanner: Arc<Scanner>,
     modes: Modes,
     goes: Goes,
-    /// The text at hand.
+    /// The filter for the current string.
     text: AnswerText,
     state: State,
-    /// What was said of the text at hand and did not go on, as it was written.
+    /// The original encoding of the part of the current string that has not been forwarded yet.
     written: Written,
-    /// The last text, which may be a name.
+    /// The most recent string, which might be a member name.
     last: String,
     member: String,
 }
@@ -34,11 +36,12 @@ enum State {
     Between,
     Number(String),
     Text,
-    /// A `\` and what came after it.
+    /// An incomplete escape: the `\` and the characters after it.
     Escape(String),
 }
 
-/// A text with how it was written: the lengths of its parts, and what stood there. Only parts without escapes are as long as that.
+/// The parts of a string, each with its decoded length and original encoding. The two lengths are equal only for parts
+/// without escapes.
 #[derive(Debug, Default)]
 struct Written(VecDeque<(usize, String)>);
 
@@ -53,7 +56,7 @@ impl Written {
         }
     }
 
-    /// Takes so many bytes of the text as they were written.
+    /// Removes `bytes` decoded bytes from the front, and returns their original encoding.
     fn take(&mut self, mut bytes: usize) -> String {
         let mut out = String::new();
         while bytes > 0 {
@@ -74,7 +77,7 @@ impl Written {
 }
 
 impl JsonText {
-    /// JSON of which nothing has come.
+    /// Creates a filter for a new JSON document.
     pub fn new(scanner: Arc<Scanner>, modes: Modes, goes: Goes) -> Self {
         let text = AnswerText::new(scanner.clone(), modes.clone(), goes);
         Self {
@@ -89,7 +92,7 @@ impl JsonText {
         }
     }
 
-    /// Takes the next piece.
+    /// Processes the next chunk of JSON, and passes the resulting events to `out`.
     pub fn push(&mut self, values: &StandIns, piece: &str, out: &mut dyn FnMut(Step<'_>)) {
         let mut rest = piece;
         while let Some(letter) = rest.chars().next() {
@@ -143,7 +146,7 @@ impl JsonText {
         }
     }
 
-    /// Takes the end.
+    /// Processes the end of the JSON, and flushes all buffered output.
     pub fn finish(&mut self, values: &StandIns, out: &mut dyn FnMut(Step<'_>)) {
         match std::mem::replace(&mut self.state, State::Between) {
             State::Between => {}
@@ -213,7 +216,8 @@ fn write(step: Step<'_>, written: &mut Written, out: &mut dyn FnMut(Step<'_>)) {
     }
 }
 
-/// What an escape stands for, once it is whole. The first half of a pair waits for the second.
+/// Decodes an escape, or returns `None` if it is incomplete. A high surrogate is incomplete until the low surrogate
+/// arrives.
 fn unescaped(raw: &str) -> Option<String> {
     let digits = raw.strip_prefix("\\u");
     let is_whole = match digits {
@@ -226,7 +230,7 @@ fn unescaped(raw: &str) -> Option<String> {
         }
         Some(digits) => digits.len() >= 10,
     };
-    // What is no escape is taken as it stands.
+    // Treat an invalid escape as literal text.
     is_whole.then(|| serde_json::from_str(&format!("\"{raw}\"")).unwrap_or_else(|_| raw.to_owned()))
 }
 
@@ -238,7 +242,7 @@ mod tests {
     use crate::scan::Way;
 
     #[test]
-    fn texts_are_looked_at_without_their_escapes_wherever_they_are_cut() {
+    fn texts_are_scanned_unescaped_at_any_split() {
         let rule = |finds| Rule { finds, modes: [(For::Cluster, Mode::Redact)].into(), ..Rule::default() };
         let digits = Rule {
             near: vec!["pin".to_owned()],
@@ -256,12 +260,13 @@ mod tests {
         let of_client = format!(
             r#"{{"to\/":"{mail}","pin":"{pin}","n":[12345678,1.5],"own":"a \\\"b\"","\u003c":"é\ud83d\ude00\/ ok\n","pin":"{pin}"}}"#
         );
-        // A tool gets what the model wrote: nobody could say what a stand-in in a file meant.
+        // A tool receives the model's text unredacted, because a placeholder in a file could never be resolved.
         let of_tool = text.replace(&own, r#"a \\\"b\""#);
         let cuts = (0..=text.len()).filter(|&cut| text.is_char_boundary(cut));
         let cases = [(Goes::ToClient, of_client), (Goes::ToTool { is_trusted: false }, of_tool)];
         for (cut, (goes, expected)) in cuts.flat_map(|cut| cases.iter().map(move |case| (cut, case))) {
-            let (mut json, mut out) = (JsonText::new(scanner.clone(), modes.clone(), *goes), String::new());
+            let mut json = JsonText::new(scanner.clone(), modes.clone(), *goes);
+            let mut out = String::new();
             let mut write = |step: Step<'_>| match step {
                 Step::Same(text) | Step::Other { text, .. } => out.push_str(text),
                 Step::Blocked(_) => out.push_str("[end]"),
@@ -275,11 +280,12 @@ mod tests {
     }
 
     #[test]
-    fn json_that_breaks_off_goes_on_as_it_is() {
+    fn truncated_json_is_forwarded_unchanged() {
         let scanner = Arc::new(Scanner::new(&RuleSet::default()).unwrap());
         let modes = scanner.modes(Whose::default(), Way::Answer);
         for text in [r#"{"a":"b\"#, r#"{"a":"b\u00"#, r#"{"a":12345678"#, "\"", r#""\ud83d\n x"#, "plain é"] {
-            let (mut json, mut out) = (JsonText::new(scanner.clone(), modes.clone(), Goes::ToClient), String::new());
+            let mut json = JsonText::new(scanner.clone(), modes.clone(), Goes::ToClient);
+            let mut out = String::new();
             let mut write = |step: Step<'_>| {
                 if let Step::Same(text) = step {
                     out.push_str(text);

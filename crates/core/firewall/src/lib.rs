@@ -1,18 +1,20 @@
-//! Finds in texts what must not pass: personal data, secrets, words of a company's own. Pure: texts come in, findings go out; who is asked
-//! for them, and what becomes of a request, is the gateway's business.
+//! Detects sensitive content in text: personal data, secrets and an organization's custom terms.
+//!
+//! The crate performs no I/O. It takes text and returns matches. The gateway calls any external guardrail services and
+//! decides what happens to a request.
 
-mod address;
-pub mod answer;
 pub mod builtin;
-mod clean;
+mod clean_cache;
 pub mod example;
-pub mod json_text;
-mod own_numbers;
+pub mod json_filter;
 mod pattern;
-mod respelled;
+pub mod placeholder;
+mod placeholder_variants;
+mod request_numbers;
+pub mod response_filter;
 pub mod rules;
 pub mod scan;
-mod spelling;
-pub mod stand_in;
-mod table_head;
+mod table_header;
 pub mod text_stream;
+mod unicode_variants;
+mod url_tracker;

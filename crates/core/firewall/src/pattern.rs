@@ -1,7 +1,9 @@
-//! Looks at one place of a text for what a rule looks for. Each pattern is an automaton that reads every byte once, so that no text takes
-//! it long, and that says whether more text could still change what it found.
+//! Matches a rule's pattern at one position of a text.
+//!
+//! Each pattern is an automaton that reads every byte once, so no input can make it slow. The automaton also reports
+//! whether more input could change the result.
 
-use crate::spelling;
+use crate::unicode_variants;
 use aho_corasick::Anchored as AnchoredWords;
 use aho_corasick::automaton::Automaton as _;
 use aho_corasick::nfa::contiguous::NFA as WordTree;
@@ -15,15 +17,15 @@ use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::LazyLock;
 
-/// The most memory that the automaton of one pattern may take, and its making.
+/// The memory limit for building and storing the automaton of one pattern.
 const PATTERN_BYTES_MAX: usize = 8 << 20;
 
-/// How a match may begin: its first byte, and its first two pairs of bytes, of which the lower five bits count, so that letters of both
-/// cases are one.
+/// The possible starts of a match: its first byte and its first two byte pairs. Pairs use only the lower five bits of
+/// each byte, so they are case-insensitive.
 #[derive(Clone, Debug)]
 pub(crate) struct Begin {
     pub(crate) first: [bool; 256],
-    /// By the first byte of a pair, a bit for each second one.
+    /// For each pair, a mask of the possible second bytes, indexed by the first byte.
     pub(crate) pairs: [[u32; 32]; 2],
 }
 
@@ -34,7 +36,7 @@ impl Begin {
         let mut states = HashSet::from([start]);
         let alive = |state: S| (0..=u8::MAX).map(move |byte| (byte, state));
         for pairs in &mut begin.pairs {
-            // The states behind a first byte, with the bytes that lead there.
+            // Map each state after the pair's first byte to a mask of the bytes that lead to that state.
             let mut between: HashMap<S, u32> = HashMap::new();
             for (byte, state) in states.iter().flat_map(|&state| alive(state)) {
                 let to = next(state, byte);
@@ -59,27 +61,28 @@ impl Begin {
     }
 }
 
-/// Finds where a match that begins at a place may end.
+/// A compiled pattern, which finds the possible ends of a match that starts at a given position.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     kind: Kind,
-    /// A match has at most so many bytes.
+    /// The maximum length of a match, in bytes.
     pub(crate) longest: usize,
-    /// Whether a match begins only where no word goes on, and ends so.
+    /// Whether a match must start at a word boundary, and whether it must end at a word boundary.
     pub(crate) bounds: [bool; 2],
-    /// The kinds of signs without which there is no match.
+    /// The character classes that every match contains.
     pub(crate) needs: Signs,
 }
 
-/// Kinds of signs that most texts lack, as bits.
+/// A bit set of character classes that most texts lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Signs(u8);
 
-/// What the bits stand for.
+/// The byte predicate for each bit of [`Signs`].
 const KINDS: [fn(u8) -> bool; 5] = [
-    // Or `%40`, as addresses have it.
+    // `%` covers the `%40` in URLs.
     |byte| matches!(byte, b'@' | b'%'),
-    // Or the first byte of a wide one; likewise for dashes and spaces.
+    // 0xef is the first byte of a full-width digit. The predicates for dashes and spaces also accept the first bytes of
+    // their Unicode variants.
     |byte| byte.is_ascii_digit() || byte == 0xef,
     |byte| matches!(byte, b'-' | 0xe2 | 0xef),
     |byte| byte == b'_',
@@ -87,10 +90,10 @@ const KINDS: [fn(u8) -> bool; 5] = [
 ];
 
 impl Signs {
-    /// As if a text had all.
+    /// The set of all classes.
     pub(crate) const ALL: Self = Self(u8::MAX);
 
-    /// Those of a text.
+    /// Returns the classes that occur in `text`.
     pub(crate) fn of(text: &[u8]) -> Self {
         static BITS: LazyLock<[u8; 256]> = LazyLock::new(|| {
             std::array::from_fn(|byte| {
@@ -113,35 +116,36 @@ enum Kind {
     Words(Box<WordTree>),
 }
 
-/// What was found at a place.
+/// The status of matching at one position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Look {
-    /// All that there is to find was reported.
+    /// All matches have been reported.
     Done,
-    /// The text ended before that.
+    /// The text ended before all matches could be determined.
     Open,
 }
 
 impl Pattern {
-    /// An expression of the built-in rules; with `is_spelled` of numbers, which people write in many ways.
+    /// Compiles the regular expression of a built-in rule. If `is_spelled` is set, the pattern also matches Unicode
+    /// variants of digits, spaces and dashes.
     pub(crate) fn built_in(pattern: &str, longest: usize, is_spelled: bool) -> Result<Self, String> {
         let hir = parse(pattern)?;
         match is_spelled {
-            true => Self::of(&spelling::in_all(&hir), longest * spelling::BYTES, [true; 2]),
+            true => Self::of(&unicode_variants::in_all(&hir), longest * unicode_variants::BYTES, [true; 2]),
             false => Self::of(&hir, longest, [true; 2]),
         }
     }
 
-    /// An expression of an operator.
+    /// Compiles a regular expression that an operator has written.
     pub(crate) fn expression(pattern: &str, longest: usize) -> Result<Self, String> {
         let hir = parse(pattern)?;
         if hir.properties().minimum_len().is_none_or(|least| least == 0) {
-            return Err("its pattern matches an empty text, which is everywhere: have it need something".to_owned());
+            return Err("the pattern matches the empty string; it must require at least one character".to_owned());
         }
         let (hir, bounds) = without_bounds(hir);
         if !hir.properties().look_set().is_empty() {
-            return Err("`^`, `$` and `\\b` inside of a pattern are not possible, since texts come in pieces; `\\b` may stand at its \
-                        begin and end"
+            return Err("the pattern cannot use `^` or `$`, and can use `\\b` only at its start or end, because \
+                streamed text is scanned in chunks"
                 .to_owned());
         }
         let longest = hir.properties().maximum_len().map_or(longest, |most| most.min(longest));
@@ -149,7 +153,7 @@ impl Pattern {
     }
 
     fn of(hir: &Hir, longest: usize, bounds: [bool; 2]) -> Result<Self, String> {
-        let too_large = || "its pattern is too large: have its repeats count less far".to_owned();
+        let too_large = || "the pattern is too large; use smaller repetition counts".to_owned();
         let compiler = regex_automata::nfa::thompson::Config::new().nfa_size_limit(Some(PATTERN_BYTES_MAX));
         let nfa = regex_automata::nfa::thompson::Compiler::new().configure(compiler).build_from_hir(hir);
         let config = dense::Config::new()
@@ -166,7 +170,7 @@ impl Pattern {
         Ok(Self { kind: Kind::Expression { automaton: Box::new(automaton), start }, longest, bounds, needs })
     }
 
-    /// Words, whatever their letter case.
+    /// Compiles a case-insensitive list of words.
     pub(crate) fn words<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
         let mut all: Vec<String> =
             words.into_iter().flat_map(|word| spellings(word.trim())).flat_map(|word| wrapped(&word)).collect();
@@ -174,16 +178,16 @@ impl Pattern {
         all.dedup();
         let longest = all.iter().map(String::len).max().unwrap_or(0);
         let tree = WordTree::builder().ascii_case_insensitive(true).prefilter(false).build(&all);
-        let tree = tree.map_err(|_| "its words are too many".to_owned())?;
+        let tree = tree.map_err(|_| "the word list is too long".to_owned())?;
         Ok(Self { kind: Kind::Words(Box::new(tree)), longest, bounds: [true; 2], needs: Signs(0) })
     }
 
-    /// How a match may begin.
+    /// Computes the possible starts of a match.
     pub(crate) fn begin(&self) -> Begin {
         match &self.kind {
             Kind::Expression { automaton, start } => {
                 let is_whole = |state| automaton.is_match_state(automaton.next_eoi_state(state));
-                // Behind a match that is whole all bytes are alike.
+                // After a complete match, any byte can follow.
                 let next = |state: Option<_>, byte| match state {
                     Some(state) if !is_whole(state) => Some(automaton.next_state(state, byte)),
                     _ => None,
@@ -201,7 +205,7 @@ impl Pattern {
         }
     }
 
-    /// Looks at the begin of `text`, and reports the lengths of all matches there, the shortest first.
+    /// Appends the lengths of all matches at the start of `text` to `ends`, shortest first.
     pub(crate) fn look(&self, text: &[u8], ends: &mut Vec<usize>) -> Look {
         let within = &text[..text.len().min(self.longest)];
         let is_open = match &self.kind {
@@ -212,14 +216,15 @@ impl Pattern {
     }
 }
 
-/// Whether there is a match without any byte of a kind.
+/// Returns whether the automaton can match a text in which no byte satisfies `is_it`.
 fn matches_without(automaton: &dense::DFA<Vec<u32>>, start: StateID, is_it: fn(u8) -> bool) -> bool {
     let classes = automaton.byte_classes();
-    // Of bytes that no state tells apart, one is enough.
+    // One byte from each of the automaton's equivalence classes is enough.
     let mut bytes: Vec<u8> = (0..=u8::MAX).filter(|&byte| !is_it(byte)).collect();
     bytes.sort_by_key(|&byte| classes.get(byte));
     bytes.dedup_by_key(|byte| classes.get(*byte));
-    let (mut seen, mut open) = (HashSet::from([start]), vec![start]);
+    let mut seen = HashSet::from([start]);
+    let mut open = vec![start];
     while let Some(state) = open.pop() {
         if automaton.is_match_state(automaton.next_eoi_state(state)) {
             return true;
@@ -230,14 +235,15 @@ fn matches_without(automaton: &dense::DFA<Vec<u32>>, start: StateID, is_it: fn(u
     false
 }
 
-/// Says whether the text ended before the automaton did.
+/// Appends the lengths of the automaton's matches to `ends`. Returns whether the automaton could still accept more
+/// input at the end of `text`.
 fn expression(automaton: &dense::DFA<Vec<u32>>, start: StateID, text: &[u8], ends: &mut Vec<usize>) -> bool {
     let mut state = start;
     for (at, &byte) in text.iter().enumerate() {
         state = automaton.next_state(state, byte);
         if automaton.is_special_state(state) {
             if automaton.is_match_state(state) {
-                // It is reported one byte later.
+                // The DFA reports a match one byte late.
                 ends.push(at);
             } else if automaton.is_dead_state(state) || automaton.is_quit_state(state) {
                 return false;
@@ -257,7 +263,7 @@ fn words(tree: &WordTree, text: &[u8], ends: &mut Vec<usize>) -> bool {
         if tree.is_dead(state) {
             return false;
         }
-        // Words that end here and began later are reported as well.
+        // The automaton also reports words that end here but start later, so check the length.
         let length = at + 1;
         let is_whole = |index| tree.pattern_len(tree.match_pattern(state, index)) == length;
         if tree.is_match(state) && (0..tree.match_len(state)).any(is_whole) {
@@ -271,11 +277,11 @@ fn parse(pattern: &str) -> Result<Hir, String> {
     syntax::parse(pattern).map_err(|error| {
         let text = error.to_string();
         let cause = text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-        format!("its pattern cannot be read: {cause}")
+        format!("the pattern is invalid: {cause}")
     })
 }
 
-/// A pattern without `\b` at its ends, and whether it had them.
+/// Strips `\b` from both ends of a pattern, and returns whether each end had it.
 fn without_bounds(hir: Hir) -> (Hir, [bool; 2]) {
     let is_bound = |hir: &Hir| matches!(hir.kind(), HirKind::Look(hir::Look::WordAscii | hir::Look::WordUnicode));
     let HirKind::Concat(parts) = hir.kind() else { return (hir, [false; 2]) };
@@ -284,7 +290,8 @@ fn without_bounds(hir: Hir) -> (Hir, [bool; 2]) {
     (Hir::concat(inner.to_vec()), bounds)
 }
 
-/// A phrase as letters have it, where a line may end at any of its spaces, and some are no-break or double.
+/// Returns the variants of a phrase in typeset text: with a line break at any one space, with no-break spaces and with
+/// double spaces.
 fn wrapped(phrase: &str) -> Vec<String> {
     let mut all = vec![phrase.to_owned()];
     if phrase.contains(' ') {
@@ -296,7 +303,7 @@ fn wrapped(phrase: &str) -> Vec<String> {
     all
 }
 
-/// A word as people write it. Letters beyond ASCII have no case for the automaton.
+/// Returns the common capitalizations of a word. The automaton ignores case only for ASCII letters.
 pub(crate) fn spellings(word: &str) -> Vec<String> {
     if word.is_ascii() {
         return vec![word.to_owned()];

@@ -1,49 +1,48 @@
-//! Stand-ins: what a model reads in the place of a value, as `<EMAIL_7f3a9c>`. The same value has the same one in every request of a team,
-//! so that models can tell values apart and caches of prompts go on working.
+//! Creates the placeholders that a model sees instead of redacted values, e.g. `<EMAIL_7f3a9c>`.
+//!
+//! A value has the same placeholder in all of a team's requests, so that models can distinguish values and prompt
+//! caching keeps working.
 
-use crate::address::{AddressWatch, ends_host};
 use crate::builtin::Class;
-use crate::own_numbers::OwnNumbers;
+use crate::request_numbers::OwnNumbers;
+use crate::url_tracker::{AddressWatch, ends_host};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
-/// Digits of a stand-in, and those of one that would be taken for another.
+/// The number of hexadecimal digits in a placeholder. `MORE_DIGITS` is used after a collision.
 const DIGITS: usize = 6;
 const MORE_DIGITS: usize = 12;
-/// The name of a rule has 40 letters at most; what a client typed has a few signs more.
-///
-/// Units: bytes.
+/// The maximum length of a placeholder, in bytes. A rule name has at most 40 characters, and a placeholder that a
+/// client typed has a few extra characters.
 const LONGEST: usize = 128;
-/// Addresses of one request that are remembered.
+/// The maximum number of URLs that are recorded for one request.
 const ADDRESSES_MAX: usize = 4_096;
-/// How much of one request is searched for values that are known, counted once for each value.
-///
-/// Units: bytes.
+/// The maximum number of bytes of one request that are searched for known values. Each byte counts once per value.
 const SEARCHED_MAX: usize = 256 << 20;
 
-/// The stand-ins of one request, with what they stand for.
+/// The placeholders of one request and their original values.
 #[derive(Clone, Default)]
 pub struct StandIns {
     secret: [u8; 32],
     of_values: BTreeMap<(String, String), String>,
     values: BTreeMap<String, Value>,
-    /// Addresses that the client itself sent with values in them, each up to a stand-in.
+    /// The URLs with redacted values that the client sent, each truncated after a placeholder.
     addresses: BTreeSet<String>,
-    /// The stand-ins by what stands between their brackets, in capitals.
+    /// The placeholders, keyed by the uppercase form of the name between their brackets.
     names: BTreeMap<String, String>,
     pub(crate) numbers: OwnNumbers,
-    /// The client is a coding agent, which makes new addresses of the machines that it knows.
+    /// Whether the client is a coding agent, which builds new URLs for the hosts that it knows.
     pub(crate) is_of_agent: bool,
     searched: usize,
 }
 
-/// What a stand-in stands for.
+/// The original value behind a placeholder.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Value {
-    /// The client's own text.
+    /// The text that the client sent.
     pub text: String,
-    /// What it is; none for what a client typed that looks like a stand-in.
+    /// The category of the value, or `None` if the client typed text that looks like a placeholder.
     pub class: Option<Class>,
 }
 
@@ -54,22 +53,22 @@ impl std::fmt::Debug for StandIns {
 }
 
 impl StandIns {
-    /// Those of a request. The secret is of its team.
+    /// Creates an empty set of placeholders for a request. `secret` belongs to the request's team.
     pub fn new(secret: [u8; 32]) -> Self {
         Self { secret, ..Self::default() }
     }
 
-    /// The same, for a request that may be that of a coding agent.
+    /// Sets whether the request comes from a coding agent.
     pub fn of_agent(self, is_of_agent: bool) -> Self {
         Self { is_of_agent, ..self }
     }
 
-    /// Whether nothing was replaced.
+    /// Returns whether no values have been replaced.
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    /// What stands in the place of a value that a rule found, so that it can come back.
+    /// Returns the placeholder for a matched value, and records the value so that it can be restored.
     pub fn put(&mut self, rule: &str, class: Class, text: &str) -> &str {
         let name = (rule.to_owned(), text.to_owned());
         if !self.of_values.contains_key(&name) {
@@ -82,16 +81,20 @@ impl StandIns {
         &self.of_values[&name]
     }
 
-    /// The parts of a match that get a stand-in each. For an agent those are its lines, without their numbers and indents: it writes them again
-    /// with others, or with the signs of a patch before each.
+    /// Splits a match into the ranges that each get a placeholder.
+    ///
+    /// For a coding agent, each line gets a separate placeholder that excludes the line number and indentation. The
+    /// agent can rewrite the lines with different numbers and indentation, or with patch markers.
     pub fn parts(&self, text: &str, at: Range<usize>) -> Vec<Range<usize>> {
         if !self.is_of_agent || !text[at.clone()].contains('\n') {
             return vec![at];
         }
-        let (mut parts, mut end) = (Vec::new(), at.start);
+        let mut parts = Vec::new();
+        let mut end = at.start;
         for line in text[at].split_inclusive('\n') {
             end += line.len();
-            let (whole, is_first) = (line.trim_start(), parts.is_empty());
+            let whole = line.trim_start();
+            let is_first = parts.is_empty();
             let numbered =
                 whole.trim_start_matches(|letter: char| letter.is_ascii_digit()).strip_prefix(['\t', ':', '→']);
             let own = numbered.filter(|_| !is_first).map_or(whole, str::trim_start);
@@ -100,8 +103,10 @@ impl StandIns {
         parts
     }
 
-    /// Adds to the edits of a tool's arguments those of values that an agent's request had before. They came back there, perhaps without what a
-    /// rule knows them by, as two lines of a key in a patch. The edits are in their order, before and after.
+    /// Adds edits that redact already known values in the tool arguments of a coding agent's request.
+    ///
+    /// These values were restored in the arguments, possibly without the context that a rule needs to detect them. An
+    /// example is two lines of a key in a patch. `edits` is sorted by position before and after the call.
     pub fn put_known(&mut self, text: &str, edits: &mut Vec<(Range<usize>, String)>) {
         let searched = self.searched.saturating_add(self.of_values.len().saturating_mul(text.len() + 1));
         if !self.is_of_agent || searched > SEARCHED_MAX {
@@ -126,7 +131,8 @@ impl StandIns {
         edits.dedup_by(|(next, _), (last, _)| next.start < last.end);
     }
 
-    /// What stands in the place of a value that is not the client's own, and does not come back.
+    /// Computes the placeholder for a value without recording it. This is used for values that did not come from the
+    /// client and are never restored.
     pub fn text(&self, rule: &str, text: &str, digits: usize) -> String {
         let hash = Sha256::new().chain_update(self.secret).chain_update(rule).chain_update([0]).chain_update(text);
         let hash = hash.finalize();
@@ -134,7 +140,8 @@ impl StandIns {
         format!("<{}_{hex}>", rule.to_uppercase())
     }
 
-    /// What stands in the place of a value in an answer: the value itself where it is the client's own.
+    /// Returns the replacement for a value in a response: the value itself if the client sent it, and otherwise a
+    /// placeholder.
     pub fn in_answer(&self, rule: &str, text: &str) -> String {
         match self.of_values.contains_key(&(rule.to_owned(), text.to_owned())) {
             true => text.to_owned(),
@@ -142,9 +149,12 @@ impl StandIns {
         }
     }
 
-    /// Remembers the addresses of a text that goes to the model: what the client itself sent so may come back so, and says nobody anything new.
+    /// Records the URLs with placeholders in a text that is sent to the model.
+    ///
+    /// Values can be restored in a URL that the client sent itself, because that URL discloses nothing new.
     pub fn note_addresses(&mut self, text: &str) {
-        let (mut watch, mut from) = (AddressWatch::default(), 0);
+        let mut watch = AddressWatch::default();
+        let mut from = 0;
         while let Some(at) = text[from..].find('<').map(|at| from + at) {
             watch.pass(&text[from..at]);
             let end = end_of(text, at);
@@ -163,17 +173,19 @@ impl StandIns {
         }
     }
 
-    /// Remembers the long numbers of a text of the request, so that none of them is replaced in the answer.
+    /// Records the long numbers in a request text, so that they are not redacted in the response.
     pub fn note_numbers(&mut self, text: &str) {
         self.numbers.note(text);
     }
 
-    /// Whether the client sent an address that begins so; in its host up to the end of that.
+    /// Returns whether the client sent a URL that starts with `begin`. If the placeholder is in the host, `begin` must
+    /// include the rest of the host.
     pub(crate) fn has_address(&self, begin: &str) -> bool {
         self.addresses.contains(begin)
     }
 
-    /// Where a text that a client typed has what is a stand-in of this request by chance or by intent.
+    /// Returns the ranges in the client's text that equal one of this request's placeholders, whether by accident or on
+    /// purpose.
     pub fn typed(&self, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         for (at, _) in text.match_indices('<') {
@@ -183,7 +195,8 @@ impl StandIns {
         found
     }
 
-    /// What a model reads instead of something that a client typed and that [`StandIns::typed`] found; it comes back as it was typed.
+    /// Returns a substitute for text that [`StandIns::typed`] found. The model sees the substitute, and the response
+    /// restores the text as the client typed it.
     pub fn put_typed(&mut self, text: &str) -> String {
         let stand_in = format!("{}_>", text.trim_end_matches('>'));
         self.insert(&stand_in, Value { text: text.to_owned(), class: None });
@@ -195,19 +208,19 @@ impl StandIns {
         self.values.insert(stand_in.to_owned(), value);
     }
 
-    /// The value behind a stand-in.
+    /// Returns the original value of a placeholder.
     pub(crate) fn value(&self, stand_in: &str) -> Option<&Value> {
         self.values.get(stand_in)
     }
 
-    /// The stand-in with this between its brackets, and whether that may go on to be another one's.
+    /// Returns the placeholder with this name, if any, and whether the name is a prefix of another placeholder's name.
     pub(crate) fn named(&self, name: &str) -> (Option<&str>, bool) {
         let next = self.names.range::<str, _>((Bound::Excluded(name), Bound::Unbounded)).next();
         (self.names.get(name).map(String::as_str), next.is_some_and(|(next, _)| next.starts_with(name)))
     }
 }
 
-/// Where what begins at a place ends, if it is as short as stand-ins are.
+/// Returns the offset after the next `>` from `at`, if the `>` is within the maximum length of a placeholder.
 fn end_of(text: &str, at: usize) -> Option<usize> {
     let within = &text[at..text.floor_char_boundary(at + LONGEST)];
     within.find('>').map(|length| at + length + 1)
@@ -218,8 +231,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_has_one_stand_in_in_all_requests_of_a_team() {
-        let (mut one, mut two, mut other) = (StandIns::new([1; 32]), StandIns::new([1; 32]), StandIns::new([2; 32]));
+    fn a_value_has_one_placeholder_in_all_requests_of_a_team() {
+        let mut one = StandIns::new([1; 32]);
+        let mut two = StandIns::new([1; 32]);
+        let mut other = StandIns::new([2; 32]);
         let put = |all: &mut StandIns, text: &str| all.put("email", Class::Personal, text).to_owned();
         let first = put(&mut one, "a@b.de");
         assert_eq!(first, put(&mut two, "a@b.de"));
@@ -233,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn for_an_agent_each_line_of_a_value_has_a_stand_in() {
+    fn for_an_agent_each_line_of_a_value_has_a_placeholder() {
         let text = "6\t  -----BEGIN\r\n     7→  12AB\n8\t\n9:END";
         let parts = |is_of_agent| StandIns::default().of_agent(is_of_agent).parts(text, 4..text.len());
         assert_eq!(parts(true).into_iter().map(|at| &text[at]).collect::<Vec<_>>(), ["-----BEGIN", "12AB", "END"]);
@@ -241,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_taken_for_another_has_more_digits() {
+    fn a_colliding_placeholder_gets_more_digits() {
         let mut all = StandIns::new([1; 32]);
         let short = all.text("email", "a@b.de", DIGITS);
         all.values.insert(short.clone(), Value { text: "x@y.de".to_owned(), class: Some(Class::Personal) });
@@ -250,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stand_in_that_a_client_typed_is_told_apart() {
+    fn a_placeholder_typed_by_the_client_is_distinguished() {
         let mut all = StandIns::new([1; 32]);
         let stand_in = all.put("email", Class::Personal, "a@b.de").to_owned();
         let text = format!("<b> {stand_in} <EMAIL_000000>");

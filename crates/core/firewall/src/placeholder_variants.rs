@@ -1,20 +1,21 @@
-//! Stand-ins as models write them again: for a web page, for an address, for Markdown, without their brackets, in other letters.
+//! Recognizes placeholders that a model has rewritten: escaped for HTML, URLs or Markdown, without brackets, or in a
+//! different case.
 
-use crate::stand_in::StandIns;
+use crate::placeholder::StandIns;
 use std::borrow::Cow;
 
-/// What a text begins with.
+/// The result of looking for a placeholder at the start of a text.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Begins<'a> {
-    /// No stand-in.
+    /// The text does not start with a placeholder.
     Other,
-    /// What may become one.
+    /// More input is needed to decide.
     Open,
-    /// This one, in so many bytes.
+    /// The text starts with this placeholder, with this length in bytes and this escaping.
     StandIn(&'a str, usize, Escapes),
 }
 
-/// How the text around a stand-in says signs, and so how its value has to.
+/// The escaping of the text around a placeholder, which must also be applied to the restored value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Escapes {
     None,
@@ -22,7 +23,7 @@ pub(crate) enum Escapes {
     Percent,
 }
 
-/// What stands before and behind the name of a stand-in.
+/// The opening and closing delimiters that can surround a placeholder's name.
 const BRACKETS: [(&str, &str, Escapes); 9] = [
     ("<", ">", Escapes::None),
     ("&lt;", "&gt;", Escapes::Html),
@@ -35,23 +36,23 @@ const BRACKETS: [(&str, &str, Escapes); 9] = [
     ("", "", Escapes::None),
 ];
 
-/// Whether one may begin with this byte.
+/// Returns whether a placeholder can start with `byte`.
 pub(crate) fn may_begin(byte: u8, is_in_word: bool) -> bool {
     matches!(byte, b'<' | b'&' | b'%' | b'\\') || !is_in_word && byte.is_ascii_alphanumeric()
 }
 
-/// What a text begins with, of which more may come unless it `is_whole`.
+/// Looks for a placeholder at the start of `text`. More input can follow unless `is_whole` is set.
 pub(crate) fn begins<'a>(values: &'a StandIns, text: &[u8], is_whole: bool) -> Begins<'a> {
     let each = BRACKETS.into_iter().map(|brackets| within(values, text, brackets));
     each.into_iter().find(|one| *one != Begins::Other && !(is_whole && *one == Begins::Open)).unwrap_or_else(|| {
-        // Only the end of the text could say that one without brackets is over.
+        // A placeholder without brackets can be terminated by the end of the text, so simulate that end with a space.
         let ended = (is_whole && text.len() <= NAME_MAX)
             .then(|| within(values, &[text, b" "].concat(), ("", "", Escapes::None)));
         ended.filter(|one| *one != Begins::Open).unwrap_or(Begins::Other)
     })
 }
 
-/// No name is longer, with a `\` before each `_`.
+/// The maximum length of a placeholder's name, including a `\` before each `_`.
 const NAME_MAX: usize = 256;
 
 fn within<'a>(values: &'a StandIns, text: &[u8], (before, behind, escapes): (&str, &str, Escapes)) -> Begins<'a> {
@@ -60,7 +61,8 @@ fn within<'a>(values: &'a StandIns, text: &[u8], (before, behind, escapes): (&st
         Some(false) => return Begins::Other,
         Some(true) => {}
     }
-    let (mut name, mut at) = (String::new(), before.len());
+    let mut name = String::new();
+    let mut at = before.len();
     loop {
         let letter = match text[at..] {
             [] | [b'\\'] => return Begins::Open,
@@ -90,7 +92,7 @@ fn within<'a>(values: &'a StandIns, text: &[u8], (before, behind, escapes): (&st
     }
 }
 
-/// Whether a text begins so; none where it ends before that is known.
+/// Returns whether `text` starts with `begin`, ignoring ASCII case. Returns `None` if `text` is too short to decide.
 fn has(text: &[u8], begin: &str) -> Option<bool> {
     let shared = text.len().min(begin.len());
     let is_alike = text[..shared].eq_ignore_ascii_case(&begin.as_bytes()[..shared]);
@@ -98,14 +100,14 @@ fn has(text: &[u8], begin: &str) -> Option<bool> {
 }
 
 impl Escapes {
-    /// A value as it stands in such a text.
+    /// Applies this escaping to `value`.
     pub(crate) fn of(self, value: &str) -> Cow<'_, str> {
         let in_address = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
             true => char::from(byte).to_string(),
             false => format!("%{byte:02X}"),
         };
         match self {
-            // One that the client wrote with such codes has them already.
+            // Do not escape a value that the client has already escaped.
             Self::Html if !value.contains(';') => {
                 value.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;").into()
             }

@@ -1,15 +1,18 @@
-//! The long numbers of a request. One that no rule took out of it is the client's own in the answer, too, whatever word the model puts before it.
+//! Tracks the long numbers in a request.
+//!
+//! A number that no rule redacted from the request is also treated as the client's own number in the response,
+//! regardless of the context word that the model puts before it.
 
-use crate::spelling;
+use crate::unicode_variants;
 
-/// Shorter ones are in every text.
+/// The minimum number of digits in a tracked number. Shorter numbers occur in every text.
 const DIGITS_MIN: usize = 7;
-/// So many signs may stand between the digits of one number, as in `(030) 12`.
+/// The maximum number of separator bytes between two digits of one number, as in `(030) 12`.
 const BETWEEN_MAX: usize = 3;
-/// Digits of one request that are remembered.
+/// The maximum number of digits that are tracked for one request.
 const DIGITS_MAX: usize = 256 << 10;
 
-/// Their digits alone, each number with a space behind it.
+/// The long numbers in a request, each stored as its digits followed by a space.
 #[derive(Clone, Default)]
 pub(crate) struct OwnNumbers(String);
 
@@ -17,7 +20,8 @@ impl OwnNumbers {
     pub(crate) fn note(&mut self, text: &str) {
         let mut rest = text.as_bytes();
         while let Some(first) = rest.iter().position(u8::is_ascii_digit).filter(|_| self.0.len() < DIGITS_MAX) {
-            let (begin, mut between) = (self.0.len(), 0);
+            let begin = self.0.len();
+            let mut between = 0;
             rest = &rest[first..];
             while let [byte, more @ ..] = rest
                 && between <= BETWEEN_MAX
@@ -32,9 +36,9 @@ impl OwnNumbers {
         }
     }
 
-    /// Whether a match is a number, and one of these.
+    /// Returns whether `matched` is a number that occurs in the request.
     pub(crate) fn has(&self, matched: &str) -> bool {
-        let plain = spelling::plain(matched);
+        let plain = unicode_variants::plain(matched);
         let digits: String = plain.chars().filter(char::is_ascii_digit).collect();
         let letters = plain.chars().filter(|letter| letter.is_alphabetic()).count();
         digits.len() >= DIGITS_MIN.max(2 * letters) && self.0.contains(&digits)

@@ -1,73 +1,76 @@
-//! One text of an answer on its way to the client: what the rules find in it is replaced or ends it, and the request's own values come
-//! back in the place of their stand-ins.
+//! Filters one text of a response as it streams to the client.
+//!
+//! A rule's match is replaced or blocks the response. Placeholders are restored to the original values from the
+//! request.
 
-use crate::address::{AddressWatch, ends_host};
 use crate::builtin::Class;
-use crate::respelled::{self, Begins, Escapes};
+use crate::placeholder::StandIns;
+use crate::placeholder_variants::{self, Begins, Escapes};
 use crate::rules::Mode;
 use crate::scan::{Modes, Scanner};
-use crate::stand_in::StandIns;
 use crate::text_stream::{Part, TextStream};
+use crate::url_tracker::{AddressWatch, ends_host};
 use std::sync::Arc;
 
-/// Where a text goes, which decides on what may come back in it.
+/// The destination of a text, which determines the values that can be restored in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goes {
-    /// To people.
+    /// The text is shown to users.
     ToClient,
-    /// Into the arguments of a tool.
+    /// The text is part of the arguments of a tool call.
     ToTool {
-        /// It may have secrets, cards and national ids.
+        /// Whether the tool may receive secrets, card numbers and national IDs.
         is_trusted: bool,
     },
-    /// Back to the model, sealed: nothing in it may change, so that nothing comes back.
+    /// The text is signed and will be sent back to the model. It must not change, so no values are restored.
     Sealed,
 }
 
-/// What becomes of a part of a text, in its order.
+/// An output event of the response filter. Events are emitted in text order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step<'a> {
-    /// It goes on as it is.
+    /// Text that is forwarded unchanged.
     Same(&'a str),
-    /// It is replaced.
+    /// Text that is replaced.
     Other {
-        /// What stood there.
+        /// The original text.
         was: &'a str,
-        /// What stands there.
+        /// The replacement text.
         text: &'a str,
     },
-    /// This rule has found something.
+    /// The rule with this index found a match.
     Found(u16),
-    /// This rule ends the answer here.
+    /// The rule with this index blocks the rest of the response.
     Blocked(u16),
 }
 
-/// A text of an answer.
+/// A streaming filter for one text of a response.
 #[derive(Debug)]
 pub struct AnswerText {
     scanner: Arc<Scanner>,
     modes: Modes,
-    /// By the rules that act; none where there are none.
+    /// The stream for the rules that redact or block, or `None` if there are no such rules.
     acting: Option<TextStream>,
-    /// By those that only count, which nobody waits for.
+    /// The stream for the rules that only monitor. This stream never delays the output.
     counting: Option<TextStream>,
     returning: Returning,
 }
 
 impl AnswerText {
-    /// A text of which nothing has come.
+    /// Creates a filter for a new text.
     pub fn new(scanner: Arc<Scanner>, modes: Modes, goes: Goes) -> Self {
         let only = |is_it: fn(Mode) -> bool| {
             let own: Modes = modes.iter().map(|&mode| if is_it(mode) { mode } else { Mode::Disabled }).collect();
             own.iter().any(|&mode| mode != Mode::Disabled).then(|| TextStream::new(scanner.clone(), own))
         };
-        let (acting, counting) = (only(Mode::acts), only(|mode| mode == Mode::Monitor));
+        let acting = only(Mode::acts);
+        let counting = only(|mode| mode == Mode::Monitor);
         let returning =
             Returning { goes, waits: String::new(), address: AddressWatch::default(), host: None, is_in_word: false };
         Self { scanner, modes, acting, counting, returning }
     }
 
-    /// Takes the next piece.
+    /// Processes the next chunk of the text, and passes the resulting events to `out`.
     pub fn push(&mut self, values: &StandIns, piece: &str, member: &str, out: &mut dyn FnMut(Step<'_>)) {
         let Self { scanner, modes, acting, counting, returning } = self;
         if let Some(counting) = counting {
@@ -79,7 +82,7 @@ impl AnswerText {
         }
     }
 
-    /// Takes the end of the text.
+    /// Processes the end of the text, and flushes all buffered output.
     pub fn finish(&mut self, values: &StandIns, member: &str, out: &mut dyn FnMut(Step<'_>)) {
         let Self { scanner, modes, acting, counting, returning } = self;
         if let Some(counting) = counting {
@@ -93,9 +96,7 @@ impl AnswerText {
         (returning.address, returning.is_in_word) = (AddressWatch::default(), false);
     }
 
-    /// How much waits.
-    ///
-    /// Units: bytes.
+    /// Returns the number of bytes that are held back.
     pub fn waiting(&self) -> usize {
         let host = self.returning.host.as_ref().map_or(0, |(written, rest)| written.text.len() + rest.len());
         self.acting.as_ref().map_or(0, TextStream::waiting) + self.returning.waits.len() + host
@@ -126,7 +127,8 @@ fn act(
             if modes[usize::from(rule)] == Mode::Enforce {
                 out(Step::Blocked(rule));
             } else if returning.goes == Goes::Sealed || matches!(returning.goes, Goes::ToTool { .. }) {
-                // What the model writes into a tool's arguments is its own or the client's: nobody could say what a stand-in in a file meant.
+                // Tool arguments contain the model's or the client's own values. Leave them unchanged, because a
+                // placeholder that a tool writes to a file could never be resolved.
                 returning.address.pass(was);
                 out(Step::Same(was));
             } else {
@@ -139,21 +141,24 @@ fn act(
     }
 }
 
-/// Puts a request's own values back. Inside of an address only where the client sent that one itself: by any other a text that somebody
-/// smuggled into a prompt could have them sent elsewhere.
+/// Restores the request's original values in place of their placeholders.
+///
+/// Inside a URL, a value is restored only if the client sent that URL itself. Otherwise, a prompt injection could use a
+/// URL to exfiltrate the value.
 #[derive(Debug)]
 struct Returning {
     goes: Goes,
-    /// The begin of what may be a stand-in.
+    /// Buffered text that might be the start of a placeholder.
     waits: String,
     address: AddressWatch,
-    /// A stand-in in the host of an address, and what came behind it: it comes back where the client sent the same host.
+    /// A pending placeholder in the host of a URL, and the text after it. The value is restored if the client sent the
+    /// same host.
     host: Option<(Written, String)>,
-    /// What went on last is a letter or a digit.
+    /// Whether the last forwarded character is a letter or digit.
     is_in_word: bool,
 }
 
-/// A stand-in, as the model wrote it.
+/// A placeholder together with the spelling that the model used for it.
 #[derive(Debug)]
 struct Written {
     stand_in: String,
@@ -161,20 +166,18 @@ struct Written {
     escapes: Escapes,
 }
 
-/// What is known of the host of an address.
+/// The known state of a URL's host when a placeholder in the host is resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Host {
-    /// It is over.
+    /// The host is complete.
     Ends,
-    /// It is over unless another stand-in follows.
+    /// The host is complete unless another placeholder follows.
     MayEnd,
-    /// Something else was found within it.
+    /// The host continues with a rule's match.
     GoesOn,
 }
 
-/// The longest host that is waited for.
-///
-/// Units: bytes.
+/// The maximum number of bytes that are buffered while waiting for the end of a host.
 const HOST_MAX: usize = 256;
 
 impl Returning {
@@ -189,7 +192,7 @@ impl Returning {
         self.read(values, &text, false, out);
     }
 
-    /// Gives out a text, but for an end that may become a stand-in.
+    /// Emits `text` with its placeholders restored, but buffers a suffix that could still become a placeholder.
     fn read(&mut self, values: &StandIns, text: &str, is_whole: bool, out: &mut dyn FnMut(Step<'_>)) {
         let mut rest = text;
         while !rest.is_empty() {
@@ -203,10 +206,14 @@ impl Returning {
                 }
                 continue;
             }
-            let (bytes, mut is_in_word) = (rest.as_bytes(), self.is_in_word);
+            let bytes = rest.as_bytes();
+            let mut is_in_word = self.is_in_word;
             let next = bytes.iter().enumerate().find_map(|(at, byte)| {
-                let may = respelled::may_begin(*byte, std::mem::replace(&mut is_in_word, byte.is_ascii_alphanumeric()));
-                may.then(|| (at, respelled::begins(values, &bytes[at..], is_whole)))
+                let may = placeholder_variants::may_begin(
+                    *byte,
+                    std::mem::replace(&mut is_in_word, byte.is_ascii_alphanumeric()),
+                );
+                may.then(|| (at, placeholder_variants::begins(values, &bytes[at..], is_whole)))
                     .filter(|(_, it)| *it != Begins::Other)
             });
             let (at, begins) = next.unwrap_or((rest.len(), Begins::Other));
@@ -223,17 +230,18 @@ impl Returning {
         }
     }
 
-    /// Decides on a stand-in in a host.
+    /// Decides whether to restore the pending placeholder in a URL's host, and emits the result.
     fn host(&mut self, values: &StandIns, host: Host, out: &mut dyn FnMut(Step<'_>)) {
         let Some((written, rest)) = self.host.take() else { return };
-        let (before, stand_in) = (self.address.text(), &written.stand_in);
+        let before = self.address.text();
+        let stand_in = &written.stand_in;
         let was_sent = host != Host::GoesOn && values.has_address(&format!("{before}{stand_in}{rest}"));
         let is_machine = |value: &str| match value.contains('@') {
-            // A password with the host behind it looks like a mail address.
+            // A password followed by `@` and a host looks like an email address.
             true => before.ends_with(['/', ':']),
             false => value.parse::<std::net::IpAddr>().is_ok() && before.ends_with(['/', '@']),
         };
-        // The value says by itself where the address leads, whatever the port and the path are.
+        // The value alone determines the destination of the URL, regardless of the port and path.
         let is_own_machine = values.is_of_agent
             && host == Host::Ends
             && (rest.is_empty() || rest.starts_with(':') && !rest.contains(['@', '%', '&']))
@@ -252,7 +260,7 @@ impl Returning {
 
     fn may_have(&self, class: Option<Class>, is_own_address: bool) -> bool {
         match (class, self.goes) {
-            // The client typed it.
+            // The client typed this placeholder-like text itself.
             (None, _) => true,
             _ if self.address.is_in() && !is_own_address => false,
             (Some(_), Goes::ToClient) | (Some(Class::Personal | Class::Attack), Goes::ToTool { .. }) => true,
@@ -290,7 +298,8 @@ mod tests {
     }
 
     fn said(values: &StandIns, (scanner, modes): &(Arc<Scanner>, Modes), goes: Goes, pieces: &[&str]) -> String {
-        let (mut text, mut out) = (AnswerText::new(scanner.clone(), modes.clone(), goes), String::new());
+        let mut text = AnswerText::new(scanner.clone(), modes.clone(), goes);
+        let mut out = String::new();
         let mut write = |step: Step<'_>| match step {
             Step::Same(text) | Step::Other { text, .. } => out.push_str(text),
             Step::Blocked(_) => out.push_str("[end]"),
@@ -304,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn own_values_come_back_wherever_they_are_cut_and_never_in_an_address() {
+    fn original_values_are_restored_at_any_split_and_never_inside_a_url() {
         let mut values = StandIns::new([1; 32]);
         let mail = values.put("email", Class::Personal, "ann@b.de").to_owned();
         let card = values.put("card", Class::Identity, "4111").to_owned();
@@ -329,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clients_own_addresses_come_back_whole() {
+    fn the_clients_own_addresses_are_restored_whole() {
         let mut values = StandIns::new([1; 32]);
         let [ip, mail] = [("ip_address", "198.51.100.27"), ("email", "ann@b.de")]
             .map(|(rule, text)| values.put(rule, Class::Personal, text).to_owned());
@@ -357,11 +366,13 @@ mod tests {
     }
 
     #[test]
-    fn a_stand_in_comes_back_however_it_is_spelled() {
+    fn a_placeholder_is_restored_however_it_is_spelled() {
         let mut values = StandIns::new([1; 32]);
         let mail = values.put("email", Class::Personal, "a&b+c@d.de").to_owned();
         let name = mail.trim_matches(['<', '>']);
-        let (small, large, marked) = (name.to_lowercase(), name.to_uppercase(), name.replace('_', "\\_"));
+        let small = name.to_lowercase();
+        let large = name.to_uppercase();
+        let marked = name.replace('_', "\\_");
         for (text, expected) in [
             (format!("é &lt;{name}&gt;, &#60;{name}&#62;"), "é a&amp;b+c@d.de, a&amp;b+c@d.de".to_owned()),
             (format!("q=%3C{name}%3E&r"), "q=a%26b%2Bc%40d.de&r".to_owned()),
@@ -378,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_was_not_taken_out_is_not_replaced_in_the_answer() {
+    fn a_number_that_was_not_redacted_is_not_replaced_in_the_response() {
         let mut values = StandIns::new([1; 32]);
         values.note_numbers("look up 9434765919, please");
         let made_up = values.text("uk_nhs", "401 023 2137", 6);
@@ -388,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_gets_new_addresses_of_its_own_machines_and_of_no_others() {
+    fn an_agent_gets_new_addresses_only_for_its_own_machines() {
         let mut values = StandIns::new([1; 32]).of_agent(true);
         let [ip, db, key] = [("ip_address", "198.51.100.27"), ("email", "pw@db.example.com"), ("api_key", "sk-1")]
             .map(|(rule, text)| values.put(rule, Class::Personal, text).to_owned());
@@ -402,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn new_values_are_replaced_own_ones_stay_and_enforce_ends() {
+    fn new_values_are_replaced_client_values_stay_and_enforce_blocks() {
         let mut values = StandIns::new([1; 32]);
         values.put("email", Class::Personal, "ann@b.de");
         let other = values.text("email", "bob@b.de", 6);
@@ -413,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_waits_for_rules_that_only_count() {
+    fn count_only_rules_do_not_buffer_text() {
         let (scanner, modes) = scanner(&[("email", Mode::Monitor)]);
         let mut text = AnswerText::new(scanner, modes, Goes::ToClient);
         let mut steps = Vec::new();

@@ -1,4 +1,5 @@
-//! What operators decide: the rules, what each does and for whom. One document, which all nodes have.
+//! Defines the guardrail rules that operators configure, with their modes and scopes. The rules form one document that
+//! all nodes share.
 
 use crate::builtin;
 use serde::{Deserialize, Serialize};
@@ -6,91 +7,94 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-/// The longest match of a pattern that does not say.
-///
-/// Units: bytes.
+/// The default maximum length of a pattern's match, in bytes.
 pub const LONGEST: usize = 256;
-/// The most that a pattern may state.
+/// The highest maximum match length that a pattern can specify, in bytes.
 pub const LONGEST_MAX: usize = 4_096;
-/// Rules that one group may have.
+/// The maximum number of rules in a cluster.
 pub const RULES_MAX: usize = 500;
-/// Words of all lists together.
+/// The maximum total number of words in all word lists.
 pub const WORDS_MAX: usize = 200_000;
 
-/// What the model of names reads for one request, where its rule does not say: more than a coding agent begins with.
+/// The default limit on the new characters that the name detection model reads per request. The limit exceeds the size
+/// of a coding agent's first request.
 pub const NEW_CHARACTERS_MAX: u64 = 150_000;
-/// What `tokligence-names` finds.
+/// The entity types that `tokligence-names` detects.
 pub const KINDS_OF_NAMES: [&str; 5] = ["PERSON", "LOCATION", "ADDRESS", "BIRTH_DATE", "DOCUMENT_NUMBER"];
 
-/// All rules.
+/// The complete guardrail configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleSet {
-    /// By name. A built-in rule stands here once somebody has set anything of it.
+    /// The rules by name. A built-in rule is listed only after one of its settings has been set.
     pub rules: BTreeMap<String, Rule>,
-    /// What becomes of requests with parts that nobody can read, where a rule in `enforce` covers them. Decided with the first such rule.
+    /// The policy for requests that contain unscannable content and are covered by a rule in `enforce` mode. The policy
+    /// must be chosen with the first such rule.
     pub unreadable: Option<Unreadable>,
-    /// Tools whose arguments get secrets, cards and national ids back.
+    /// The tools in whose arguments secrets, card numbers and national IDs are restored.
     pub trusted_tools: BTreeSet<String>,
-    /// Whose requests are those of coding agents: nothing that a model writes for them is replaced, and all their tools are trusted.
+    /// The scopes whose requests come from coding agents. Nothing that a model writes for these requests is redacted,
+    /// and all their tools are trusted.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub coding_agents: BTreeSet<For>,
 }
 
-/// One rule.
+/// A guardrail rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Rule {
-    /// What it looks for.
+    /// The detector that the rule uses.
     pub finds: Finds,
     /// The modes by scope. The key's mode takes precedence, then the team's, the model's and the cluster's.
     pub modes: BTreeMap<For, Mode>,
-    /// Only matches count that have one of these words shortly before them.
+    /// The context words, one of which must appear shortly before a match.
     pub near: Vec<String>,
-    /// Texts that are no match, whatever the letter case; one that begins with `*` is the end of some, one that ends with it the beginning.
+    /// Case-insensitive exceptions that never count as a match. An entry with a leading `*` matches a suffix, and an
+    /// entry with a trailing `*` matches a prefix.
     pub allow: Vec<String>,
-    /// The same for some only. Of several that hold for a request those of the narrowest count, beside those of all.
+    /// Additional exceptions by scope. Only the narrowest scope that covers a request applies, together with `allow`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub allow_for: BTreeMap<For, Vec<String>>,
-    /// Where it looks.
+    /// The traffic that the rule scans.
     pub looks_at: LooksAt,
 }
 
-/// What a rule looks for.
+/// The detector that a rule uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Finds {
-    /// What the built-in rule of its name does.
+    /// The built-in detector that has the same name as the rule.
     #[default]
     BuiltIn,
     /// A regular expression.
     Pattern {
-        /// In the syntax of Rust's `regex`, without `^` and `$`; `\b` at its ends only.
+        /// The expression in the syntax of Rust's `regex` crate. `^` and `$` are not allowed, and `\b` is allowed only
+        /// at the start or end.
         pattern: String,
-        /// A match has at most so many bytes.
+        /// The maximum length of a match, in bytes.
         longest: usize,
     },
-    /// Words or phrases, whatever the letter case.
+    /// A case-insensitive list of words or phrases.
     Words {
-        /// Which.
+        /// The words or phrases to match.
         words: Vec<String>,
     },
-    /// What a service says that speaks the generic guardrail interface of LiteLLM.
+    /// A service that implements the generic guardrail API of `LiteLLM`.
     Guardrail(Service),
-    /// What Presidio's analyzer finds.
+    /// A Presidio analyzer.
     Presidio(Service),
-    /// What `tokligence-names` finds.
+    /// The `tokligence-names` service.
     Names(Service),
-    /// Attacks that Azure's Prompt Shields find.
+    /// Azure Prompt Shields, which detects attacks.
     PromptShields(Service),
-    /// What a guardrail of Bedrock blocks or masks.
+    /// A Bedrock guardrail, which blocks or masks content.
     BedrockGuardrail(Service),
-    /// What OpenAI's moderation flags.
+    /// OpenAI's moderation API.
     OpenaiModeration(Service),
 }
 
 impl Finds {
-    /// The filter outside that is asked, if one is.
+    /// Returns the external guardrail service that this detector calls, if any.
     pub fn service(&self) -> Option<&Service> {
         match self {
             Self::BuiltIn | Self::Pattern { .. } | Self::Words { .. } => None,
@@ -103,7 +107,7 @@ impl Finds {
         }
     }
 
-    /// Its kind, as documents and routes name it.
+    /// Returns the name of the detector's type, as used in the rules document and the API.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::BuiltIn => "built_in",
@@ -118,12 +122,12 @@ impl Finds {
         }
     }
 
-    /// Whether it may refuse a whole text, rather than find values in it.
+    /// Returns whether the detector can reject a whole text, as opposed to only locating values in it.
     pub fn judges(&self) -> bool {
         self.service().is_some() && !matches!(self, Self::Presidio(_) | Self::Names(_))
     }
 
-    /// What is wrong with the settings of its filter.
+    /// Validates the settings of the external service, and returns a message if they are invalid.
     fn problem(&self) -> Option<String> {
         let service = self.service()?;
         let is_source = |key: &str| key.is_empty() || key.starts_with("env:") || key.starts_with("file:");
@@ -133,59 +137,64 @@ impl Finds {
         let is_known = |kind: &String| KINDS_OF_NAMES.contains(&kind.as_str());
         let problem = match self {
             Self::BedrockGuardrail(_) if service.region().is_empty() => {
-                "name the guardrail by its ARN, as arn:aws:bedrock:eu-central-1:123456789012:guardrail/abc123"
+                "specify the Bedrock guardrail by its ARN, e.g. \
+                 arn:aws:bedrock:eu-central-1:123456789012:guardrail/abc123"
             }
             Self::BedrockGuardrail(_) if !is_version(&service.guardrail_version) => {
-                "its version must be a number, or DRAFT"
+                "the guardrail version must be a number or DRAFT"
             }
             Self::Names(_) if !service.entities.iter().all(is_known) => {
-                return Some(format!("its kinds must be some of {}", KINDS_OF_NAMES.join(", ")));
+                return Some(format!("the entity types must be chosen from {}", KINDS_OF_NAMES.join(", ")));
             }
             _ if !(service.url.starts_with("http://") || service.url.starts_with("https://")) => {
-                "its address must begin with http:// or https://"
+                "the URL must start with http:// or https://"
             }
-            _ if !(10..=60_000).contains(&service.deadline_ms) => "its deadline must be 10 to 60000 ms",
-            _ if !is_source(&service.key) => "its key must be given as env:NAME or file:PATH, which each node reads",
+            _ if !(10..=60_000).contains(&service.deadline_ms) => "the timeout must be between 10 and 60,000 ms",
+            _ if !is_source(&service.key) => {
+                "the API key must be given as env:NAME or file:PATH, so that each node can read it"
+            }
             _ => return None,
         };
         Some(problem.to_owned())
     }
 }
 
-/// A filter outside the gateway.
+/// The settings of an external guardrail service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Service {
-    /// Its base address.
+    /// The base URL of the service.
     pub url: String,
-    /// Its key: `env:NAME` or `file:PATH` on each node; empty for none.
+    /// The source of the API key on each node, as `env:NAME` or `file:PATH`. An empty string means that there is no
+    /// key.
     pub key: String,
-    /// How long it may take for one request.
+    /// The timeout for one request.
     pub deadline_ms: u64,
-    /// It gets who calls.
+    /// Whether the caller's identity is sent to the service.
     pub send_identity: bool,
-    /// The language of texts, for Presidio.
+    /// The language of the texts, for Presidio.
     pub language: String,
-    /// Presidio's kinds that count, as `PERSON`; none: all.
+    /// The Presidio entity types to match, e.g. `PERSON`. An empty list matches all types.
     pub entities: Vec<String>,
-    /// Findings with a lower score do not count. In percent.
+    /// The minimum score of a match, in percent. Matches with a lower score are ignored.
     pub score_percent_min: u8,
-    /// For names: how much text of one request the model reads that it has not seen before; none is [`NEW_CHARACTERS_MAX`].
+    /// The maximum number of previously unseen characters that the name detection model reads per request. Defaults to
+    /// [`NEW_CHARACTERS_MAX`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub new_characters_max: Option<u64>,
-    /// What becomes of a request with more; none refuses it.
+    /// The policy for a request that exceeds `new_characters_max`. By default, the request is rejected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub beyond: Option<Unreadable>,
-    /// For Bedrock: the guardrail's ARN.
+    /// The ARN of the Bedrock guardrail.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub guardrail: String,
-    /// Its version: a number, or `DRAFT`.
+    /// The version of the Bedrock guardrail, which is a number or `DRAFT`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub guardrail_version: String,
 }
 
 impl Service {
-    /// The region of its guardrail; empty where it names none.
+    /// Returns the region in the Bedrock guardrail's ARN, or an empty string if there is no valid ARN.
     pub fn region(&self) -> &str {
         let is_plain =
             |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
@@ -218,26 +227,26 @@ impl Default for Service {
     }
 }
 
-/// What a rule does with what it finds.
+/// The action that a rule takes on a match.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// It does not look.
+    /// The rule does not scan.
     #[default]
     Disabled,
-    /// It counts.
+    /// The rule only counts matches.
     Monitor,
-    /// It puts a stand-in in the place of each match.
+    /// The rule replaces each match with a placeholder.
     Redact,
-    /// It refuses the request, or ends the answer.
+    /// The rule rejects the request or terminates the response.
     Enforce,
 }
 
 impl Mode {
-    /// Every mode, the mildest first.
+    /// All modes, from the least to the most strict.
     pub const ALL: [Self; 4] = [Self::Disabled, Self::Monitor, Self::Redact, Self::Enforce];
 
-    /// Its name.
+    /// Returns the name of the mode.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Disabled => "disabled",
@@ -247,50 +256,51 @@ impl Mode {
         }
     }
 
-    /// Whether it changes or ends anything.
+    /// Returns whether the mode redacts or blocks.
     pub fn acts(self) -> bool {
         self >= Self::Redact
     }
 }
 
-/// Where a rule looks.
+/// The traffic that a rule scans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LooksAt {
-    /// At requests and answers.
+    /// Both requests and responses.
     #[default]
     Both,
-    /// At requests.
+    /// Only requests.
     Requests,
-    /// At answers.
+    /// Only responses.
     Answers,
 }
 
-/// What becomes of what nobody can read.
+/// The policy for content that cannot be scanned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Unreadable {
-    /// It goes on, and is counted.
+    /// The content is forwarded and counted.
     Pass,
-    /// The request is refused.
+    /// The request is rejected.
     Refuse,
 }
 
-/// For whom a mode holds, the widest first. As text: `cluster`, `team:ID`, `key:ID`, `model:NAME`.
+/// The scope of a mode, ordered from widest to narrowest. The text forms are `cluster`, `team:ID`, `key:ID` and
+/// `model:NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum For {
-    /// Everybody.
+    /// All requests.
     Cluster,
     /// Requests for a model, by any of its [`ModelNames`].
     Model(String),
-    /// A team's keys.
+    /// Requests with any of a team's API keys.
     Team([u8; 16]),
-    /// A key.
+    /// Requests with one API key.
     Key([u8; 16]),
 }
 
 impl For {
-    /// Whether this scope covers the caller or the model that receives the request.
+    /// Returns whether this scope covers the caller or the model that receives the request.
     fn holds(&self, whose: Whose<'_>) -> bool {
         match self {
             Self::Cluster => true,
@@ -320,7 +330,7 @@ impl FromStr for For {
         let id = |hex: &str| {
             let is_hex = hex.len() == 32 && hex.bytes().all(|byte| byte.is_ascii_hexdigit());
             let id = u128::from_str_radix(hex, 16).ok().filter(|_| is_hex);
-            id.map(u128::to_be_bytes).ok_or_else(|| format!("`{text}` must name an id of 32 hexadecimal digits"))
+            id.map(u128::to_be_bytes).ok_or_else(|| format!("`{text}` must contain an ID of 32 hexadecimal digits"))
         };
         match text.split_once(':') {
             None if text == "cluster" => Ok(Self::Cluster),
@@ -344,15 +354,16 @@ impl<'de> Deserialize<'de> for For {
     }
 }
 
-/// The names of one model: the requested name, the name after aliases, and the configured name or pattern that serves it.
+/// The names of one model: the requested name, the name after aliases, and the configured name or pattern that serves
+/// it.
 pub type ModelNames<'a> = [&'a str; 3];
 
 /// The caller and the models of a request.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Whose<'a> {
-    /// Its key.
+    /// The ID of the request's API key.
     pub key: [u8; 16],
-    /// The key's team.
+    /// The ID of the key's team.
     pub team: Option<[u8; 16]>,
     /// The model that receives the request. Only this model's exceptions apply.
     pub model: ModelNames<'a>,
@@ -386,24 +397,24 @@ impl Rule {
         }
     }
 
-    /// Whose exceptions hold for a request beside those of all.
+    /// Returns the scope whose exceptions apply to a request in addition to the global exceptions.
     pub(crate) fn exceptions_of(&self, whose: Whose<'_>) -> Option<&For> {
         self.allow_for.keys().rfind(|of| of.holds(whose))
     }
 
-    /// The strictest of its modes.
+    /// Returns the rule's strictest mode across all scopes.
     pub fn strictest(&self) -> Mode {
         self.modes.values().copied().max().unwrap_or_default()
     }
 }
 
-/// What is wrong with a set of rules.
+/// A validation error in a rule set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{rule}: {problem}")]
 pub struct BadRule {
-    /// Which rule; or what else it is about.
+    /// The name of the invalid rule, or of the invalid part of the rule set.
     pub rule: String,
-    /// What is wrong, and what to do.
+    /// A description of the error and how to fix it.
     pub problem: String,
 }
 
@@ -414,65 +425,72 @@ impl BadRule {
 }
 
 impl RuleSet {
-    /// Whether no rule looks at anything.
+    /// Returns whether all rules are disabled.
     pub fn is_idle(&self) -> bool {
         self.rules.values().all(|rule| rule.strictest() == Mode::Disabled)
     }
 
-    /// Whether a request is that of a coding agent.
+    /// Returns whether a request comes from a coding agent.
     pub fn is_of_coding_agent(&self, whose: Whose<'_>) -> bool {
         self.coding_agents.iter().any(|of| whose.per_model().any(|whose| of.holds(whose)))
     }
 
-    /// Whether any rule has a mode or an exception for a specific model.
+    /// Returns whether any rule has a mode or an exception for a specific model.
     pub fn has_model_scopes(&self) -> bool {
         let mut scopes = self.rules.values().flat_map(|rule| rule.modes.keys().chain(rule.allow_for.keys()));
         scopes.any(|of| matches!(of, For::Model(_)))
     }
 
-    /// Holds the rules against their limits; patterns are looked at when they are built.
+    /// Validates the rules and checks their limits. Patterns are validated later, when they are compiled.
     ///
     /// # Errors
-    /// Names the first rule that cannot be.
+    /// Returns an error if there are too many rules or a rule is invalid. The error identifies the first invalid rule.
     pub fn check(&self) -> Result<(), BadRule> {
         if self.rules.len() > RULES_MAX {
-            return Err(BadRule::new("rules", format!("there are {}, and {RULES_MAX} are the most", self.rules.len())));
+            return Err(BadRule::new(
+                "rules",
+                format!("there are {} rules, but at most {RULES_MAX} are allowed", self.rules.len()),
+            ));
         }
         let mut words_in_all = 0;
         for (name, rule) in &self.rules {
             let bad = |problem: String| Err(BadRule::new(name, problem));
             let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
             if name.is_empty() || name.len() > 40 || !name.bytes().all(is_plain) {
-                return bad("a rule's name has up to 40 of a-z, 0-9 and _".to_owned());
+                return bad("a rule name must be 1 to 40 characters long and use only a-z, 0-9 and _".to_owned());
             }
             let is_built_in = builtin::find(name).is_some();
             match &rule.finds {
                 Finds::BuiltIn if !is_built_in => {
                     let known = builtin::names().collect::<Vec<_>>().join(", ");
                     return bad(format!(
-                        "there is no built-in rule of this name (there are {known}): say what it looks for"
+                        "no built-in rule has this name; specify a pattern or word list, or use a built-in rule \
+                         ({known})"
                     ));
                 }
                 Finds::BuiltIn => {}
-                _ if is_built_in => return bad("is the name of a built-in rule: choose another".to_owned()),
+                _ if is_built_in => {
+                    return bad("this name belongs to a built-in rule; choose a different name".to_owned());
+                }
                 Finds::Pattern { longest, .. } if !(1..=LONGEST_MAX).contains(longest) => {
-                    return bad(format!("its longest match must have 1 to {LONGEST_MAX} bytes"));
+                    return bad(format!("the maximum match length must be between 1 and {LONGEST_MAX} bytes"));
                 }
                 Finds::Pattern { .. } => {}
                 Finds::Words { words } => {
                     words_in_all += words.len();
                     if words.is_empty() || words.iter().any(|word| word.trim().is_empty() || word.len() > LONGEST) {
-                        return bad(format!("each of its words must have 1 to {LONGEST} bytes"));
+                        return bad(format!("each word must be 1 to {LONGEST} bytes long"));
                     }
                     if words_in_all > WORDS_MAX {
-                        return bad(format!("all lists together may have {WORDS_MAX} words"));
+                        return bad(format!("all word lists combined can contain at most {WORDS_MAX} words"));
                     }
                 }
                 filter => filter.problem().map_or(Ok(()), bad)?,
             }
             if rule.strictest() == Mode::Enforce && self.unreadable.is_none() {
                 return bad(
-                    "before a rule refuses requests, say what becomes of pictures, PDFs and files that nobody can read: pass or refuse"
+                    "before a rule can block requests, choose how to handle images, PDFs and files that cannot be \
+                     scanned: set `unreadable` to `pass` or `refuse`"
                         .to_owned(),
                 );
             }
@@ -486,8 +504,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_narrowest_scope_counts() {
-        let (key, team) = ([1; 16], [2; 16]);
+    fn the_narrowest_scope_applies() {
+        let key = [1; 16];
+        let team = [2; 16];
         let modes = [
             (For::Cluster, Mode::Monitor),
             (For::Model("m".to_owned()), Mode::Disabled),
@@ -520,7 +539,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scope_is_read_as_it_is_written() {
+    fn a_scope_parses_from_its_text_form() {
         for of in [For::Cluster, For::Model("a:b".to_owned()), For::Team([0xab; 16]), For::Key([1; 16])] {
             assert_eq!(of.to_string().parse(), Ok(of));
         }

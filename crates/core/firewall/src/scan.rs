@@ -1,45 +1,46 @@
-//! Finds what the rules look for in a text, whole or as it comes: what a piece may still become a part of is left open, so that the cuts
-//! change nothing.
+//! Scans complete or streamed text for matches of the rules.
+//!
+//! A position stays undecided while more input could still produce a match there, so chunk boundaries do not affect the
+//! result.
 
 use crate::builtin::{self, BuiltIn, Class, SAYS_WHO_ASKS};
-use crate::clean::{BYTES_MIN, CleanTexts};
+use crate::clean_cache::{BYTES_MIN, CleanTexts};
 use crate::pattern::{Begin, Look, Pattern, Signs, spellings};
 use crate::rules::{BadRule, Finds, For, LooksAt, Mode, Rule, RuleSet, Whose};
-use crate::spelling;
-use crate::table_head::TableHead;
+use crate::table_header::TableHead;
+use crate::unicode_variants;
 use aho_corasick::AhoCorasick;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// How far before a match the words are looked for that it needs.
-///
-/// Units: bytes.
+/// The number of bytes before a match that are searched for context words.
 pub const NEAR: usize = 64;
 
-/// Rules that a word of bits has room for.
+/// The number of rules in a group, which has one bit of a `u64` for each rule.
 const GROUP: usize = 64;
 
-/// A set of rules, ready to look at texts.
+/// A compiled rule set that can scan text.
 #[derive(Debug, Default)]
 pub struct Scanner {
     rules: Vec<ReadyRule>,
-    /// For each 64 of them.
+    /// One prefilter for every 64 rules.
     groups: Vec<Group>,
     clean: CleanTexts,
 }
 
-/// Tells by the first bytes of a place which rules may have a match there: a bit for each.
+/// A prefilter that uses the first bytes at a position to select the rules that can match there. Each mask has one bit
+/// per rule.
 #[derive(Debug)]
 struct Group {
-    /// By the first byte.
+    /// The candidate rules, indexed by the first byte.
     first: [u64; 256],
-    /// By the first two bytes, and by the next two; see [`Begin`].
+    /// The candidate rules, indexed by the first two bytes and by the next two bytes. See [`Begin`].
     pairs: [Box<[u64]>; 2],
-    /// Those that may begin in the middle of a word.
+    /// The rules whose matches can start in the middle of a word.
     anywhere: u64,
 }
 
-/// Where a pair of bytes stands in a table of pairs.
+/// Returns the index of a byte pair in a pair table.
 fn pair(first: u8, second: u8) -> usize {
     usize::from(first & 31) << 5 | usize::from(second & 31)
 }
@@ -60,7 +61,7 @@ impl Group {
         group
     }
 
-    /// The rules of `these` that may have a match at the begin of `text`.
+    /// Returns the subset of the rules in `these` that can match at the start of `text`.
     fn at(&self, text: &[u8], these: u64) -> u64 {
         match text {
             &[a, b, c, d, ..] => {
@@ -80,10 +81,11 @@ struct ReadyRule {
     rule: Rule,
     pattern: Option<Pattern>,
     check: fn(&str) -> bool,
-    /// The words of which one has to stand before a match; none where it needs none.
+    /// The context words, one of which must precede a match, or `None` if the rule needs no context.
     near: Option<AhoCorasick>,
     allow: Vec<Allowed>,
-    /// For whose requests its exceptions hold; none: for those of whom there are no others.
+    /// The scope whose exceptions this copy of the rule includes. The copy with `None` handles requests without scoped
+    /// exceptions.
     of: Option<For>,
 }
 
@@ -94,40 +96,40 @@ enum Allowed {
     End(String),
 }
 
-/// Which way a text goes.
+/// The direction in which a text travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     /// From a client to a model.
     Request,
-    /// Back.
+    /// From a model to a client.
     Answer,
 }
 
-/// What each rule does with the texts of one request.
+/// The mode of each rule for one request, indexed by rule.
 pub type Modes = Arc<[Mode]>;
 
-/// A match.
+/// A match of a rule in a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// The rule's place in its scanner.
+    /// The index of the rule in its scanner.
     pub rule: u16,
-    /// Where it stands.
+    /// The byte range of the match.
     pub at: Range<usize>,
 }
 
-/// How far a text was looked at, so that the look can go on when more of it comes.
+/// The state of a partial scan, which allows the scan to resume when more text arrives.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Where the next match may begin.
+    /// The earliest offset at which the next match can start.
     pub at: usize,
-    /// By rule, where its last match ended: another one begins there at the earliest.
+    /// The end offset of each rule's last match. The rule's next match cannot start before this offset.
     ends: Vec<(u16, usize)>,
-    /// The table at hand, of a text that is there as a whole.
+    /// The tracker for table headers, which is used only if the complete text is available.
     table: Option<TableHead>,
 }
 
 impl Progress {
-    /// Goes on in a text that begins so many bytes later.
+    /// Adjusts the offsets after `by` bytes have been removed from the start of the text.
     pub fn shift(&mut self, by: usize) {
         self.at -= by;
         self.ends.retain_mut(|(_, end)| {
@@ -138,13 +140,13 @@ impl Progress {
 }
 
 impl Scanner {
-    /// Builds what the rules need. Takes a moment; rules that look at nothing are left out.
+    /// Compiles the rules, skipping those that are disabled in every scope. Compilation can be slow.
     ///
     /// # Errors
-    /// Names the rule whose pattern cannot be.
+    /// Returns an error if a rule cannot be compiled. The error identifies the rule.
     pub fn new(rules: &RuleSet) -> Result<Self, BadRule> {
         let looks = rules.rules.iter().filter(|(_, rule)| rule.strictest() != Mode::Disabled);
-        // A rule stands once more for each who has exceptions of their own.
+        // Compile an additional copy of a rule for each scope that has its own exceptions.
         let each = looks.flat_map(|(name, rule)| {
             let of = std::iter::once(None).chain(rule.allow_for.keys().cloned().map(Some));
             of.map(move |of| ReadyRule::new(name, rule, of))
@@ -154,7 +156,7 @@ impl Scanner {
         Ok(Self { rules, groups, clean: CleanTexts::default() })
     }
 
-    /// What each rule does with a request or its answer.
+    /// Returns the mode of each rule for a request or its response.
     pub fn modes(&self, whose: Whose<'_>, way: Way) -> Modes {
         let mode = |ready: &ReadyRule| match (ready.rule.looks_at, way) {
             (LooksAt::Requests, Way::Answer) | (LooksAt::Answers, Way::Request) => Mode::Disabled,
@@ -164,43 +166,44 @@ impl Scanner {
         self.rules.iter().map(mode).collect()
     }
 
-    /// The name of a rule.
+    /// Returns the name of a rule.
     pub fn name(&self, rule: u16) -> &Arc<str> {
         &self.rules[usize::from(rule)].name
     }
 
-    /// What a rule is about.
+    /// Returns the category of the data that a rule detects.
     pub fn class(&self, rule: u16) -> Class {
         self.rules[usize::from(rule)].class
     }
 
-    /// Whether a rule asks a filter outside.
+    /// Returns whether a rule calls an external guardrail service.
     pub fn asks_outside(&self, rule: u16) -> bool {
         self.rules[usize::from(rule)].rule.finds.service().is_some()
     }
 
-    /// Whether a text is one of the exceptions of a rule.
+    /// Returns whether `text` matches one of a rule's exceptions.
     pub fn allows(&self, rule: u16, text: &str) -> bool {
         self.rules[usize::from(rule)].is_allowed(text)
     }
 
-    /// Whether a rule that looks at an answer has looked at its request.
+    /// Returns whether a rule scans both requests and responses.
     pub(crate) fn looks_at_both(&self, rule: u16) -> bool {
         self.rules[usize::from(rule)].rule.looks_at == LooksAt::Both
     }
 
-    /// The rules by their places, with what they are.
+    /// Iterates over the index, name and definition of each rule.
     pub fn rules(&self) -> impl Iterator<Item = (u16, &Arc<str>, &Rule)> {
         (0..).zip(&self.rules).map(|(at, ready)| (at, &ready.name, &ready.rule))
     }
 
-    /// The longest match of the rules that act, which is the most that is held back of a stream.
+    /// Returns the maximum match length of the rules that redact or block, which limits how much of a stream is held
+    /// back.
     pub fn longest(&self, modes: &Modes) -> usize {
         let acting = self.rules.iter().zip(modes.iter()).filter(|(_, mode)| mode.acts());
         acting.filter_map(|(rule, _)| rule.pattern.as_ref()).map(|pattern| pattern.longest).max().unwrap_or(0)
     }
 
-    /// Finds all matches of a whole text.
+    /// Finds all matches in a complete text.
     pub fn find(&self, modes: &Modes, text: &str, member: &str) -> Vec<Found> {
         let mut found = Vec::new();
         let hash = (text.len() >= BYTES_MIN).then(|| self.clean.hash(modes, text, member));
@@ -215,7 +218,8 @@ impl Scanner {
         found
     }
 
-    /// Finds who asks: all of a text that stands in a member for that. What a tool is given there is another matter.
+    /// Returns all of `text` as a match of the `end_user` rule if `member` contains an end-user identifier. This check
+    /// is not meant for tool arguments with the same name.
     pub fn whose(&self, modes: &Modes, text: &str, member: &str) -> Option<Found> {
         if text.is_empty() || !SAYS_WHO_ASKS.contains(&member) {
             return None;
@@ -228,8 +232,10 @@ impl Scanner {
             .then(|| Found { rule: u16::try_from(rule).unwrap_or(u16::MAX), at: 0..text.len() })
     }
 
-    /// Goes on looking at a text, of which more may come unless it `is_whole`: up to the first place where a match may have begun that the
-    /// text does not decide. `member` is the name of the member whose value it is; the text may begin in the middle.
+    /// Resumes scanning `text`, and stops at the first position where a match depends on further input.
+    ///
+    /// More input can follow unless `is_whole` is set. `member` is the name of the JSON member that contains the text.
+    /// `text` can start in the middle of the member's value.
     pub fn scan(
         &self,
         modes: &Modes,
@@ -239,9 +245,11 @@ impl Scanner {
         progress: &mut Progress,
         found: &mut Vec<Found>,
     ) {
-        let (bytes, mut ends) = (text.as_bytes(), Vec::new());
+        let bytes = text.as_bytes();
+        let mut ends = Vec::new();
         let mut at = progress.at;
-        // What a whole text lacks, no match in it has. Of others more may come.
+        // Skip rules that need a character class that the complete text lacks. A partial text could still gain any
+        // class.
         let signs = if is_whole && at == 0 { Signs::of(bytes) } else { Signs::ALL };
         let looking = self.looking(modes, signs);
         if looking.iter().all(|&bits| bits == 0) {
@@ -252,7 +260,7 @@ impl Scanner {
         let mut goes_on = text[..at].chars().next_back().is_some_and(is_of_word);
         while let Some(&byte) = bytes.get(at) {
             if goes_on && !is_anywhere && byte.is_ascii_alphanumeric() {
-                // Nothing begins before the word ends.
+                // No match can start before the end of this word.
                 let rest = &bytes[at..];
                 at += rest.iter().position(|byte| !byte.is_ascii_alphanumeric()).unwrap_or(rest.len());
                 continue;
@@ -262,7 +270,7 @@ impl Scanner {
             } else {
                 text[at..].chars().next().map_or((false, 1), |letter| (is_of_word(letter), letter.len_utf8()))
             };
-            // The digits behind a point go on with the number before it.
+            // Digits after a decimal point continue the preceding number.
             let is_fraction = byte.is_ascii_digit() && matches!(bytes[..at], [.., b'0'..=b'9', b'.']);
             let in_word = goes_on && is_word || is_fraction;
             for (number, (group, &looking)) in self.groups.iter().zip(&looking).enumerate() {
@@ -282,7 +290,7 @@ impl Scanner {
         progress.at = at;
     }
 
-    /// The rules that have to look at a text with these signs: a bit for each.
+    /// Returns a bit mask for each group, with the enabled rules that can match a text containing `signs`.
     fn looking(&self, modes: &Modes, signs: Signs) -> Vec<u64> {
         let looks = |(mode, ready): (&Mode, &ReadyRule)| {
             *mode != Mode::Disabled && ready.pattern.as_ref().is_some_and(|pattern| signs.has(pattern.needs))
@@ -293,7 +301,7 @@ impl Scanner {
         modes.chunks(GROUP).zip(self.rules.chunks(GROUP)).map(bits).collect()
     }
 
-    /// Has one rule look at one place; says whether more text is needed to decide.
+    /// Matches one rule at one position. Returns [`Look::Open`] if more text is needed to decide.
     fn look(
         &self,
         rule: usize,
@@ -302,14 +310,15 @@ impl Scanner {
         ends: &mut Vec<usize>,
         (progress, found): (&mut Progress, &mut Vec<Found>),
     ) -> Look {
-        let (ready, rule) = (&self.rules[rule], u16::try_from(rule).unwrap_or(u16::MAX));
+        let ready = &self.rules[rule];
+        let rule = u16::try_from(rule).unwrap_or(u16::MAX);
         let Some(pattern) = &ready.pattern else { return Look::Done };
         if progress.ends.iter().any(|&(other, end)| other == rule && end > at) {
             return Look::Done;
         }
         ends.clear();
         let look = pattern.look(&text.as_bytes()[at..], ends);
-        // What ends with the text may be a part of a longer word.
+        // A match at the very end of the text could be part of a longer word.
         let is_open = look == Look::Open || ends.last().is_some_and(|&end| at + end == text.len());
         if is_open && !is_whole {
             return Look::Open;
@@ -338,7 +347,7 @@ impl ReadyRule {
         let near = rule.near.iter().map(String::as_str).chain(known.into_iter().flat_map(|known| known.near).copied());
         let near: Vec<String> = near.flat_map(spellings).collect();
         let near = (!near.is_empty()).then(|| AhoCorasick::builder().ascii_case_insensitive(true).build(near));
-        let near = near.transpose().map_err(|_| BadRule::new(name, "it needs too many words before a match"))?;
+        let near = near.transpose().map_err(|_| BadRule::new(name, "the rule has too many context words"))?;
         Ok(Self {
             name: name.into(),
             class: known.map_or(Class::Personal, |known| known.class),
@@ -363,13 +372,13 @@ impl ReadyRule {
         if ends_word && ends_in_word && text[at.end..].chars().next().is_some_and(is_of_word) {
             return false;
         }
-        (self.check)(&spelling::plain(matched))
+        (self.check)(&unicode_variants::plain(matched))
             && !self.is_allowed(matched)
             && (self.has_near(&text[..at.start], member)
                 || table.as_mut().is_some_and(|table| self.is_below(table.of(text, at.start))))
     }
 
-    /// Whether the head of a column has a word that it needs.
+    /// Returns whether a column header contains one of the rule's context words.
     fn is_below(&self, head: &str) -> bool {
         self.near.as_ref().is_some_and(|near| has_word(head, near))
     }
@@ -393,10 +402,12 @@ impl ReadyRule {
     }
 }
 
-/// Whether a text has one of these words, at whose ends no other letters stand.
+/// Returns whether `text` contains one of `words` as a whole word.
 fn has_word(text: &str, words: &AhoCorasick) -> bool {
     words.find_overlapping_iter(text).any(|found| {
-        let (before, word, after) = (&text[..found.start()], &text[found.start()..found.end()], &text[found.end()..]);
+        let before = &text[..found.start()];
+        let word = &text[found.start()..found.end()];
+        let after = &text[found.end()..];
         begins_word(before, word) && ends_word(word, after) && !is_stand_in(before, after)
     })
 }
@@ -409,21 +420,23 @@ fn is_upper(letter: Option<char>) -> bool {
     letter.is_some_and(char::is_uppercase)
 }
 
-/// Also within a name as programs write it, as `homePhone`; one small letter begins a name of a product.
+/// Returns whether `word` starts at a word boundary, including inside an identifier such as `homePhone`. A single
+/// lowercase letter before the word indicates a product name instead.
 fn begins_word(before: &str, word: &str) -> bool {
     let mut before = before.chars().rev();
     let last = before.next();
     !is_letter(last) || is_upper(word.chars().next()) && !is_upper(last) && is_letter(before.next())
 }
 
-/// As `phoneNumber` and `NHSNumber` have it.
+/// Returns whether `word` ends at a word boundary, including inside identifiers such as `phoneNumber` and `NHSNumber`.
 fn ends_word(word: &str, after: &str) -> bool {
     let mut after = after.chars();
     let next = after.next();
     !is_letter(next) || is_upper(next) && (!is_upper(word.chars().next_back()) || !is_upper(after.next()))
 }
 
-/// Whether a word is in the name of a stand-in, which says nothing of the next number.
+/// Returns whether the word between `before` and `after` is part of a placeholder's name, which is not context for the
+/// next number.
 fn is_stand_in(before: &str, after: &str) -> bool {
     const HEX: [usize; 2] = [6, 12];
     let Some((name, _)) = after.split_once('>') else { return false };
@@ -431,7 +444,7 @@ fn is_stand_in(before: &str, after: &str) -> bool {
     let ends_so = name.rsplit_once('_').is_some_and(|(_, end)| HEX.contains(&end.len()) && end.bytes().all(is_hex));
     let is_name = |letter: char| letter.is_ascii_uppercase() || letter.is_ascii_digit() || letter == '_';
     let begin = before.trim_end_matches(is_name);
-    // What stands further before was cut off.
+    // If `begin` is empty, the opening bracket may have been cut off.
     ends_so && (begin.is_empty() || begin.ends_with('<'))
 }
 
@@ -445,7 +458,7 @@ impl Allowed {
     }
 }
 
-/// Whether a letter or digit makes words longer. Scripts without spaces have no such words.
+/// Returns whether `letter` is a letter or digit that extends a word. Characters of scripts without spaces never do.
 fn is_of_word(letter: char) -> bool {
     let is_spaceless = matches!(letter, '\u{e00}'..='\u{eff}' | '\u{1000}'..='\u{109f}' | '\u{1780}'..='\u{17ff}' | '\u{2e80}'..='\u{d7ff}' | '\u{20000}'..='\u{3ffff}');
     letter.is_alphanumeric() && !is_spaceless
@@ -504,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_without_what_a_rule_needs_is_not_searched_for_it() {
+    fn a_text_without_a_rules_prerequisite_is_not_searched_for_that_rule() {
         let scanner =
             scanner(&[("email", Rule::default()), ("ticket", pattern("[A-Z]{2,4}-[0-9]{3}")), ("x", pattern("x@?y"))]);
         let needs: Vec<Signs> = scanner.rules.iter().map(|rule| rule.pattern.as_ref().unwrap().needs).collect();
@@ -513,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_was_clean_is_so_for_the_same_rules_and_member_only() {
+    fn a_cached_clean_result_applies_only_to_the_same_rules_and_field() {
         let near = Rule { near: vec!["badge".to_owned()], ..pattern("[0-9]{4}") };
         let scanner = scanner(&[("badge", near)]);
         let text = format!("{} 1234", "word ".repeat(BYTES_MIN / 5));
@@ -525,7 +538,7 @@ mod tests {
     }
 
     #[test]
-    fn a_match_may_need_a_word_before_it_and_may_be_allowed() {
+    fn a_match_can_require_a_context_word_and_can_be_allowlisted() {
         let near = Rule { near: vec!["Badge".to_owned()], ..pattern("[0-9]{4}") };
         let scanner = scanner(&[
             ("badge", near),
@@ -549,7 +562,7 @@ mod tests {
         }
     }
 
-    /// Each value as it is typed, and as Word, banks, programs and lists write it.
+    /// Checks each value as it is typed, and as Word, banks, programs and lists format it.
     #[test]
     fn a_value_is_found_in_every_spelling() {
         let scanner = scanner(
@@ -594,7 +607,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exception_of_some_holds_for_them_alone() {
+    fn a_scoped_exception_applies_only_to_its_scope() {
         let allow_for = [(For::Team([2; 16]), vec!["*@partner.de".to_owned()])].into();
         let scanner = scanner(&[("email", Rule { allow: vec!["a@b.de".to_owned()], allow_for, ..Rule::default() })]);
         let text = "a@b.de x@partner.de c@d.de";
@@ -605,7 +618,7 @@ mod tests {
     }
 
     #[test]
-    fn a_phrase_wraps_over_a_line() {
+    fn a_phrase_matches_across_a_line_break() {
         let scanner = scanner(&[("secret", words(&["Project Blue Heron"]))]);
         for text in
             ["project blue heron", "Project Blue\nHeron", "Project  Blue  Heron", "Project\u{a0}Blue\u{a0}Heron"]
@@ -615,12 +628,12 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_cannot_be_says_why() {
+    fn an_invalid_pattern_reports_the_reason() {
         for (wrong, part) in [
             ("(a", "unclosed group"),
-            ("a*", "empty text"),
-            ("^a", "come in pieces"),
-            (r"a\bb", "come in pieces"),
+            ("a*", "empty string"),
+            ("^a", "scanned in chunks"),
+            (r"a\bb", "scanned in chunks"),
             (r"(\w{50}){50}", "too large"),
         ] {
             let rules =

@@ -1,30 +1,32 @@
-//! What stands at the head of a column: in lists of people the word for a number stands once, above all of them. Lines with commas, semicolons,
-//! tabs or bars in a row are a table, and the first of them is its head.
+//! Finds the column header for a position in tabular text.
+//!
+//! In a list of people, the context word for a number appears only once, in the header. Consecutive lines with commas,
+//! semicolons, tabs or vertical bars form a table, and the first line is the header.
 
 use std::ops::Range;
 
-/// So much of a cell is looked at.
+/// The maximum number of bytes that are used from a header cell.
 const CELL_MAX: usize = 128;
 const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 
-/// The table that a text is in, as far as it was looked at. Each line is read once.
+/// A tracker for the table at the current position of a text. Each line is read only once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TableHead {
-    /// Where the line at hand begins, and where it ends once that was looked for.
+    /// The start offset of the current line. `end` is the line's end offset, once it has been computed.
     next: usize,
     end: Option<usize>,
-    /// The cells of the head, and what stands between cells.
+    /// The byte ranges of the header cells, which are delimited by `separator`.
     head: Vec<Range<usize>>,
     separator: char,
-    /// How far the line of the last place was read: there, in this column.
+    /// The offset up to which the current line has been read, and the column index at that offset.
     column: (usize, usize),
     is_quoted: bool,
-    /// Whether the line at hand was looked at, and is one of the table's.
+    /// Whether the current line is a row of the table, or `None` if that has not been checked yet.
     is_row: Option<bool>,
 }
 
 impl TableHead {
-    /// The head of the column in which a place stands. Places are asked in their order.
+    /// Returns the header of the column that contains offset `at`. Offsets must be passed in ascending order.
     pub(crate) fn of<'a>(&mut self, text: &'a str, at: usize) -> &'a str {
         loop {
             let next = self.next;
@@ -52,7 +54,7 @@ impl TableHead {
         &text[cell.start..text.floor_char_boundary(cell.end.min(cell.start + CELL_MAX))]
     }
 
-    /// Takes a line that is over: it goes on with the table, begins one, or ends it.
+    /// Processes a completed line, which continues, starts or ends a table.
     fn line(&mut self, text: &str, at: Range<usize>) {
         let line = &text[at.clone()];
         if !self.head.is_empty() && line.contains(self.separator) {
@@ -61,7 +63,8 @@ impl TableHead {
         self.head.clear();
         let Some(separator) = SEPARATORS.into_iter().find(|separator| line.contains(*separator)) else { return };
         self.separator = separator;
-        let (mut from, mut is_quoted) = (at.start, false);
+        let mut from = at.start;
+        let mut is_quoted = false;
         for (place, sign) in line.char_indices() {
             is_quoted ^= sign == '"';
             if sign == separator && !is_quoted {
@@ -78,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_below_the_head_of_its_column() {
+    fn a_position_maps_to_its_column_header() {
         let text = "Patients\n\nname,\"nhs, number\",ward\n\"Lee, Ann\",111,7B\nBob,222,7B\nThat was all.\n| a | b |\n|---|---|\n| 333 | 444 |\n";
         let mut table = TableHead::default();
         let heads: Vec<&str> = ["name,", "Ann", "111", "222", "7B\nThat", "all", "333", "444"]

@@ -1,54 +1,53 @@
-//! Looks at a text that comes in pieces. What is decided goes on at once; what could still become a part of a match waits.
+//! Scans a text that arrives in chunks. Decided text is emitted immediately, and text that could still become part of a
+//! match is held back.
 
 use crate::rules::Mode;
 use crate::scan::{Found, Modes, NEAR, Progress, Scanner};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// A part of a text, in its order.
+/// An output event of a [`TextStream`]. Events are emitted in text order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part<'a> {
-    /// Nothing was found in it.
+    /// Text without a match.
     Text(&'a str),
-    /// A rule acts on it.
+    /// Matched text, with the index of the rule that acts on it.
     Match(u16, &'a str),
-    /// A rule has found something, of which the text comes in a `Match`, perhaps with that of others.
+    /// A notification that this rule matched. The text follows in a `Match`, possibly merged with overlapping matches.
     Found(u16),
 }
 
-/// One text on its way.
+/// A streaming scanner for one text.
 #[derive(Debug)]
 pub struct TextStream {
     scanner: Arc<Scanner>,
     modes: Modes,
-    /// Some of what went on already, for the words that matches need before them, and all that waits.
+    /// All held-back text, preceded by some already emitted text that is kept to search for context words.
     text: String,
-    /// Where in it begins what waits.
+    /// The offset in `text` at which the held-back text starts.
     waits: usize,
     progress: Progress,
     found: Vec<Found>,
 }
 
 impl TextStream {
-    /// A text of which nothing has come.
+    /// Creates a scanner for a new text.
     pub fn new(scanner: Arc<Scanner>, modes: Modes) -> Self {
         Self { scanner, modes, text: String::new(), waits: 0, progress: Progress::default(), found: Vec::new() }
     }
 
-    /// How much waits.
-    ///
-    /// Units: bytes.
+    /// Returns the number of bytes that are held back.
     pub fn waiting(&self) -> usize {
         self.text.len() - self.waits
     }
 
-    /// Takes the next piece, and gives out what is decided.
+    /// Processes the next chunk, and emits the text that is now decided.
     pub fn push(&mut self, piece: &str, member: &str, out: &mut dyn FnMut(Part<'_>)) {
         self.text.push_str(piece);
         self.go_on(member, false, out);
     }
 
-    /// Takes the end of the text, and gives out the rest.
+    /// Processes the end of the text, and emits everything that was held back.
     pub fn finish(&mut self, member: &str, out: &mut dyn FnMut(Part<'_>)) {
         self.go_on(member, true, out);
         self.text.clear();
@@ -63,7 +62,7 @@ impl TextStream {
         let mut until = progress.at;
         for (at, rule) in joined(found, modes) {
             if at.end > progress.at {
-                // Another match may begin within it.
+                // Another match could still start inside this match.
                 until = at.start;
                 break;
             }
@@ -81,7 +80,7 @@ impl TextStream {
         self.forget();
     }
 
-    /// Drops what nothing that waits needs any more.
+    /// Drops emitted text that is no longer needed as context.
     fn forget(&mut self) {
         let gone = self.text.floor_char_boundary(self.waits.saturating_sub(NEAR + 4));
         if gone > 4 * NEAR {
@@ -93,12 +92,13 @@ impl TextStream {
     }
 }
 
-/// Matches that overlap as one, with the rule that acts the strictest, then the one with the longest match.
+/// Merges overlapping matches. Each merged range gets the rule with the strictest mode, and ties go to the longest
+/// match.
 pub fn joined(found: &[Found], modes: &Modes) -> Vec<(Range<usize>, u16)> {
     let strength = |found: &Found| (modes[usize::from(found.rule)], found.at.len());
     let mut all: Vec<(Range<usize>, u16)> = Vec::new();
     let mut strongest = (Mode::Disabled, 0);
-    // They come in the order of their beginnings.
+    // The matches are sorted by start offset.
     for found in found {
         match all.last_mut() {
             Some((at, rule)) if found.at.start < at.end => {
@@ -145,9 +145,10 @@ mod tests {
         SCANNER.modes(Whose::default(), Way::Answer)
     }
 
-    /// What goes on, with texts joined, and how often each rule found something.
+    /// Streams `pieces`, and returns the output with adjacent plain texts merged, and the number of matches per rule.
     fn run(pieces: &[&str]) -> (Vec<(Option<u16>, String)>, Vec<usize>) {
-        let (mut parts, mut counts) = (Vec::<(Option<u16>, String)>::new(), vec![0; 4]);
+        let mut parts = Vec::<(Option<u16>, String)>::new();
+        let mut counts = vec![0; 4];
         let mut take = |part: Part<'_>| match part {
             Part::Text(text) => match parts.last_mut() {
                 Some((None, last)) => last.push_str(text),
@@ -165,7 +166,8 @@ mod tests {
     }
 
     fn whole(text: &str) -> Vec<(Option<u16>, String)> {
-        let (mut parts, mut from) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut from = 0;
         for (at, rule) in joined(&SCANNER.find(&modes(), text, ""), &modes()) {
             if at.start > from {
                 parts.push((None, text[from..at.start].to_owned()));
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_may_become_a_match_waits() {
+    fn only_a_possible_match_is_buffered() {
         let mut stream = TextStream::new(SCANNER.clone(), modes());
         let mut out = String::new();
         for (piece, expected, waiting) in [
@@ -201,15 +203,17 @@ mod tests {
         }
     }
 
-    /// Every text of the sample, cut at every byte, by all built-in rules at once.
+    /// Scans every sample text with all built-in rules, splitting the text at every possible position.
     #[test]
-    fn no_sample_passes_or_is_torn_wherever_it_is_cut() {
+    fn no_sample_leaks_or_is_fragmented_at_any_split() {
         let rule = || Rule { modes: [(For::Cluster, Mode::Redact)].into(), ..Rule::default() };
         let rules = crate::builtin::names().map(|name| (name.to_owned(), rule())).collect();
         let scanner = Arc::new(Scanner::new(&RuleSet { rules, ..RuleSet::default() }).unwrap());
         let modes = scanner.modes(Whose::default(), Way::Answer);
         let shown = |pieces: &[&str]| {
-            let (mut stream, mut out, mut most) = (TextStream::new(scanner.clone(), modes.clone()), String::new(), 0);
+            let mut stream = TextStream::new(scanner.clone(), modes.clone());
+            let mut out = String::new();
+            let mut most = 0;
             let mut write = |part: Part<'_>| match part {
                 Part::Text(text) => out.push_str(text),
                 Part::Match(rule, text) => out.push_str(&format!("[{rule} {text}]")),
@@ -224,7 +228,7 @@ mod tests {
             out
         };
         let mut found = 0;
-        for line in include_str!("../../tests/firewall/sample.jsonl").lines() {
+        for line in include_str!("../../../../tests/firewall/sample.jsonl").lines() {
             let sample: serde_json::Value = serde_json::from_str(line).unwrap();
             let text = sample["text"].as_str().unwrap();
             let whole = shown(&[text]);
@@ -238,7 +242,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pieces_change_nothing(
+        fn chunking_does_not_change_the_result(
             words in prop::collection::vec(
                 prop_oneof![
                     Just("bob@example.com"), Just("ann"), Just("Ann Lee"), Just("id 123"), Just("12345"), Just("xab@c.dey"), Just("x"),

@@ -1,20 +1,24 @@
-//! Numbers as people and programs write them: Word, pages of banks and French typography put other spaces and dashes between digits, Japanese
-//! forms have wide digits. A pattern says the plain ones, and finds them all.
+//! Extends number patterns to Unicode variants of digits, spaces and dashes.
+//!
+//! Word, bank websites and French typography put special spaces and dashes between digits, and Japanese forms use
+//! full-width digits. A pattern specifies only the ASCII characters, but matches all variants.
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind};
 use std::borrow::Cow;
 
-/// What stands for a space: no-break, figure, punctuation, thin, hair, narrow, ideographic; and a tab.
+/// The characters that count as a space: no-break, figure, punctuation, thin, hair, narrow and ideographic spaces, and
+/// the tab.
 const SPACES: [char; 8] = ['\u{a0}', '\u{2007}', '\u{2008}', '\u{2009}', '\u{200a}', '\u{202f}', '\u{3000}', '\t'];
-/// What stands for a dash: hyphen, no-break hyphen, figure dash, en and em dash, minus, wide.
+/// The characters that count as a dash: hyphen, no-break hyphen, figure dash, en dash, em dash, minus sign and
+/// full-width hyphen.
 const DASHES: [char; 7] = ['\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2014}', '\u{2212}', '\u{ff0d}'];
-/// From a digit to its wide form.
+/// The code point offset from an ASCII digit to its full-width form.
 const WIDE: u32 = 0xfee0;
 
-/// A plain sign takes one byte, and any other up to three.
+/// The maximum number of bytes in a variant of a one-byte ASCII character.
 pub(crate) const BYTES: usize = 3;
 
-/// The plain sign that another one stands for.
+/// Maps a variant to its ASCII character, and returns other characters unchanged.
 fn plain_sign(sign: char) -> char {
     match sign {
         _ if SPACES.contains(&sign) => ' ',
@@ -24,12 +28,12 @@ fn plain_sign(sign: char) -> char {
     }
 }
 
-/// A match in plain signs, as checks of digits read it.
+/// Normalizes the digits, spaces and dashes in a match to ASCII, for checksum validation.
 pub(crate) fn plain(text: &str) -> Cow<'_, str> {
     if text.is_ascii() && !text.contains('\t') { text.into() } else { text.chars().map(plain_sign).collect() }
 }
 
-/// A pattern that finds what a plain one does in every spelling.
+/// Rewrites a pattern so that it also matches all variants of its digits, spaces and dashes.
 pub(crate) fn in_all(hir: &Hir) -> Hir {
     match hir.kind() {
         HirKind::Class(Class::Unicode(class)) => Hir::class(Class::Unicode(with_others(class))),
@@ -71,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_spelling_reads_as_the_plain_one() {
+    fn every_spelling_normalizes_to_the_plain_form() {
         let written = "4111\u{a0}1111\u{202f}1111\u{2011}1111 \u{ff14}\u{ff12}\t7";
         assert_eq!(plain(written), "4111 1111 1111-1111 42 7");
         assert!(matches!(plain("4111 1111"), Cow::Borrowed(_)));

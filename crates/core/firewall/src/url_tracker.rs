@@ -1,23 +1,23 @@
-//! Tells whether a text is inside of a web address at the moment.
+//! Tracks whether the current position in a streamed text is inside a URL.
 
-/// Where a text is.
+/// A state machine that detects URLs in a streamed text.
 #[derive(Debug, Default)]
 pub(crate) struct AddressWatch {
-    /// The word at hand, as far as it matters.
+    /// The relevant suffix of the current word.
     word: String,
-    /// What ends an address that begins now: the quote or bracket before it, else a space.
+    /// The closing quote or bracket that would end a URL starting here. If this is `None`, whitespace ends the URL.
     end: Option<char>,
     is_in: bool,
-    /// The address so far, with the stand-ins in it.
+    /// The URL so far, including its placeholders.
     text: String,
 }
 
-/// Units: bytes.
+/// The maximum number of bytes that are kept of the current word.
 const WORD_MAX: usize = 256;
 const ADDRESS_MAX: usize = 2_048;
 
 impl AddressWatch {
-    /// The text goes on.
+    /// Advances the state over the next part of the text.
     pub(crate) fn pass(&mut self, text: &str) {
         for letter in text.chars() {
             let is_mark = matches!(letter, '"' | '\'' | '<' | '>');
@@ -33,7 +33,7 @@ impl AddressWatch {
             self.end = match letter {
                 '"' | '\'' => Some(letter),
                 '<' => Some('>'),
-                // Browsers do without spaces at the begin of an attribute.
+                // Browsers ignore whitespace at the start of an attribute value.
                 _ if !self.is_in && self.word.is_empty() => self.end,
                 _ => None,
             };
@@ -63,7 +63,8 @@ impl AddressWatch {
         }
     }
 
-    /// A stand-in comes next: gives the address up to its end, if it is in one.
+    /// Appends a placeholder to the current URL, and returns the URL including the placeholder. Returns `None` outside
+    /// a URL or if the URL is too long.
     pub(crate) fn with(&mut self, stand_in: &str) -> Option<&str> {
         if !self.is_in || self.text.len() >= ADDRESS_MAX {
             return None;
@@ -72,29 +73,29 @@ impl AddressWatch {
         Some(&self.text)
     }
 
-    /// Whether it is where an address names its host: what follows there decides on who is asked.
+    /// Returns whether the position is in the host of a URL, where the next text determines which server is contacted.
     pub(crate) fn is_in_host(&self) -> bool {
         let host = self.text.split_once("//").map_or(&*self.text, |(_, host)| host);
         self.is_in && !host.contains(ends_host)
     }
 
-    /// The address so far.
+    /// Returns the URL so far.
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether it is inside of one.
+    /// Returns whether the position is inside a URL.
     pub(crate) fn is_in(&self) -> bool {
         self.is_in
     }
 }
 
-/// Whether the host of an address is over.
+/// Returns whether `letter` ends the host of a URL.
 pub(crate) fn ends_host(letter: char) -> bool {
     letter.is_whitespace() || "/?#\\\"'`<>()[]{},;|".contains(letter)
 }
 
-/// Whether a word has begun to be an address: `https://`, `//`, `www.`, `host.tld/`.
+/// Returns whether `word` has just become the start of a URL, e.g. `https://`, `//`, `www.` or `host.tld/`.
 fn is_address(word: &str) -> bool {
     let is_www = |end: &str| end.eq_ignore_ascii_case("www.");
     if word.ends_with("//") || word.len().checked_sub(4).and_then(|at| word.get(at..)).is_some_and(is_www) {
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_told_from_other_words() {
+    fn urls_are_distinguished_from_other_words() {
         for (text, expected) in [
             ("write to ", false),
             ("see https://example.com/?q=", true),

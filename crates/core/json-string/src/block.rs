@@ -1,15 +1,16 @@
-//! Looks at 64 bytes at once: each answer has a bit for each byte, the lowest for the first.
+//! Scans blocks of 64 bytes with SIMD. Each result is a mask with one bit per byte, where the lowest bit represents the
+//! first byte.
 
 use wide::u8x16;
 
-/// The bytes of a block.
+/// The number of bytes in a block.
 pub(crate) const BYTES: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Block([u8x16; BYTES / 16]);
 
 impl Block {
-    /// The first of these bytes; blanks stand for those that are missing.
+    /// Loads a block from the start of `bytes`. Shorter input is padded with spaces.
     #[inline]
     pub(crate) fn of(bytes: &[u8]) -> Self {
         if let Some(whole) = bytes.first_chunk() {
@@ -26,13 +27,13 @@ impl Block {
         Self([parts[0], parts[1], parts[2], parts[3]].map(u8x16::from_array))
     }
 
-    /// Which bytes are one of these.
+    /// Returns a mask of the bytes that equal any byte in `wanted`.
     #[inline]
     pub(crate) fn are<const N: usize>(self, wanted: [u8; N]) -> u64 {
         self.marks(|part| wanted.iter().fold(u8x16::splat(0), |all, &byte| all | part.simd_eq(u8x16::splat(byte))))
     }
 
-    /// Which bytes are control characters.
+    /// Returns a mask of the bytes that are control characters.
     #[inline]
     pub(crate) fn controls(self) -> u64 {
         self.marks(|part| part.min(u8x16::splat(0x1f)).simd_eq(part))
@@ -45,10 +46,12 @@ impl Block {
     }
 }
 
-/// Where the bytes stand that `find` marks, in their order. It must not mark blanks.
+/// Returns the offsets of the bytes that `find` marks, in ascending order. `find` must not mark spaces, which are used
+/// as padding.
 #[inline]
 pub(crate) fn places(bytes: &[u8], find: impl Fn(Block) -> u64) -> impl Iterator<Item = usize> {
-    let (mut next, mut marks) = (0, 0);
+    let mut next = 0;
+    let mut marks = 0;
     std::iter::from_fn(move || {
         while marks == 0 {
             marks = find(Block::of(bytes.get(next..)?));

@@ -1,17 +1,21 @@
-//! Strings of JSON with many escapes, as code has them: where one ends, what it says, and how it is written. Agents send hundreds of
-//! kilobytes of them with every turn. Takes and gives what serde_json does, which stops at each escape. Pure.
+//! Scans, decodes and encodes JSON strings that contain many escapes, such as source code.
+//!
+//! Agents send hundreds of kilobytes of such strings with every turn. This crate accepts and produces the same strings
+//! as `serde_json`, which stops at each escape. The crate performs no I/O.
 
 mod block;
 
 use block::{BYTES, Block, places};
 
-/// Where the quote stands that ends a string, in bytes that begin inside it and not inside an escape. None where it has no end, a control
-/// character, or an escape that JSON does not know.
+/// Returns the offset of a string's closing quote. `bytes` must start inside the string, but not inside an escape.
+///
+/// Returns `None` if the string is unterminated, or contains a control character or an invalid escape.
 pub fn end(bytes: &[u8]) -> Option<usize> {
     let mut is_first_escaped = false;
     for start in (0..bytes.len()).step_by(BYTES) {
         let block = Block::of(&bytes[start..]);
-        let (quotes, backslashes) = (block.are([b'"']), block.are([b'\\']));
+        let quotes = block.are([b'"']);
+        let backslashes = block.are([b'\\']);
         let escaped = escaped(backslashes, &mut is_first_escaped);
         let ends = quotes & !escaped | block.controls();
         let inside = ends.wrapping_sub(1) & !ends;
@@ -32,15 +36,17 @@ pub fn end(bytes: &[u8]) -> Option<usize> {
     None
 }
 
-/// Returns an upper bound on the number of values in a JSON text, without finding its strings. Every value but the first follows a comma
-/// or an opening bracket.
+/// Returns an upper bound on the number of values in a JSON text, without finding its strings. Every value but the
+/// first follows a comma or an opening bracket.
 pub fn values_at_most(bytes: &[u8]) -> usize {
     let marks = bytes.chunks(BYTES).map(|block| Block::of(block).are([b',', b'[', b'{']).count_ones() as usize);
     marks.sum::<usize>() + 1
 }
 
-/// Which bytes of a block follow a backslash that is not itself escaped: every second one from the start of a row of backslashes. An
-/// addition runs through the rows that start at odd places, and so tells them from the others.
+/// Returns a mask of the bytes in a block that follow an unescaped backslash.
+///
+/// These are every second byte, counted from the start of a run of backslashes. The carry of an addition propagates
+/// through the runs that start at odd positions, which distinguishes them from the other runs.
 ///
 /// Source: Langdale and Lemire, "Parsing gigabytes of JSON per second", VLDB Journal 28, 2019, 3.1.1.
 fn escaped(backslashes: u64, is_first_escaped: &mut bool) -> u64 {
@@ -53,11 +59,14 @@ fn escaped(backslashes: u64, is_first_escaped: &mut bool) -> u64 {
     behind_one & (EVEN ^ even_rows << 1)
 }
 
-/// What a string says, given what stands between its quotes. None where an escape is unknown, or half of a character.
+/// Decodes the text between the quotes of a JSON string. Returns `None` if an escape is invalid or is an unpaired
+/// surrogate.
 pub fn read(written: &str) -> Option<String> {
-    let (bytes, mut text, mut from) = (written.as_bytes(), String::with_capacity(written.len()), 0);
+    let bytes = written.as_bytes();
+    let mut text = String::with_capacity(written.len());
+    let mut from = 0;
     for at in places(bytes, |block| block.are([b'\\'])) {
-        // One that stands inside an escape begins none.
+        // A backslash inside an escape does not start another escape.
         if at >= from {
             let (letter, length) = letter(&bytes[at + 1..])?;
             text.push_str(&written[from..at]);
@@ -69,7 +78,7 @@ pub fn read(written: &str) -> Option<String> {
     Some(text)
 }
 
-/// The character that the bytes behind a backslash stand for, and how many of them do.
+/// Decodes the bytes after a backslash, and returns the character and the number of bytes consumed.
 fn letter(escape: &[u8]) -> Option<(char, usize)> {
     let short = match escape.first()? {
         b'n' => '\n',
@@ -91,20 +100,21 @@ fn letter(escape: &[u8]) -> Option<(char, usize)> {
     Some((short, 1))
 }
 
-/// The number of four hexadecimal digits.
+/// Parses four hexadecimal digits as a UTF-16 code unit.
 fn unit(digits: &[u8]) -> Option<u16> {
     let add = |unit: u16, digit: &u8| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16);
     digits.first_chunk::<4>()?.iter().try_fold(0, add)
 }
 
-/// Writes a text as a string, with its quotes.
+/// Appends `text` to `out` as a JSON string, including the quotes.
 pub fn write(out: &mut Vec<u8>, text: &str) {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     const SHORT_BYTES: usize = 16;
-    let (bytes, mut from) = (text.as_bytes(), 0);
+    let bytes = text.as_bytes();
+    let mut from = 0;
     out.reserve(bytes.len() + 2);
     out.push(b'"');
-    // Names are over before a block is filled.
+    // Short strings such as field names are faster to check directly than to load into a block.
     let is_plain = bytes.len() <= SHORT_BYTES && bytes.iter().all(|byte| !matches!(byte, b'"' | b'\\' | ..b' '));
     for at in places(if is_plain { &[] } else { bytes }, |block| block.are([b'"', b'\\']) | block.controls()) {
         out.extend_from_slice(&bytes[from..at]);
@@ -133,7 +143,7 @@ mod tests {
     use proptest::test_runner::RngSeed;
     use serde_json::value::RawValue;
 
-    /// Parts of strings: sound ones, and those that end or break one.
+    /// String fragments that are valid. `OTHERS` has the fragments that terminate a string or make it invalid.
     const SOUND: [&str; 12] = [
         "a",
         "é€",
@@ -150,7 +160,7 @@ mod tests {
     ];
     const OTHERS: [&str; 10] = ["\"", "\\", "\n", "\u{1f}", "\\x", "\\é", "\\u12g4", "\\u12", "\\ud800", "\\udc00"];
 
-    /// Holds the end of a string, and what it says, against serde_json.
+    /// Checks that [`end`] and [`read`] agree with `serde_json`.
     fn compare(inside: &str) {
         let text = format!("\"{inside}");
         let raw = serde_json::Deserializer::from_str(&text).into_iter::<&RawValue>().next().and_then(Result::ok);
@@ -162,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_backslashes_are_read_alike_wherever_blocks_begin() {
+    fn backslash_runs_decode_the_same_at_any_block_boundary() {
         for before in 0..=2 * BYTES {
             for row in 0..=2 * BYTES + 2 {
                 compare(&format!("{}{}\"n\"", "x".repeat(before), "\\".repeat(row)));
@@ -178,14 +188,14 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(60), ..ProptestConfig::default() })]
 
         #[test]
-        fn it_reads_what_serde_json_reads(parts in prop::collection::vec(
+        fn decoding_matches_serde_json(parts in prop::collection::vec(
             prop_oneof![40 => prop::sample::select(&SOUND[..]), 1 => prop::sample::select(&OTHERS[..])], 0..60,
         )) {
             compare(&format!("{}\"", parts.concat()));
         }
 
         #[test]
-        fn it_writes_what_serde_json_writes(text in "[\\x00-\\x22a\\\\/\\x7fé😀]{0,200}") {
+        fn encoding_matches_serde_json(text in "[\\x00-\\x22a\\\\/\\x7fé😀]{0,200}") {
             let mut written = Vec::new();
             write(&mut written, &text);
             prop_assert_eq!(written, serde_json::to_vec(&text).unwrap());

@@ -1,5 +1,7 @@
-//! What a local admission costs, from the lock's inside: admit and settle, out of a slice of tokens, requests and
-//! permits, and out of one of a day's quota, too. It also counts allocations, and fails when there are any.
+//! Benchmarks local admission and settlement, excluding the lock. Requests are admitted from a slice of tokens,
+//! requests and permits, with and without a daily quota.
+//!
+//! The benchmark also counts allocations, and fails if there are any.
 
 use criterion::Criterion;
 use ledger::entry::{Entry, LogPos, Op, Outcome};
@@ -22,13 +24,13 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 const NODE: NodeId = NodeId(1);
 
-/// Time between two requests: a load of 50,000 a second.
+/// The time between requests, which gives a load of 50,000 requests per second.
 const GAP_US: u64 = 20;
 
-/// So often the node looks whether it is to speak: every 20 ms.
+/// The number of requests after which the node checks whether a message is due, which is every 20 ms.
 const LOOK: u64 = 1_000;
 
-/// A node under a steady load, whose slice has come to fit it.
+/// A node under steady load whose slice has grown to fit the load.
 struct Rig {
     state: State,
     policy: Policy,
@@ -58,7 +60,7 @@ impl Rig {
         rig.policy.begin_term(1, rig.now);
         rig.holder.node_up(NODE, Incarnation(incarnation.0), Stamp(1));
         rig.holder.set_pool(PoolId(0), limits);
-        // The first requests go by the leader, until the slice fits the demand.
+        // The first requests go through the leader, until the slice fits the demand.
         (0..200 * LOOK).for_each(|_| rig.admit_and_settle(request));
         rig
     }
@@ -94,7 +96,7 @@ impl Rig {
         }
         match self.holder.admit(black_box(self.now), black_box(request)) {
             Decision::Go(ticket) => self.holder.settle(ticket, ledger::model::Spend::tokens(500)),
-            // The slice is used up, which is rare: the leader gives a new one.
+            // In the rare case that the slice is exhausted, get a new slice from the leader.
             Decision::Wait(_) => self.talk(),
             other => panic!("not admitted: {other:?}"),
         }

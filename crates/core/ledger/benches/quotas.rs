@@ -1,6 +1,7 @@
-//! What a request of a tenant with a quota costs the ledger and its leader, while ten such tenants are active and while
-//! 100,000 are: a whole round each time, from the messages of a node to the replies. What that is of a whole request shows
-//! `tests/bench/quotas.sh`.
+//! Benchmarks the leader's cost for a request with a quota, with 10 and with 100,000 active tenants.
+//!
+//! Each measurement covers a whole round, from the node's message to the replies. `tests/bench/quotas.sh` shows this
+//! cost as part of a complete request.
 
 use criterion::measurement::{Measurement, WallTime};
 use ledger::entry::{Contact, End, Entry, LeaseId, LogPos, Op, Outcome, QueuedRequest, Report, Request};
@@ -18,7 +19,7 @@ use std::sync::Arc;
 const NODE: NodeId = NodeId(1);
 const MANY: u64 = 100_000;
 const FEW: u64 = 10;
-/// Requests that reach the leader together, as they do under load.
+/// The number of requests that reach the leader together, as they do under load.
 const BATCH: u64 = 20;
 const ROUNDS: u64 = 2_000;
 const WINDOWS: Windows = Windows { day: 20_000, month: 660, quarter: 0 };
@@ -65,7 +66,7 @@ impl Rig {
         let Outcome::Up(incarnation) = outcomes[1] else { panic!("the node is new") };
         rig.who = LeaseId { node: NODE, incarnation, epoch: Epoch(1) };
         rig.policy.begin_term(1, rig.now);
-        // Every tenant has used something.
+        // Give every tenant some usage.
         for _ in 0..count.div_ceil(BATCH) {
             rig.round();
         }
@@ -78,7 +79,7 @@ impl Rig {
         self.state.apply(LogPos { term: 1, index: self.index }, &entry).outcomes
     }
 
-    /// A batch of requests comes, and that of the round before has ended.
+    /// Runs one round, in which a batch of requests arrives and the previous batch completes.
     fn round(&mut self) {
         self.number += 1;
         self.now.0 += 1_000;
@@ -101,8 +102,10 @@ impl Rig {
         let low = self.ended.first().copied().unwrap_or(self.seq + 1 - BATCH);
         let report = Report { absorbed: self.ended.clone(), ends, low, ..Report::default() };
         self.ended = queued.iter().map(|ask| ask.seq).collect();
-        let (number, sent) = (self.number, self.now);
-        let (lease_requests, slices) = (Vec::new(), Vec::new());
+        let number = self.number;
+        let sent = self.now;
+        let lease_requests = Vec::new();
+        let slices = Vec::new();
         let contact = Contact {
             who: self.who,
             number,
@@ -135,9 +138,11 @@ impl Rig {
 
 #[expect(clippy::print_stdout, reason = "a bench reports on its standard output")]
 fn main() {
-    let (mut few, mut many) = (Rig::new(FEW), Rig::new(MANY));
-    // In turn, the best of each: what disturbs the machine disturbs both.
-    let (mut of_few, mut of_many) = (u64::MAX, u64::MAX);
+    let mut few = Rig::new(FEW);
+    let mut many = Rig::new(MANY);
+    // Alternate between the rigs and keep the best time of each, so that noise on the machine affects both.
+    let mut of_few = u64::MAX;
+    let mut of_many = u64::MAX;
     for _ in 0..5 {
         of_few = of_few.min(few.nanos_each());
         of_many = of_many.min(many.nanos_each());

@@ -1,10 +1,10 @@
-//! The entries of the log, and in `messages` the messages between nodes and leader. Plain data: what it means is in `state`, `holder`
-//! and `policy`.
+//! Log entries and the messages between nodes and the leader. These types are plain data, and the `state`, `holder` and
+//! `policy` modules implement their behavior.
 
 mod amounts;
-mod halves;
 mod messages;
 mod replicas;
+mod report_split;
 mod session;
 
 pub use messages::{
@@ -24,418 +24,418 @@ use crate::model::{
 use crate::time::Stamp;
 use std::sync::Arc;
 
-/// Where an entry stands in the log.
+/// The position of an entry in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
 pub struct LogPos {
-    /// The term it was appended in.
+    /// The term in which the entry was appended.
     pub term: u64,
-    /// Its index.
+    /// The index of the entry.
     pub index: u64,
 }
 
-/// One entry of the log.
+/// An entry of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The term its proposer led; an entry appended in another term is void.
+    /// The term in which the proposer was the leader. An entry that is appended in another term is void.
     pub proposer_term: u64,
-    /// Ledger time.
+    /// The ledger time of the entry.
     pub stamp: Stamp,
-    /// What happens, in order.
+    /// The operations to apply, in order.
     pub ops: Vec<Op>,
 }
 
-/// One operation on the ledger.
+/// An operation on the ledger.
 ///
-/// Shape, where people read it: an object that names the operation as `op`, in snake case.
+/// The human-readable format is an object whose `op` field contains the operation's name in snake case.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum Op {
-    /// Sets a pool's limits, making the pool when there is none of that name.
+    /// Sets a pool's limits. Creates the pool if no pool has this name.
     SetPool {
-        /// The pool's label.
+        /// The name of the pool.
         name: Arc<str>,
-        /// Its limits.
+        /// The new limits of the pool.
         limits: PoolLimits,
-        /// The longest that one of its requests lives; permits of a lost node come back after that.
+        /// The maximum request duration in microseconds. The permits of a lost node are released after this time.
         request_us_max: u64,
     },
-    /// Sets a pool's limits as `SetPool` does, unless they were set since somebody read them.
+    /// Sets a pool's limits like `SetPool`, unless the limits have been set again since the caller read them.
     ChangePool {
-        /// The pool's label.
+        /// The name of the pool.
         name: Arc<str>,
-        /// The version that was read; 0: there was no pool of that name.
+        /// The pool version that the caller read, or 0 if the pool did not exist.
         version: u64,
-        /// Its limits.
+        /// The new limits of the pool.
         limits: PoolLimits,
-        /// As in `SetPool`.
+        /// The maximum request duration in microseconds, as in `SetPool`.
         request_us_max: u64,
     },
-    /// Forgets a pool.
+    /// Removes a pool.
     RemovePool {
-        /// The pool's label.
+        /// The name of the pool.
         name: Arc<str>,
     },
-    /// A process begins its life on a node.
+    /// Registers a newly started process as the node's current incarnation.
     NodeUp {
-        /// The node.
+        /// The node that started.
         node: NodeId,
-        /// The machine's boot, to tell a restarted process from a restarted machine.
+        /// The machine's boot ID, which distinguishes a process restart from a machine reboot.
         boot_id: Arc<str>,
-        /// How often the node has started, so that a late or repeated message does not begin another life.
+        /// The node's start count, which prevents a delayed or duplicate message from creating another incarnation.
         life: u64,
     },
-    /// A node reports and renews its lease.
+    /// Applies a node's usage report and renews its lease.
     Contact {
-        /// Who.
+        /// The lease of the reporting node.
         who: LeaseId,
-        /// What it did since.
+        /// The node's usage report.
         report: Report,
     },
-    /// Ends a silent node's lease.
+    /// Ends the lease of an unresponsive node.
     Expire {
-        /// Whose.
+        /// The lease to end.
         who: LeaseId,
     },
-    /// Frees the permits of lost incarnations whose deadline has passed.
+    /// Releases the permits of lost incarnations whose deadline has passed.
     FreeLost,
-    /// Leases units to a node, to admit from in memory.
+    /// Leases a slice of a pool to a node, so that the node can admit requests locally.
     Grant {
-        /// To whom.
+        /// The lease that receives the slice.
         who: LeaseId,
-        /// Of which pool.
+        /// The pool that provides the slice.
         pool: PoolId,
-        /// How much.
+        /// The size of the slice.
         amounts: Amounts,
     },
-    /// Takes the whole vector of one request, or nothing.
+    /// Atomically reserves capacity for one request across all of its limits.
     Reserve {
-        /// For whom.
+        /// The lease of the node that serves the request.
         who: LeaseId,
-        /// The request's number, given by its node.
+        /// The request's sequence number, assigned by its node.
         seq: u64,
-        /// Of which pool.
+        /// The pool to reserve capacity from.
         pool: PoolId,
-        /// Worst case of the request; quotas of money count its cost.
+        /// The request's maximum usage. The cost counts toward budgets.
         spend: Spend,
-        /// The limits of the caller.
+        /// The caller's limits.
         tenants: Tenants,
     },
-    /// As `Reserve`, with room on one replica of the pool. Only in groups of level 6.
+    /// Reserves capacity like `Reserve`, and places the request on a replica of the pool. Requires cluster level 6.
     Place {
-        /// For whom.
+        /// The lease of the node that serves the request.
         who: LeaseId,
-        /// The request's number, given by its node.
+        /// The request's sequence number, assigned by its node.
         seq: u64,
-        /// Of which pool.
+        /// The pool to reserve capacity from.
         pool: PoolId,
-        /// As in `Reserve`.
+        /// The request's maximum usage, as in `Reserve`.
         spend: Spend,
-        /// The limits of the caller.
+        /// The caller's limits.
         tenants: Tenants,
-        /// On which replica.
+        /// The replica to place the request on.
         replica: ReplicaId,
-        /// What it needs there.
+        /// The capacity that the request needs on the replica.
         need: Arc<ReplicaNeed>,
     },
-    /// Changes what is known of the replicas of a pool. Only in groups of level 6.
+    /// Updates the recorded state of a pool's replicas. Requires cluster level 6.
     Replicas {
-        /// The pool's label.
+        /// The name of the pool.
         pool: Arc<str>,
-        /// What changes.
+        /// The change to apply.
         #[serde(flatten)]
         change: ReplicaChange,
     },
-    /// Reserves a caller's limits for many requests, which their node then admits by itself.
+    /// Reserves a slice of a caller's limits, from which a node admits many requests locally.
     Lend {
-        /// To whom.
+        /// The lease that receives the slice.
         who: LeaseId,
-        /// The reservation's number, given by its node.
+        /// The reservation's sequence number, assigned by the node.
         seq: u64,
-        /// What all its requests together may take.
+        /// The maximum combined usage of the slice's requests.
         #[serde(flatten)]
         amounts: CallerAmounts,
-        /// The limits of the caller.
+        /// The caller's limits.
         tenants: Tenants,
     },
-    /// Lowers what an expired hold was charged, once, within its window.
+    /// Lowers the charge for a lost reservation. A charge can be corrected only once, while its window is open.
     Correct {
-        /// The reservation's node.
+        /// The node that held the reservation.
         node: NodeId,
-        /// The reservation's incarnation.
+        /// The incarnation that held the reservation.
         incarnation: Incarnation,
-        /// The reservation's number.
+        /// The reservation's sequence number.
         seq: u64,
-        /// What the request really used.
+        /// The request's actual usage.
         used: Spend,
     },
-    /// Begins the next day.
+    /// Starts the next day for quotas.
     RollDay {
-        /// Days since 1970-01-01 in the quotas' time zone; must be one more than the present one, or the first.
+        /// Days since 1970-01-01 in the quota time zone. Must be the current day plus one, unless no day is set yet.
         day: u64,
     },
-    /// Drops rows that hold nothing a new row would not.
+    /// Removes rows that are equivalent to a newly created row.
     Checkpoint,
-    /// Refuses a key, or all keys of a tenant, whatever any store of keys has.
+    /// Revokes a key or all of a tenant's keys, regardless of the contents of any key store.
     Revoke {
-        /// What is refused from now on.
+        /// The credential to reject from now on.
         credential: Credential,
-        /// The last day for which it must be remembered: a year after the key's own end, or `u64::MAX`.
+        /// The last day to keep the revocation, which is a year after the key expires or `u64::MAX`.
         ///
         /// Units: days since 1970-01-01, as in `RollDay`.
         until_day: u64,
     },
-    /// Begins the next month.
+    /// Starts the next month for quotas.
     RollMonth {
-        /// Months since January 1970 in the quotas' time zone; must be one more than the present one, or the first.
+        /// Months since January 1970 in the quota time zone. Must be the current month plus one, unless none is set.
         month: u64,
     },
-    /// Begins a quarter of an hour: with these go quotas of the hour, and the days of tenants with a time zone of their own.
+    /// Starts a new quarter hour. Hourly quotas and the days of tenants with a custom time zone use quarter hours.
     RollQuarter {
-        /// Quarters of an hour since 1970 began in UTC; must be later than the present one.
+        /// Quarter hours since the Unix epoch. Must be later than the current quarter hour.
         quarter: u64,
     },
-    /// Corrects by hand what a tenant has used of a quota in the present window.
+    /// Manually adjusts a tenant's quota usage in the current window.
     AdjustQuota {
-        /// The tenant, with its limits.
+        /// The tenant and its limits.
         limits: TenantLimits,
-        /// Of which quota.
+        /// The quota to adjust.
         kind: QuotaKind,
-        /// What is added to what was used; not below zero.
+        /// The amount to add to the usage. The resulting usage is clamped at zero.
         delta: i64,
-        /// Who did it, for the record.
+        /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Corrects what a tenant has used in a window that is open, since calls of it have got another price. Only in groups of level 6.
+    /// Corrects a tenant's usage in an open window after its requests were repriced. Requires cluster level 6.
     RepriceQuota {
-        /// The tenant, with its limits.
+        /// The tenant and its limits.
         limits: TenantLimits,
-        /// Of which quota.
+        /// The quota to correct.
         kind: QuotaKind,
-        /// The window that the calls counted in.
+        /// The window in which the requests were counted.
         window: u64,
-        /// What they cost more, or less.
+        /// The change in the cost of the requests, which is negative if they cost less.
         delta: i64,
     },
-    /// Sets a tenant's limits. Reservations that carry an older version are held to these.
+    /// Sets a tenant's limits. These limits also apply to reservations that carry an older version.
     SetTenant {
-        /// The limits.
+        /// The tenant's new limits.
         limits: TenantLimits,
     },
-    /// Has the group use what builds of this level know; every build in it must, for ever.
+    /// Enables the features of a cluster level. From then on, every build in the cluster must support that level.
     Finalize {
-        /// The level; the group never goes back to a lower one.
+        /// The new cluster level. The cluster never returns to a lower level.
         level: u32,
     },
-    /// Sets how nodes without contact to a majority go on with a pool.
+    /// Sets how nodes serve a pool when they cannot reach a majority.
     SetMode {
-        /// The pool's label.
+        /// The name of the pool.
         pool: Arc<str>,
-        /// How.
+        /// The mode to use without a majority.
         mode: DegradedMode,
-        /// How much of the pool is shared out in `fair_share`; the rest stays common.
+        /// The percentage of the pool that is divided into shares in `fair_share` mode. The rest is the common part.
         share_percent: u8,
-        /// Who owns the shares, in order: the voters.
+        /// The nodes that own the shares, which are the voters in order.
         owners: Vec<NodeId>,
     },
-    /// Reports how calls of a target went: every failure, and an answer after failures.
+    /// Reports the results of upstream requests to a target. Nodes report every failure, and a response after failures.
     #[serde(rename = "outcome")]
     ReportCalls {
-        /// The target.
+        /// The name of the target.
         target: Arc<str>,
-        /// It answered first.
+        /// Whether the target responded before the failures in `failures`. A rejection also counts as a response.
         answered: bool,
-        /// Then it failed so often in a row, in a way that is the target's fault.
+        /// The number of consecutive failures, counting only failures that the target caused.
         failures: u32,
-        /// The probe that the call was, if it was one; without an answer and a failure it was never sent.
+        /// The probe ID if the request was a probe. A probe with neither a response nor a failure was never sent.
         probe: Option<ProbeId>,
-        /// When the circuit opens and is tried again.
+        /// The settings for opening the circuit and probing the target.
         limits: CircuitLimits,
     },
-    /// Lets a node try a target whose circuit is open.
+    /// Allows a node to probe a target whose circuit is open.
     ProbeGrant {
-        /// Which node, and which of its probes.
+        /// The ID of the probe, which includes its node.
         id: ProbeId,
-        /// The target.
+        /// The name of the target.
         target: Arc<str>,
-        /// The longest that the probe lives, from its grant to the end of its call.
+        /// The maximum duration of the probe, from the grant to the end of the upstream request.
         ///
         /// Units: microseconds of ledger time.
         probe_us_max: u64,
     },
-    /// Opens a circuit until it is closed by hand, or closes it.
+    /// Manually opens or closes a circuit. A manually opened circuit stays open until it is closed manually.
     SetCircuit {
-        /// The target.
+        /// The name of the target.
         target: Arc<str>,
-        /// Open, or closed.
+        /// `true` to open the circuit, or `false` to close it.
         open: bool,
-        /// Who did it, for the record.
+        /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Has one request answer under an idempotency key, unless another does.
+    /// Claims an idempotency key for a request, unless another request owns the key.
     Claim {
-        /// Of the tenant and the key.
+        /// The hash of the tenant and the idempotency key.
         key: [u8; 16],
         /// The node that serves the request.
         node: NodeId,
-        /// The request's id.
+        /// The request ID.
         request: [u8; 16],
-        /// Of what it asks.
+        /// The hash of the request's content.
         asked: [u8; 16],
-        /// How long the key is taken.
+        /// The duration of the claim.
         ///
         /// Units: microseconds of ledger time.
         ttl_us: u64,
     },
-    /// Frees the key of a request that came to nothing.
+    /// Releases the idempotency key of a request that produced no result to keep.
     Release {
-        /// The key.
+        /// The hash of the tenant and the idempotency key.
         key: [u8; 16],
-        /// The request that had it.
+        /// The ID of the request that owns the key.
         request: [u8; 16],
     },
-    /// Has a node give back what it holds and take nothing new to keep, or ends that.
+    /// Starts or stops draining a node. A draining node returns its capacity and receives no new slices or shares.
     Drain {
-        /// The node.
+        /// The node to drain.
         node: NodeId,
-        /// It begins, or ends.
+        /// `true` to start draining, or `false` to stop.
         on: bool,
-        /// Who did it, for the record.
+        /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Frees at once what a node held whose process is gone, as an operator confirms.
+    /// Immediately releases a node's capacity after an operator has confirmed that its process is dead.
     Fence {
-        /// The node.
+        /// The node to fence.
         node: NodeId,
-        /// The life that is over.
+        /// The incarnation that is dead.
         incarnation: Incarnation,
-        /// Who did it, for the record.
+        /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Begins a session of a key.
+    /// Starts a session for an API key.
     BeginSession {
-        /// Its scope, with the limits that its key sets for each.
+        /// The session's scope and the per-session limits of its key.
         limits: TenantLimits,
-        /// What else it is.
+        /// The session's other attributes.
         start: SessionStart,
     },
-    /// Ends a session for good, or lets it go on.
+    /// Stops a session or allows it to continue.
     ChangeSession {
-        /// Which.
+        /// The scope of the session.
         scope: Scope,
-        /// It is stopped; else it goes on.
+        /// `true` to stop the session, or `false` to allow it to continue.
         stop: bool,
-        /// Tokens that it may use on top.
+        /// The additional tokens that the session can use.
         tokens: u64,
-        /// Money that it may use on top, in nano-USD.
+        /// The additional budget that the session can spend, in nano-USD.
         cost_nano_usd: u64,
-        /// Who did it, for the record.
+        /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// A request was refused for good, since a quota has too little left.
+    /// Records that a request was rejected outright because too little of a quota remained.
     Exhausted {
-        /// Whose.
+        /// The tenant that owns the quota.
         scope: Scope,
-        /// Which.
+        /// The exhausted quota.
         kind: QuotaKind,
     },
-    /// Puts other rules of the firewall in force, which a majority of the nodes has on disk.
+    /// Activates new guardrail rules, which a majority of the nodes have stored on disk.
     SetFirewall {
-        /// Which; their number must be one more than that of the present ones.
+        /// The new rules. Their version number must be the current number plus one.
         #[serde(flatten)]
         rules: FirewallRules,
-        /// Who did it, for the record.
+        /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// Puts another list of models in force, which a majority of the nodes has on disk.
+    /// Activates a new model list, which a majority of the nodes have stored on disk.
     SetModels {
-        /// Which; its number must be one more than that of the present one.
+        /// The new model list. Its version number must be the current number plus one.
         #[serde(flatten)]
         models: ModelList,
-        /// Who did it, for the record.
+        /// The actor who made the change, for auditing.
         by: Arc<str>,
     },
-    /// A provider says something of its limits, which all nodes share.
+    /// Records the limits that a provider reported, which apply to all nodes together.
     HearProvider {
-        /// Of which pool; made where there is none of that name.
+        /// The name of the pool. The pool is created if it does not exist.
         pool: Arc<str>,
-        /// As in `SetPool`, should it be made.
+        /// The maximum request duration as in `SetPool`. Used only if the pool is created.
         request_us_max: u64,
-        /// What it says.
+        /// The provider's report.
         #[serde(flatten)]
         report: ProviderReport,
     },
-    /// Changes the rules by time, or says which of them a node's wall clock shows.
+    /// Changes the schedules, or reports which schedules are active according to a node's wall clock.
     TimeRules {
-        /// What changes.
+        /// The change to apply.
         #[serde(flatten)]
         change: TimeRuleChange,
-        /// Who did it, for the record; nobody where a node did it by itself.
+        /// The actor who made the change, for auditing. Empty if a node made the change automatically.
         by: Arc<str>,
     },
 }
 
-/// What a provider says of its limits.
+/// The rate limit information that a provider reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct ProviderReport {
-    /// Its limits over time; those that it does not name stay as they are known.
+    /// The provider's rate limits. Omitted limits keep their last known values.
     pub limits: PoolLimits,
-    /// What is left of them, where it says so.
+    /// The remaining capacity of each rate limit, if the provider reported it.
     #[serde(serialize_with = "amounts::left")]
     pub left: ByRate<Option<u64>>,
-    /// It refused a request, and wants to be left alone for so long.
+    /// The backoff in microseconds, if the provider rejected a request and asked for a backoff.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rest_us: Option<u64>,
 }
 
-/// A node in one incarnation and epoch.
+/// The ID of a lease, which consists of a node, an incarnation and an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize)]
 pub struct LeaseId {
-    /// The node.
+    /// The node that holds the lease.
     pub node: NodeId,
-    /// Its process.
+    /// The incarnation of the node's process.
     pub incarnation: Incarnation,
-    /// Its lease.
+    /// The sequence number of the lease.
     pub epoch: Epoch,
 }
 
-/// A probe, numbered by its node, so that its end can be reported even if its grant was lost.
+/// The ID of a probe. The node assigns the ID, so it can report the probe's end even if the grant was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
 pub struct ProbeId {
-    /// The node.
+    /// The node that sends the probe.
     pub node: NodeId,
-    /// Its process.
+    /// The incarnation of the node's process.
     pub incarnation: Incarnation,
-    /// The process's number for it.
+    /// The sequence number that the process assigned to the probe.
     pub number: u64,
 }
 
-/// What a node did; cumulative, so that it may be lost, repeated or reordered.
+/// A node's usage report. Reports are cumulative, so they can safely be lost, duplicated or reordered.
 #[derive(Clone, Debug, PartialEq, Eq, Default, serde::Serialize)]
 pub struct Report {
-    /// By pool.
+    /// The node's counters for each pool.
     pub pools: Vec<PoolReport>,
-    /// Reservations whose units the counters above now include.
+    /// The sequence numbers of the reservations whose units are now included in the `pools` counters.
     pub absorbed: Vec<u64>,
-    /// Reservations that ended.
+    /// The reservations that have ended.
     pub ends: Vec<End>,
-    /// Every reservation below this number has ended.
+    /// The low-water mark. Every reservation with a lower sequence number has ended.
     pub low: u64,
-    /// Shares of pools that the node has on its disk, by their versions.
+    /// The pool shares that the node has written to disk, as pairs of pool ID and share version.
     pub shares: Vec<(PoolId, u64)>,
-    /// Slices of callers' limits that hold less from now on.
+    /// The slices of callers' limits that the node has reduced.
     pub lowered: Vec<SliceReduction>,
 }
 
-/// What a slice of a caller's limits holds at the most from now on: its node gave the rest back. Of rates and quotas it is the last word,
-/// so that the slice admits nothing more.
+/// The new maximum size of a slice of a caller's limits, after its node has returned the rest. The rate and quota
+/// amounts are final, so the slice admits no further requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct SliceReduction {
-    /// Its number.
+    /// The sequence number of the slice's reservation.
     pub seq: u64,
-    /// Of each limit.
+    /// The amount of each limit that the slice keeps.
     #[serde(flatten)]
     pub amounts: CallerAmounts,
-    /// Tokens that its requests used beyond what they and the slice had reserved, so far.
+    /// The tokens that the slice's requests have used so far in excess of what they and the slice reserved.
     #[serde(skip_serializing_if = "is_zero")]
     pub overrun: u64,
 }
@@ -445,102 +445,103 @@ fn is_zero(units: &u64) -> bool {
     *units == 0
 }
 
-/// How a reservation ended.
+/// The final usage of a reservation that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct End {
-    /// Its number.
+    /// The reservation's sequence number.
     pub seq: u64,
-    /// What it used; nothing when it was void.
+    /// The actual usage, or `None` if the reservation was void.
     pub used: Option<Spend>,
-    /// Of a slice: how many requests were sent.
+    /// The number of requests that were sent, if the reservation is a slice.
     #[serde(skip_serializing_if = "is_zero")]
     pub requests: u64,
 }
 
-/// What applying an entry gave, in the order of its operations.
+/// The result of applying a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Applied {
-    /// Where it stands.
+    /// The position of the entry in the log.
     pub at: LogPos,
-    /// Its proposer's term had ended, so nothing happened.
+    /// Whether the entry was ignored because its proposer's term had ended.
     pub void: bool,
-    /// One for each operation.
+    /// The outcome of each operation, in order.
     pub outcomes: Vec<Outcome>,
-    /// What somebody outside should know of.
+    /// The events that components outside the ledger need to handle.
     pub effects: Vec<Effect>,
 }
 
-/// Something that applying an entry brought about and that concerns the world outside; the leader alone acts on it.
+/// An event that results from applying an entry and is handled outside the ledger. Only the leader acts on effects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// A quota's use reached a level for the first time in its window.
+    /// A quota's usage reached a threshold for the first time in its window.
     QuotaReached {
-        /// Whose.
+        /// The tenant that owns the quota.
         scope: Scope,
-        /// Which.
+        /// The quota that reached the threshold.
         kind: QuotaKind,
-        /// In which window.
+        /// The window in which the threshold was reached.
         window: u64,
-        /// The level, in percent of the quota.
+        /// The threshold, as a percentage of the quota.
         percent: u8,
-        /// What is used.
+        /// The usage in the window.
         used: u64,
-        /// The quota.
+        /// The quota's limit.
         most: u64,
     },
 }
 
-/// What one operation gave.
+/// The result of applying one operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Done.
+    /// The operation succeeded.
     Done,
-    /// The pool's id.
+    /// The operation succeeded for the pool with this ID.
     Pool(PoolId),
-    /// The process' incarnation.
+    /// The process is registered with this incarnation.
     Up(Incarnation),
-    /// The named lease is not the present one; here is the present one, if the incarnation lives.
+    /// The specified lease is not current. Contains the current epoch if the incarnation is still alive.
     Stale(Option<Epoch>),
-    /// A reservation was made, of these units.
+    /// A reservation was made with this hold.
     Reserved(Hold),
-    /// The pool has too little; nothing was taken.
+    /// The pool has insufficient capacity, and nothing was reserved.
     Short,
-    /// A tenant's limit refused; nothing was taken.
+    /// A tenant's limit rejected the request, and nothing was reserved.
     Refused {
-        /// Whose limit.
+        /// The tenant that owns the limit.
         scope: Scope,
-        /// Which.
+        /// The limit that rejected the request.
         dimension: Dimension,
-        /// When it would do.
+        /// The earliest time at which a retry can succeed.
         retry: Retry,
     },
-    /// There is nothing to act on, it was done before, or what it was to change is not what it was.
+    /// The operation had no effect because its target is missing or has changed, or because it was already applied.
     Nothing,
 }
 
-/// When a refused request may succeed.
+/// The earliest time at which a retry of a rejected request can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
-    /// At this ledger time.
+    /// A retry can succeed at this ledger time.
     At(Stamp),
-    /// When the day's quota begins anew.
+    /// A retry can succeed when the daily quota resets.
     NextDay,
-    /// When the month's quota begins anew.
+    /// A retry can succeed when the monthly quota resets.
     NextMonth,
-    /// When the week's quota begins anew.
+    /// A retry can succeed when the weekly quota resets.
     NextWeek,
-    /// With this quarter of an hour, counted since 1970 began in UTC.
+    /// A retry can succeed when this quarter hour starts, counted from the Unix epoch.
     Quarter(u64),
-    /// When another request of the tenant ends.
+    /// A retry can succeed when another of the tenant's requests completes.
     OnRelease,
-    /// Never under this limit: it holds at most so much.
+    /// The request can never succeed under this limit, which allows at most this amount.
     Never(u64),
-    /// Never: too little is left in all, even once running requests have ended, or the session was stopped.
+    /// The request can never succeed, because the session was stopped or because too little of a lifetime quota remains
+    /// even after running requests complete.
     Ended,
 }
 
 impl Retry {
-    /// When a quota begins anew that counts in a window.
+    /// Returns the time at which a quota resets, given its current `window`.
     pub fn of_window(clock: Option<LocalClock>, kind: QuotaKind, window: u64) -> Self {
         match (kind.window(), clock) {
             (QuotaWindow::Total, _) => Self::Ended,
@@ -553,25 +554,25 @@ impl Retry {
     }
 }
 
-/// The pool's units that a reservation took, and whether tenants' holds go on until it ends.
+/// The pool units that a reservation took, and whether the reservation holds tenant limits until it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Hold {
-    /// What the node adds to its counters when it starts the request.
+    /// The units that the node adds to its counters when it starts the request.
     pub amounts: Amounts,
-    /// The node must report its end.
+    /// Whether the reservation holds tenant limits, in which case the node must report its end.
     pub tenants: bool,
-    /// Tokens left of the smallest quota of tokens.
+    /// The lowest remaining amount among the token quotas.
     pub quota_left: Option<u64>,
-    /// Nano-USD left of the smallest quota of money.
+    /// The lowest remaining amount among the budgets, in nano-USD.
     pub budget_left: Option<u64>,
-    /// What is left of its session: money in nano-USD, and tokens.
+    /// The session's remaining budget in nano-USD, followed by its remaining tokens.
     pub session_left: [Option<u64>; 2],
-    /// The slot of ledger time in which it was made: its refunds count from there.
+    /// The slot of ledger time in which the reservation was made. Refunds are calculated from this slot.
     pub slot: u64,
-    /// The quotas that it counts in.
+    /// The quotas that the reservation counts toward.
     pub counted: Counted,
-    /// What it holds of a caller's limits, if it is a slice of all of them.
+    /// The reserved amounts, if the reservation is a slice of all of a caller's limits.
     pub slice: Option<CallerAmounts>,
-    /// The replica that it has room on; the node must report its end.
+    /// The replica that the request was placed on, if any. The node must report the end of a placed request.
     pub replica: Option<ReplicaId>,
 }

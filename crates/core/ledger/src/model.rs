@@ -1,4 +1,4 @@
-//! The ledger's ids, amounts and limits: plain values.
+//! Plain value types for the ledger's IDs, amounts and limits.
 
 mod caller_amounts;
 mod derived_scopes;
@@ -28,115 +28,120 @@ use crate::state::form;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A node of the group; never used again once removed.
+/// The ID of a node in the cluster. The ID of a removed node is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct NodeId(pub u64);
 
-/// One life of a node's process: the log index of its `NodeUp`.
+/// One run of a node's process, identified by the log index of its `NodeUp` operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Incarnation(pub u64);
 
-/// Fencing number of a node's lease, raised whenever the ledger expires it.
+/// The fencing number of a node's lease, which increases whenever the ledger expires the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Epoch(pub u64);
 
-/// A pool: upstream capacity behind a model. Given out by the ledger when the pool is first set.
+/// The ID of a pool, which is the upstream capacity of a model. The ledger assigns the ID when the pool is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct PoolId(pub u32);
 
-/// How urgent a request is; 0 is first.
+/// The priority of a request, where 0 is the highest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct Priority(pub u8);
 
 impl Priority {
-    /// That of lines of batches: behind every level, in every discipline, however long they wait (`policy/gaps.rs`).
+    /// The priority of batch requests. They wait behind all other priorities under every discipline, and never age
+    /// (`policy/batch_requests.rs`).
     pub const GAPS: Self = Self(u8::MAX);
 }
 
-/// What kind of tenant a scope is.
+/// The type of tenant that a scope identifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ScopeKind {
     /// An API key.
     Key,
-    /// A user, over all of their keys.
+    /// A user, across all of their keys.
     User,
-    /// A team, over all of its users and keys.
+    /// A team, across all of its users and keys.
     Team,
-    /// One run of an agent under a key, with its sub-agents. Only in groups of level 3.
+    /// One run of an agent and its subagents under an API key. Requires cluster level 3.
     Session,
 }
 
-/// A tenant: a key, a user or a team.
+/// The identity of a tenant, such as a key, a user or a team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Scope {
-    /// What kind of tenant it is.
+    /// The type of the tenant.
     pub kind: ScopeKind,
-    /// The tenant's id in the identity store.
+    /// The tenant's ID in the identity store.
     pub id: [u8; 16],
 }
 
-/// What can be revoked: one API key, or all that a tenant has.
+/// The subject of a revocation: one API key, or all the keys of a tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Credential {
-    /// The SHA-256 of an API key.
+    /// The SHA-256 hash of an API key.
     Hash([u8; 32]),
     /// Every API key of a tenant.
     Scope(Scope),
 }
 
-/// A rate as an exact fraction.
-///
-/// Units: `units` per `per_us` microseconds.
+/// A rate, expressed as the exact fraction `units` per `per_us` microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Rate {
-    /// How many units.
+    /// The number of units per period.
     pub units: u64,
-    /// In how many microseconds.
+    /// The length of the period, in microseconds.
     pub per_us: u64,
 }
 
 impl Rate {
-    /// So many units each second.
+    /// Creates a rate of `units` per second.
     pub fn per_sec(units: u64) -> Self {
         Self { units, per_us: 1_000_000 }
     }
 
-    /// So many units each minute.
+    /// Creates a rate of `units` per minute.
     pub fn per_min(units: u64) -> Self {
         Self { units, per_us: 60_000_000 }
     }
 
-    /// What may go at once where nobody says how much: what fills up in so many seconds, at least one unit.
+    /// Returns the default burst size: the units that accrue in `seconds`, but at least one.
     pub fn burst(self, seconds: u64) -> u64 {
         let units = u128::from(self.units) * u128::from(seconds) * 1_000_000 / u128::from(self.per_us.max(1));
         u64::try_from(units).unwrap_or(u64::MAX).max(1)
     }
 
-    /// The same of requests: a second's worth. Of a rate by the minute or longer at least what one page asks, if the rate has as many.
+    /// Returns the default burst size for a request rate, which is one second's worth of requests.
+    ///
+    /// If the rate's period is longer than a second, the burst also covers one page load, as far as the rate allows
+    /// that many requests per period.
     pub fn burst_of_requests(self) -> u64 {
         let of_page = if self.per_us > 1_000_000 { REQUESTS_OF_PAGE.min(self.units) } else { 1 };
         self.burst(1).max(of_page)
     }
 }
 
-/// So many requests a program sends together that fills a page, or asks a few things at once.
+/// The number of requests that a client typically sends together, for example to load a page.
 const REQUESTS_OF_PAGE: u64 = 5;
 
-/// One request may take what fills up in this time: providers name their limits by the minute, and take a prompt as large as that.
+/// The period whose refill caps the size of a single request. Providers define their limits per minute, and accept a
+/// prompt as large as that limit.
 const REQUEST_WINDOW_US: u64 = 60_000_000;
 
-/// The limit of a bucket: a rate and the burst it may save up.
+/// The parameters of a token bucket: a refill rate and a burst size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BucketLimit {
-    /// How fast it fills.
+    /// The rate at which the bucket refills.
     pub rate: Rate,
-    /// How much it holds, in units.
+    /// The capacity of the bucket, in units.
     pub burst: u64,
 }
 
 impl BucketLimit {
-    /// The most that one request may take: what fills up in a minute, or in the window that the rate names if that is longer; or the burst,
-    /// where that is more.
+    /// Returns the maximum size of a single request.
+    ///
+    /// The maximum is the refill over one minute or over the rate's period, whichever is longer. It is never less than
+    /// the burst size.
     pub fn request_max(&self) -> u64 {
         let Rate { units, per_us } = self.rate;
         let window_us = u128::from(per_us.max(REQUEST_WINDOW_US));
@@ -150,82 +155,82 @@ impl BucketLimit {
     }
 }
 
-/// The limits of a pool; what is absent is unlimited.
+/// The limits of a pool. `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolLimits {
-    /// Tokens over time.
+    /// The token rate limit.
     pub tokens: Option<BucketLimit>,
-    /// Requests over time.
+    /// The request rate limit.
     pub requests: Option<BucketLimit>,
-    /// Requests in flight.
+    /// The maximum number of concurrent requests.
     pub concurrent: Option<u64>,
-    /// Tokens of prompts over time.
+    /// The input token rate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub input_tokens: Option<BucketLimit>,
-    /// Tokens of answers over time.
+    /// The output token rate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub output_tokens: Option<BucketLimit>,
 }
 
 impl PoolLimits {
-    /// What it limits over time.
+    /// Returns the pool's rate limits.
     pub fn rates(&self) -> ByRate<Option<BucketLimit>> {
         [self.tokens, self.requests, self.input_tokens, self.output_tokens]
     }
 
-    /// Other limits over time beside the same number in flight.
+    /// Returns a copy with the given rate limits and the same concurrency limit.
     #[must_use]
     pub fn with_rates(self, [tokens, requests, input_tokens, output_tokens]: ByRate<Option<BucketLimit>>) -> Self {
         Self { tokens, requests, input_tokens, output_tokens, ..self }
     }
 }
 
-/// What a node does with a pool's requests while it has no contact with a majority.
+/// The way that a node handles a pool's requests while it cannot reach a majority of the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DegradedMode {
-    /// They are refused.
+    /// Requests are rejected.
     #[default]
     FailClosed,
-    /// They are served from the node's own share of the limits, exactly.
+    /// Requests are served from the node's own share, so the limits remain exact.
     FairShare,
-    /// They are served without limits, with an alarm.
+    /// Requests are served without limits, and an alert is raised.
     FailOpen,
 }
 
-/// The limits of a tenant, as the identity store has them; what is absent is unlimited.
+/// The limits of a tenant, as recorded in the identity store. `None` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TenantLimits {
-    /// Whose limits they are.
+    /// The tenant that the limits apply to.
     pub scope: Scope,
-    /// Raised with every change, so that an older copy never replaces a newer one.
+    /// The version of the limits. It increases with every change, so that an older copy never replaces a newer copy.
     pub version: u64,
-    /// Requests over time.
+    /// The request rate limit.
     pub requests: Option<BucketLimit>,
-    /// Tokens over time.
+    /// The token rate limit.
     pub tokens: Option<BucketLimit>,
-    /// Requests in flight.
+    /// The maximum number of concurrent requests.
     pub concurrent: Option<u64>,
-    /// What it may use in an hour, a day, a week, a month, or in all.
+    /// The tenant's hourly, daily, weekly, monthly and lifetime quotas.
     pub quotas: Quotas,
-    /// Tokens of prompts over time.
+    /// The input token rate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub input_tokens: Option<BucketLimit>,
-    /// Tokens of answers over time.
+    /// The output token rate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub output_tokens: Option<BucketLimit>,
-    /// What the clocks of its time zone show; none where it goes by the days of all.
+    /// The UTC offset of the tenant's time zone, or `None` if the tenant uses the cluster's quota windows.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub clock: Option<LocalClock>,
 }
 
 impl TenantLimits {
-    /// What it limits over time.
+    /// Returns the tenant's rate limits.
     pub fn rates(&self) -> ByRate<Option<BucketLimit>> {
         [self.tokens, self.requests, self.input_tokens, self.output_tokens]
     }
 
-    /// A tenant without limits.
+    /// Creates limits that leave the tenant unrestricted.
     pub fn unlimited(scope: Scope, version: u64) -> Self {
         Self {
             scope,
@@ -240,32 +245,36 @@ impl TenantLimits {
         }
     }
 
-    /// Whether nothing is limited at all.
+    /// Returns whether the tenant has no limits or quotas.
     pub fn is_unlimited(&self) -> bool {
         self.has_only_token_quotas() && self.quotas.iter().next().is_none()
     }
 
-    /// Whether the end of a request frees something: a place, tokens, or part of a quota. What it counts in a rate of requests stays
-    /// counted.
+    /// Returns whether completing a request can release a permit, tokens or quota. A completed request still counts
+    /// toward the request rate limit.
     pub(crate) fn frees_something(&self) -> bool {
         !Self { requests: None, ..*self }.is_unlimited()
     }
 
-    /// Whether nothing but quotas of tokens is limited. In groups of the first release, nodes hold slices of such limits only.
+    /// Returns whether token quotas are the only limits. In a release 1 cluster, nodes can hold slices of only such
+    /// limits.
     pub fn has_only_token_quotas(&self) -> bool {
         let has_rates = self.rates().iter().any(Option::is_some) || self.concurrent.is_some();
         !has_rates && self.is_lendable() && self.quotas.iter().all(|(kind, _)| kind.unit() == QuotaUnit::Tokens)
     }
 
-    /// The first release whose groups know limits like these.
+    /// Returns the first release that supports these limits.
     pub fn since_release(&self) -> u8 {
         let is_later = |kind: QuotaKind| !matches!(kind.number(), 0..4) && self.scope.kind != ScopeKind::Session;
         let has_halves = self.input_tokens.is_some() || self.output_tokens.is_some();
         if has_halves || self.clock.is_some() || self.quotas.iter().any(|(kind, _)| is_later(kind)) { 2 } else { 1 }
     }
 
-    /// Whether nodes may hold slices of them. Else the leader decides on each request: a session ends at a sum that is small beside what its
-    /// calls may cost, how prompts and answers share a slice nobody knows before, and slices count for whole days.
+    /// Returns whether nodes can hold slices of these limits. If not, the leader decides every request.
+    ///
+    /// Sessions are excluded because their budget is small compared with the maximum cost of their requests. Input and
+    /// output token limits are excluded because their split within a slice is not known in advance. Custom time zones
+    /// and hourly quotas are excluded because slices count toward whole days. Request quotas are also excluded.
     pub fn is_lendable(&self) -> bool {
         let is_of_days = self.clock.is_none() && !self.quotas.iter().any(|(kind, _)| !kind.is_lendable());
         let has_halves = self.input_tokens.is_some() || self.output_tokens.is_some();
@@ -273,14 +282,12 @@ impl TenantLimits {
     }
 }
 
-/// When a target's circuit opens, and when it is tried again.
+/// The settings that determine when a target's circuit breaker opens and when the target is probed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CircuitLimits {
-    /// Failures in a row that open it.
+    /// The number of consecutive failures that opens the circuit.
     pub failures: u32,
-    /// How long it stays open before a probe.
-    ///
-    /// Units: microseconds of ledger time.
+    /// The time that the circuit stays open before a probe, in microseconds of ledger time.
     pub open_us: u64,
 }
 
@@ -290,45 +297,48 @@ impl Default for CircuitLimits {
     }
 }
 
-/// Which quotas a reservation counts in, and in which of their windows.
+/// The quotas and quota windows that a reservation counts toward.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counted {
-    /// The windows.
+    /// The quota windows that the reservation counts toward.
     pub windows: Windows,
-    /// The quotas, a bit for each; see [`Counted::bit`].
+    /// A bit set of the quotas. See [`Counted::bit`].
     pub quotas: u64,
 }
 
 impl Counted {
-    /// The bit of a quota of a key, a user or a team. Usage rows hold it, so it never changes; there is room for four kinds of
-    /// scopes with 15 kinds of quotas each.
+    /// Returns the bit for a quota of a key, user or team.
+    ///
+    /// Usage records store these bits, so the layout must never change. It has space for four scope types with 15 quota
+    /// types each.
     pub fn bit(scope: ScopeKind, kind: QuotaKind) -> u64 {
-        let (scope, kind) = (scope as u32, u32::from(kind.number()));
+        let scope = scope as u32;
+        let kind = u32::from(kind.number());
         1 << (kind / 4 * 16 + scope * 4 + kind % 4)
     }
 }
 
-/// The limits that bind one caller: its key's, its user's, its team's.
+/// The limits that apply to one caller through its key, user and team.
 pub type Tenants = Arc<[TenantLimits]>;
 
-/// Which limit refused a request.
+/// The type of limit that rejected a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dimension {
-    /// Requests over time.
+    /// The request rate limit.
     Requests,
-    /// Tokens over time.
+    /// The token rate limit.
     Tokens,
-    /// Requests in flight.
+    /// The concurrency limit.
     Concurrent,
-    /// Tokens of prompts over time.
+    /// The input token rate limit.
     InputTokens,
-    /// Tokens of answers over time.
+    /// The output token rate limit.
     OutputTokens,
-    /// What it counts, over its window.
+    /// A quota of the given type.
     Quota(QuotaKind),
 }
 
 impl Dimension {
-    /// The rates.
+    /// The dimensions that are rate limits.
     pub const RATES: ByRate<Self> = [Self::Tokens, Self::Requests, Self::InputTokens, Self::OutputTokens];
 }

@@ -1,57 +1,58 @@
-//! The rules that make leases, shares and circuits exact, as switches. What each is for stands on the [crate's page](crate#rules).
+//! Switches for the rules that keep leases, shares and circuits exact. The [crate documentation](crate#rules) explains
+//! each rule.
 //!
-//! In the shipped build every rule is on. Tests switch one off and show by a directed schedule that a limit then breaks, so that no rule
-//! is there in vain.
+//! Every rule is enabled in the shipped build. To prove that each rule is needed, a test disables it and runs a
+//! scripted scenario in which a limit is then violated.
 
-/// Which of the rules are in force.
+/// The set of rules that are enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// Rule (a).
+    /// Rule (a): leased units still occupy the bucket.
     pub(crate) leased_units_occupy: bool,
-    /// Rule (b).
+    /// Rule (b): the lease holder checks the lease's expiration at every admission.
     pub(crate) holder_checks_expiry: bool,
-    /// Rule (c).
+    /// Rule (c): a lease is measured from the send time of its renewal.
     pub(crate) lease_runs_from_sending: bool,
-    /// Rule (d).
+    /// Rule (d): the rate units of an expired lease are burned.
     pub(crate) expired_units_burn: bool,
-    /// Rule (e).
+    /// Rule (e): refill is based on ledger time.
     pub(crate) refill_uses_ledger_time: bool,
-    /// Rule (f).
+    /// Rule (f): a refund is capped at the smallest headroom since its reservation.
     pub(crate) refund_within_headroom: bool,
-    /// Rule (g).
+    /// Rule (g): the clock is checked again just before a request is sent.
     pub(crate) send_checked_again: bool,
-    /// Rule (h).
+    /// Rule (h): shares are subtracted from the common part of a pool.
     pub(crate) shares_are_taken_off: bool,
-    /// Rule (i).
+    /// Rule (i): a share shrinks only after its owner acknowledges the change.
     pub(crate) owners_acknowledge: bool,
-    /// Rule (j).
+    /// Rule (j): a process starts with empty shares.
     pub(crate) shares_begin_empty: bool,
-    /// Rule (k).
+    /// Rule (k): a circuit has at most one outstanding probe.
     pub(crate) one_probe: bool,
-    /// Rule (l).
+    /// Rule (l): a node is fenced only after its lease has expired.
     pub(crate) fences_wait: bool,
-    /// Rule (m).
+    /// Rule (m): the maximum usage of running requests counts as used.
     pub(crate) holds_count: bool,
-    /// Rule (n).
+    /// Rule (n): a lost process's reservations are charged in full.
     pub(crate) lost_calls_are_charged: bool,
-    /// Rule (o).
+    /// Rule (o): a session's usage is kept for 7 days after its last request.
     pub(crate) sessions_are_kept: bool,
-    /// Rule (p).
+    /// Rule (p): schedules take effect only when a majority of wall clocks agree.
     pub(crate) clocks_agree: bool,
-    /// Rule (q).
+    /// Rule (q): a provider's limits also apply to the pool.
     pub(crate) provider_limits_hold: bool,
-    /// Rule (r).
+    /// Rule (r): no node calls a provider during a backoff.
     pub(crate) providers_rest: bool,
-    /// Rule (s).
+    /// Rule (s): a new leader's timestamps continue from the last timestamp in the log.
     pub(crate) stamps_go_on: bool,
-    /// Rule (t).
+    /// Rule (t): a full bucket admits a request that is larger than the burst size.
     pub(crate) large_requests_go: bool,
-    /// Rule (u).
+    /// Rule (u): a single request cannot exceed one minute of the rate.
     pub(crate) request_size_is_capped: bool,
 }
 
 impl Rules {
-    /// Every rule in force.
+    /// The set with every rule enabled.
     pub const ALL: Self = Self {
         leased_units_occupy: true,
         holder_checks_expiry: true,
@@ -76,10 +77,10 @@ impl Rules {
         request_size_is_capped: true,
     };
 
-    /// Every rule but one, named by its letter.
+    /// Returns the set with every rule enabled except the rule identified by `letter`.
     ///
     /// # Panics
-    /// When the letter names no rule.
+    /// Panics if `letter` does not identify a rule.
     #[cfg(any(test, feature = "sabotage"))]
     pub fn without(letter: char) -> Self {
         let mut rules = Self::ALL;

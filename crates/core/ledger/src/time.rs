@@ -1,14 +1,12 @@
-//! Time as the ledger knows it: always an argument, never read here.
+//! Time types for the ledger. The current time is always an argument, and this crate never reads a clock.
 //!
-//! Two clocks meet. A node's *boot clock* counts its own microseconds and may run fast or slow by [`RHO_PPM`]. *Ledger
-//! time* is the stamp of log entries; it never decreases and never runs ahead of real time (L7), so refill by it never
-//! mints too much.
+//! There are two clocks. A node's *boot clock* counts local microseconds, and can run fast or slow by up to
+//! [`RHO_PPM`]. *Ledger time* comes from the timestamps of log entries. It never decreases and never runs ahead of real
+//! time (L7), so buckets never refill too much.
 
 use crate::rules::Rules;
 
-/// The most that a boot clock drifts.
-///
-/// Units: parts per million.
+/// The maximum drift of a boot clock, in parts per million.
 pub const RHO_PPM: u64 = 500;
 
 /// The duration of a lease unless it is renewed: `D`. A renewal takes at most 2.5 round trips, a small part of this at any supported
@@ -28,44 +26,44 @@ pub const RENEW_US: u64 = 200_000;
 /// Units: microseconds.
 pub const SEND_WITHIN_US: u64 = 100_000;
 
-/// Refunds are kept by the slot of their reservation; this is a slot's length.
-///
-/// Units: microseconds of ledger time.
+/// The length of a slot, in microseconds of ledger time. Refunds are grouped by the slot in which their reservation was
+/// made.
 pub const SLOT_US: u64 = 100_000;
 
-/// A reading of one node's boot clock.
-///
-/// Units: microseconds.
+/// A reading of one node's boot clock, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
 pub struct Boot(pub u64);
 
-/// A point of ledger time.
-///
-/// Units: microseconds.
+/// A point in ledger time, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, serde::Serialize, serde::Deserialize)]
 pub struct Stamp(pub u64);
 
 impl Stamp {
-    /// The slot that refunds of a reservation made now belong to.
+    /// Returns the refund slot for a reservation that is made at this time.
     pub fn slot(self) -> u64 {
         self.0 / SLOT_US
     }
 }
 
-/// When the holder of a lease must stop using it, if the contact that renewed it was sent at `sent`: a little before
-/// the ledger may burn it, however the two clocks drift.
+/// Returns the time at which a node must stop using a lease that was renewed by a message sent at `sent`.
+///
+/// For any allowed clock drift, this time is slightly before the ledger can burn the lease's units.
 pub fn lease_end(sent: Boot) -> Boot {
     Boot(sent.0 + LEASE_US - LEASE_US * 3 * RHO_PPM / 1_000_000 - 5_000)
 }
 
-/// Turns a node's boot clock into stamps that never run ahead of real time.
+/// A clock that converts a node's boot time into timestamps that never run ahead of real time.
 ///
-/// A stamp is `offset + boot / (1 + rho)`. Within one term the offset only grows, and only by stamps received from the
-/// leader; a leader does not set its clock by itself. The first entry of a later term sets it anew, even backwards: its
-/// leader may have come back from a restart with a clock that lags, and a successor that went by what it knew from
-/// before would jump ahead, minting for the lag at once and ending leases early (decision 0004).
-/// So a new leader falls behind by one network delay at the most, and never leads. One that has just started knows no stamp but those in
-/// its log: it goes on from the last of them, since the ledger would count no time until its clock had come there.
+/// A timestamp is `offset + boot / (1 + rho)`. Within a term, the offset only grows, and only from timestamps that are
+/// received from the leader. A leader does not adjust its clock from its own entries.
+///
+/// The first entry of a later term resets the offset, even backward, because that term's leader might have restarted
+/// with a lagging clock. If its successor kept the earlier offset, ledger time would jump ahead, which would instantly
+/// refill buckets for the whole lag and expire leases early (decision 0004). A new leader therefore falls behind by at
+/// most one network delay, and is never ahead.
+///
+/// A leader that has just started has only the timestamps in its log, and continues from the last of them. Otherwise,
+/// ledger time would stall until the leader's clock caught up.
 #[derive(Clone, Debug)]
 pub struct LedgerClock {
     offset: i128,
@@ -73,34 +71,34 @@ pub struct LedgerClock {
     rules: Rules,
 }
 
-/// What a clock has learned of ledger time, to be kept for the next process on the same boot of its machine.
+/// The state of a ledger clock, saved for the next process that runs during the same machine boot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Learned {
-    /// The term in which it was learned.
+    /// The term in which the offset was observed.
     pub term: u64,
-    /// Ledger time less the boot clock, in microseconds.
+    /// Ledger time minus boot time, in microseconds.
     pub offset_us: i64,
 }
 
 impl LedgerClock {
-    /// What it knows now.
+    /// Returns the clock's current term and offset.
     pub fn learned(&self) -> Learned {
         Learned { term: self.term, offset_us: i64::try_from(self.offset).unwrap_or(i64::MIN) }
     }
 
-    /// Goes on as an earlier process on this boot of the machine would have: to the clock it only stood still.
+    /// Restores the state saved by an earlier process during this machine boot, so that the restart looks like a pause.
     pub fn go_on_from(&mut self, known: Learned) {
         if self.rules.stamps_go_on {
             (self.term, self.offset) = (known.term, i128::from(known.offset_us));
         }
     }
 
-    /// Starts from the last stamp in the node's own log or snapshot.
+    /// Creates a clock that starts from the last timestamp in the node's own log or snapshot.
     pub fn new(last: Stamp, now: Boot, rules: Rules) -> Self {
         Self { offset: i128::from(last.0) - i128::from(slowed(now)), term: 0, rules }
     }
 
-    /// Learns from an entry that another node stamped in `term`.
+    /// Updates the clock from an entry that another node timestamped in `term`.
     pub fn observe(&mut self, term: u64, stamp: Stamp, now: Boot) {
         let offset = i128::from(stamp.0) - i128::from(slowed(now));
         if term > self.term {
@@ -111,8 +109,10 @@ impl LedgerClock {
         }
     }
 
-    /// This node begins to lead `term`, with all applied that was logged before; `last` is the ledger's time then. Its own entries teach it
-    /// nothing.
+    /// Prepares the clock for this node to lead `term`.
+    ///
+    /// All earlier entries must have been applied, and `last` is the resulting ledger time. The leader's own entries do
+    /// not adjust the clock.
     pub fn lead(&mut self, term: u64, last: Stamp, now: Boot) {
         self.term = self.term.max(term);
         if self.rules.stamps_go_on {
@@ -120,7 +120,7 @@ impl LedgerClock {
         }
     }
 
-    /// The stamp of an entry proposed now.
+    /// Returns the timestamp for an entry that is proposed at `now`.
     pub fn stamp(&self, now: Boot) -> Stamp {
         if !self.rules.refill_uses_ledger_time {
             return Stamp(now.0);
@@ -128,7 +128,7 @@ impl LedgerClock {
         Stamp(u64::try_from(self.offset + i128::from(slowed(now))).unwrap_or(0))
     }
 
-    /// The boot time at which the clock will show `stamp`.
+    /// Returns the boot time at which the clock will reach `stamp`.
     pub fn boot_at(&self, stamp: Stamp) -> Boot {
         if !self.rules.refill_uses_ledger_time {
             return Boot(stamp.0);
@@ -139,7 +139,7 @@ impl LedgerClock {
     }
 }
 
-/// A boot clock as it may count for time that has passed, however fast it runs.
+/// Scales a boot time down by the maximum drift, so that it never overstates the real elapsed time.
 pub(crate) fn slowed(now: Boot) -> u64 {
     let slow = u128::from(now.0) * 1_000_000 / u128::from(1_000_000 + RHO_PPM);
     u64::try_from(slow).unwrap_or(u64::MAX)
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stamp_never_outruns_the_slowest_real_second() {
+    fn a_stamp_never_advances_faster_than_real_time() {
         let clock = LedgerClock::new(Stamp(7_000_000), Boot(1_000), Rules::ALL);
         assert_eq!(clock.stamp(Boot(1_000)), Stamp(7_000_000));
         let fast_second = Boot(1_000 + 1_000_500);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_has_just_started_goes_on_from_the_last_stamp_and_one_that_knows_more_keeps_it() {
+    fn a_new_leader_resumes_from_the_last_stamp_unless_its_clock_is_ahead() {
         let mut started = LedgerClock::new(Stamp(0), Boot(50_000_000), Rules::ALL);
         started.observe(3, Stamp(900_000_000), Boot(50_000_000));
         started.lead(4, Stamp(900_000_000), Boot(51_000_500));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_is_started_again_loses_no_time_unless_another_leader_lagged_meanwhile() {
+    fn a_restart_loses_no_time_unless_another_leader_lagged_in_between() {
         let mut before = LedgerClock::new(Stamp(0), Boot(0), Rules::ALL);
         before.observe(3, Stamp(900_000_000), Boot(50_000_000));
         let mut after = LedgerClock::new(Stamp(0), Boot(52_000_000), Rules::ALL);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clock_shows_the_stamp_at_the_time_it_names() {
+    fn the_clock_reaches_a_stamp_at_the_predicted_time() {
         let clock = LedgerClock::new(Stamp(123_456), Boot(99), Rules::ALL);
         let due = clock.boot_at(Stamp(1_123_456));
         assert!(clock.stamp(due) >= Stamp(1_123_456));

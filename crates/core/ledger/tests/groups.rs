@@ -1,6 +1,8 @@
-//! Where one leader ends, and what it gains and costs to spread limits over several groups: the shipped lease holder, policy and ledger
-//! in simulated time. A round of a leader takes as long as its entry does to be committed, and no processor time. `make sim-groups` prints
-//! the figures of docs/one-leader.md.
+//! Simulates the throughput limit of one leader, and the benefits and costs of spreading limits over several Raft
+//! groups.
+//!
+//! The production lease holder, policy and ledger run in simulated time. A leader's round takes as long as committing
+//! its entry, and uses no CPU time. `make sim-groups` prints the figures in `docs/internals/leader-capacity.md`.
 
 #![expect(clippy::print_stdout, reason = "it prints tables")]
 
@@ -16,19 +18,19 @@ use std::collections::BTreeMap;
 const NODES: usize = 3;
 const TICK_US: u64 = 250;
 const SECOND_US: u64 = 1_000_000;
-/// What the nodes' clocks show at the start.
+/// The time on the nodes' clocks at the start of the simulation.
 const START_US: u64 = 10 * SECOND_US;
-/// A client gives up after so long.
+/// The time after which a client stops waiting.
 const PATIENCE_US: u64 = 100_000;
 const SPEND: u64 = 100;
 
 struct Node {
     holder: LeaseHolder,
-    /// Since when each request waits.
+    /// The time at which each waiting request arrived.
     waiting: BTreeMap<WaitId, u64>,
 }
 
-/// Three nodes with one model, and their leader.
+/// A Raft group of three nodes that serves one model, and its leader.
 struct Group {
     nodes: Vec<Node>,
     state: State,
@@ -38,10 +40,10 @@ struct Group {
     commit_us: u64,
     now_us: u64,
     contacts: Vec<Contact>,
-    /// The replies of the round in flight, and when it ends.
+    /// The end time and the replies of the round in flight.
     round: Option<(u64, Vec<Reply>)>,
     asked: usize,
-    /// Requests that went at once, and the waits of those that the leader let go.
+    /// The number of requests admitted immediately. `waits_us` has the waits of the requests that the leader granted.
     at_once: usize,
     waits_us: Vec<u64>,
 }
@@ -84,7 +86,7 @@ impl Group {
         self.state.apply(at, &Entry { proposer_term: 1, stamp: self.clock.stamp(Boot(self.now_us)), ops })
     }
 
-    /// A request comes to the next node, and ends as soon as it may go.
+    /// Submits a request to the next node. The request completes as soon as it is admitted.
     fn ask(&mut self, limits: Option<TenantLimits>) {
         self.asked += 1;
         let request = Request {
@@ -135,7 +137,7 @@ impl Group {
     }
 }
 
-/// Lets so many requests a second come for a time; `send` is given the number of each.
+/// Generates `per_sec` requests per second for `for_us`, calling `send` with the number of each request.
 fn run(groups: &mut [Group], per_sec: u64, for_us: u64, mut send: impl FnMut(&mut [Group], u64)) {
     let due = |tick: u64| tick * TICK_US * per_sec / SECOND_US;
     for tick in 0..for_us / TICK_US {
@@ -144,8 +146,9 @@ fn run(groups: &mut [Group], per_sec: u64, for_us: u64, mut send: impl FnMut(&mu
     }
 }
 
-/// The worst case: each request is the first of a key with limits, so that no node has a slice for it. Gives the decisions of a second, and
-/// their median wait in microseconds.
+/// Simulates the worst case, in which every request is the first for a key with limits, so no node has a slice for it.
+///
+/// Returns the number of decisions per second and the median wait in microseconds.
 fn first_requests(groups: usize, commit_us: u64, per_sec: u64) -> (u64, u64) {
     const FOR_US: u64 = 400_000;
     let mut groups: Vec<Group> = (0..groups).map(|_| Group::new(PoolLimits::default(), commit_us)).collect();
@@ -161,7 +164,7 @@ fn first_requests(groups: usize, commit_us: u64, per_sec: u64) -> (u64, u64) {
 }
 
 #[test]
-fn a_leader_decides_on_200_requests_with_each_commit_and_groups_add_up() {
+fn a_leader_decides_200_requests_per_commit_and_groups_add_throughput() {
     println!("commit ms  groups  asked a second  decided a second  median wait ms");
     for (commit_ms, groups, percent) in [(2, 1, 50), (2, 1, 120), (5, 1, 50), (5, 1, 120), (5, 2, 120), (5, 4, 120)] {
         let most = groups * 200 * 1_000 / commit_ms;
@@ -174,10 +177,10 @@ fn a_leader_decides_on_200_requests_with_each_commit_and_groups_add_up() {
 }
 
 #[test]
-fn a_limit_that_is_divided_among_groups_holds_and_leaves_unused_what_a_quiet_one_has() {
+fn a_limit_split_across_groups_holds_but_wastes_an_idle_groups_share() {
     const LIMIT: u64 = 4_000;
     const FOR_US: u64 = 5 * SECOND_US;
-    // Of each hundred requests: eight teams as Zipf's law has them.
+    // The requests per hundred for each of eight teams, following Zipf's law.
     const TEAMS: [u64; 8] = [37, 18, 12, 9, 8, 6, 5, 5];
     let teams: Vec<usize> = (0..).zip(TEAMS).flat_map(|(team, part)| (0..part).map(move |_| team)).collect();
     println!("groups  served of what the limit allows");
@@ -186,7 +189,7 @@ fn a_limit_that_is_divided_among_groups_holds_and_leaves_unused_what_a_quiet_one
         let requests = Some(BucketLimit { rate: Rate::per_sec(part), burst: part / 10 });
         let limits = PoolLimits { requests, ..PoolLimits::default() };
         let mut groups: Vec<Group> = (0..count).map(|_| Group::new(limits, 2_000)).collect();
-        // A step without a common divisor mixes the teams.
+        // A step that is coprime to 100 interleaves the teams.
         run(&mut groups, LIMIT, FOR_US, |groups, number| {
             groups[teams[number as usize * 37 % 100] % groups.len()].ask(None)
         });
@@ -194,7 +197,8 @@ fn a_limit_that_is_divided_among_groups_holds_and_leaves_unused_what_a_quiet_one
         let percent = served as u64 * 100 * SECOND_US / FOR_US / LIMIT;
         println!("{count:6}  {percent:29} %");
         for group in &groups {
-            let (served, most) = ((group.at_once + group.waits_us.len()) as u64, part * FOR_US / SECOND_US);
+            let served = (group.at_once + group.waits_us.len()) as u64;
+            let most = part * FOR_US / SECOND_US;
             assert!(served <= most + part / 10, "no group passes its part");
             assert!(served >= most.min(group.asked as u64) * 97 / 100, "each uses its own");
         }

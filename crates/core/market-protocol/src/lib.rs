@@ -1,11 +1,11 @@
-//! What buyers, suppliers and the marketplace have in common: prices, the choice among offers, passes, and signatures. Pure: it reads no
-//! clock and opens no connection.
+//! Logic that buyers, suppliers and the marketplace share: prices, offer ranking, passes and signatures. The crate
+//! reads no clock and opens no connections.
 
-pub mod choice;
 pub mod money;
 pub mod pass;
+pub mod ranking;
 pub mod settlement;
-mod signed;
+mod signing;
 pub mod vendors;
 
-pub use signed::{BadSignature, PublicKey, SigningKey};
+pub use signing::{BadSignature, PublicKey, SigningKey};

@@ -1,18 +1,19 @@
-//! What an answer costs. All money is whole nano-dollars, so that books sum to zero.
+//! Calculates the cost of a response. All amounts are integer nanodollars, so that accounting entries sum to exactly
+//! zero.
 
 use serde::{Deserialize, Serialize};
 
-/// What a marketplace takes on top of a supplier's price that does not say, in percent.
+/// The default commission that a marketplace adds to a supplier's price, in percent.
 pub const COMMISSION_PERCENT: u64 = 5;
 
-/// What a supplier asks for, and the marketplace on top.
+/// A supplier's price and the marketplace's commission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Price {
-    /// A thousand tokens that the model reads, in nano-dollars.
+    /// The price of 1,000 input tokens, in nanodollars.
     pub input_nano_usd_per_1k: u64,
-    /// A thousand tokens that it writes, in nano-dollars.
+    /// The price of 1,000 output tokens, in nanodollars.
     pub output_nano_usd_per_1k: u64,
-    /// What the marketplace takes on top, in percent. Those of before do not say, and take five.
+    /// The commission that the marketplace adds, in percent. Older marketplaces omit this field and charge 5%.
     #[serde(default = "usual_percent")]
     pub commission_percent: u64,
 }
@@ -27,28 +28,28 @@ impl Default for Price {
     }
 }
 
-/// Tokens of one answer.
+/// The token counts of one request and its response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tokens {
-    /// What the model read.
+    /// The number of input tokens.
     pub prompt: u64,
-    /// What it wrote.
+    /// The number of output tokens.
     pub completion: u64,
 }
 
-/// Who pays and gets what for an answer, in nano-dollars. The three sum to zero.
+/// The balance changes that result from one response, in nanodollars. The three amounts sum to zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shares {
-    /// Of the buyer, below zero.
+    /// The buyer's payment, as a negative amount.
     pub buyer: i64,
-    /// Of the supplier.
+    /// The amount that the supplier receives.
     pub supplier: i64,
-    /// Of the marketplace.
+    /// The amount that the marketplace receives.
     pub commission: i64,
 }
 
 impl Price {
-    /// What these tokens cost, to the nearest nano-dollar.
+    /// Returns the supplier's cost for `tokens`, rounded to the nearest nanodollar.
     pub fn of(self, tokens: Tokens) -> u64 {
         let part = |tokens: u64, price: u64| u128::from(tokens) * u128::from(price);
         let thousandth = part(tokens.prompt, self.input_nano_usd_per_1k)
@@ -56,21 +57,21 @@ impl Price {
         u64::try_from((thousandth.saturating_add(500)) / 1_000).unwrap_or(u64::MAX)
     }
 
-    /// What the marketplace takes for a supplier's cost.
+    /// Returns the marketplace's commission on a supplier's cost.
     pub fn commission(self, cost: u64) -> u64 {
         u64::try_from((u128::from(cost) * u128::from(self.commission_percent) + 50) / 100).unwrap_or(u64::MAX)
     }
 
-    /// What a buyer pays in all for a supplier's cost.
+    /// Returns the total that a buyer pays for a supplier's cost, including the commission.
     pub fn total(self, cost: u64) -> u64 {
         cost.saturating_add(self.commission(cost))
     }
 
-    /// The highest cost that a buyer can pay with this much.
+    /// Returns the highest supplier cost whose total, including the commission, fits within `total_nano_usd`.
     pub fn cost_within(self, total_nano_usd: u64) -> u64 {
         let whole = u128::from(total_nano_usd) * 100 / u128::from(100 + self.commission_percent);
         let mut cost = u64::try_from(whole).unwrap_or(0);
-        // Rounding may lie on either side.
+        // Correct for rounding, which can go in either direction.
         while self.total(cost) > total_nano_usd {
             cost -= 1;
         }
@@ -80,14 +81,15 @@ impl Price {
         cost
     }
 
-    /// Who pays and gets what for an answer for which the supplier gets `cost`.
+    /// Returns the balance changes for a response for which the supplier receives `cost`.
     pub fn shares(self, cost: u64) -> Shares {
         let whole = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX / 4);
-        let (supplier, commission) = (whole(cost), whole(self.commission(cost)));
+        let supplier = whole(cost);
+        let commission = whole(self.commission(cost));
         Shares { buyer: -(supplier + commission), supplier, commission }
     }
 
-    /// The dearer of the two, in dollars for a million tokens: what offers are compared by.
+    /// Returns the higher of the input and output prices, in USD per million tokens. Offers are compared by this price.
     pub fn usd_per_million(self) -> f64 {
         self.input_nano_usd_per_1k.max(self.output_nano_usd_per_1k) as f64 / 1e6
     }
@@ -99,14 +101,14 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn p3_bill_001_1500_tokens_at_8_dollars_a_million_cost_0_012_and_0_0006_on_top() {
+    fn p3_bill_001_1500_tokens_at_8_usd_per_million_cost_0_012_plus_0_0006() {
         let price = Price { input_nano_usd_per_1k: 8_000_000, output_nano_usd_per_1k: 8_000_000, ..Price::default() };
         let cost = price.of(Tokens { prompt: 1_000, completion: 500 });
         assert_eq!((cost, price.commission(cost), price.total(cost)), (12_000_000, 600_000, 12_600_000));
     }
 
     #[test]
-    fn p3_bill_002_of_100_dollars_the_buyer_pays_105_and_the_marketplace_gets_5() {
+    fn p3_bill_002_a_100_usd_cost_charges_the_buyer_105_with_5_commission() {
         const DOLLAR: i64 = 1_000_000_000;
         let shares = Price::default().shares(100 * DOLLAR.unsigned_abs());
         assert_eq!([shares.buyer, shares.supplier, shares.commission], [-105 * DOLLAR, 100 * DOLLAR, 5 * DOLLAR]);
@@ -116,7 +118,7 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(27), ..ProptestConfig::default() })]
 
         #[test]
-        fn shares_sum_to_zero_and_what_fits_a_budget_is_all_that_fits(cost in 0..1_u64 << 50, commission_percent in 0..101_u64) {
+        fn shares_sum_to_zero_and_the_cost_within_a_budget_is_maximal(cost in 0..1_u64 << 50, commission_percent in 0..101_u64) {
             let price = Price { commission_percent, ..Price::default() };
             let Shares { buyer, supplier, commission } = price.shares(cost);
             prop_assert_eq!(buyer + supplier + commission, 0);

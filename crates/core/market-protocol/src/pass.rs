@@ -1,80 +1,87 @@
-//! Passes: with one a buyer's gateway calls a supplier's, which asks nobody whether it is good.
+//! Passes, which authorize a buyer's gateway to call a supplier's gateway. The supplier verifies a pass locally,
+//! without calling the marketplace.
 
 use crate::money::Price;
-use crate::signed::{self, BadSignature, PublicKey, SigningKey};
+use crate::signing::{self, BadSignature, PublicKey, SigningKey};
 use serde::{Deserialize, Serialize};
 
-/// How long a pass is good.
+/// The lifetime of a regular pass.
 pub const VALID_S: u64 = 600;
 
-/// How long the one is good that a buyer keeps for when the marketplace is away. Both have one id, so that they pay together.
+/// The lifetime of the long-lived pass that a buyer keeps for marketplace outages. Both passes have the same ID, so
+/// they share one spending limit.
 pub const LASTING_S: u64 = 24 * 3_600;
 
-/// How far the clocks of two gateways may be apart.
+/// The maximum tolerated clock skew between two gateways.
 const CLOCKS_S: u64 = 60;
 
-/// What a request under a pass carries: the pass, the request's id, and when it was signed, a point, and the signature.
+/// The headers of a request that uses a pass: the pass, the request ID and the signature. The signature header has the
+/// form `TIMESTAMP.SIGNATURE`.
 pub const HEADERS: [&str; 3] = ["x-tokligence-pass", "x-tokligence-pass-request", "x-tokligence-pass-signature"];
 
-/// What a supplier gets from the marketplace about a buyer.
+/// An authorization from the marketplace for one buyer to purchase from one supplier.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pass {
-    /// Its id. A pass that is renewed keeps it.
+    /// The ID of the pass, which stays the same when the pass is renewed.
     pub id: String,
-    /// Where the supplier's gateway is.
+    /// The URL of the supplier's gateway.
     pub endpoint: String,
     /// The model that is sold.
     pub model: String,
-    /// What it costs.
+    /// The price of the model.
     pub price: Price,
-    /// What all requests under this id may cost together, commission included, in nano-dollars.
+    /// The spending limit for all requests under this pass ID, including the commission, in nanodollars.
     pub max_nano_usd: u64,
-    /// Whose signature each request has.
+    /// The public key of the buyer, who must sign each request.
     pub buyer: PublicKey,
-    /// Until when it is good, in seconds since 1970.
+    /// The expiration time, in seconds since the Unix epoch.
     pub until_s: u64,
 }
 
-/// Why a request is not served for a pass.
+/// The reason that a request with a pass is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfit {
-    /// The marketplace did not sign it.
-    #[error("the marketplace has not signed this pass")]
+    /// The marketplace did not sign the pass.
+    #[error("The marketplace pass does not have a valid signature.")]
     Forged,
-    /// It is over.
-    #[error("the pass is over: discover again")]
+    /// The pass has expired.
+    #[error("The marketplace pass has expired. Request a new pass from the marketplace.")]
     Over,
-    /// It is for another supplier, or a model that this one does not sell.
-    #[error("the pass is for another endpoint, or a model that is not sold here")]
+    /// The pass is for another supplier, or for a model that this supplier does not sell.
+    #[error(
+        "The marketplace pass was issued for a different endpoint, or for a model that this gateway does not sell."
+    )]
     Elsewhere,
-    /// The buyer did not sign the request, or signed another one.
-    #[error("the buyer has not signed this request")]
+    /// The buyer's signature is missing or does not match the request.
+    #[error("The request does not have a valid signature from the buyer.")]
     Unsigned,
 }
 
-/// One request under a pass, as its buyer signs it.
+/// The fields of a request that the buyer signs.
 #[derive(Clone, Copy, Debug)]
 pub struct Request<'a> {
-    /// The pass's id.
+    /// The ID of the pass.
     pub pass: &'a str,
-    /// The request's own id.
+    /// The ID of the request.
     pub id: &'a str,
-    /// SHA-256 of its body, in hexadecimal digits.
+    /// The SHA-256 hash of the request body, in hexadecimal.
     pub body: &'a str,
-    /// When it was signed, in seconds since 1970.
+    /// The time of signing, in seconds since the Unix epoch.
     pub at_s: u64,
 }
 
 impl Pass {
-    /// Signs it, as the marketplace.
+    /// Signs the pass with the marketplace's key, and returns it as a token.
     pub fn seal(&self, marketplace: &SigningKey) -> String {
         marketplace.seal("pass", self)
     }
 
-    /// Reads a pass, and checks that it is for this endpoint at this moment. For which model is in it.
+    /// Decodes a pass, and verifies that it is valid for `endpoint` at `now_s`. The caller must check the model in the
+    /// returned pass.
     ///
     /// # Errors
-    /// See [`Unfit`].
+    /// Returns an error if the signature is invalid, the pass has expired or the pass is for another endpoint. See
+    /// [`Unfit`].
     pub fn open(sealed: &str, marketplace: &PublicKey, endpoint: &str, now_s: u64) -> Result<Self, Unfit> {
         let pass: Self = marketplace.open("pass", sealed).map_err(|BadSignature| Unfit::Forged)?;
         match () {
@@ -84,10 +91,11 @@ impl Pass {
         }
     }
 
-    /// Checks that its buyer signed this request lately.
+    /// Verifies that the buyer of this pass signed `request` recently.
     ///
     /// # Errors
-    /// [`Unfit::Unsigned`].
+    /// Returns [`Unfit::Unsigned`] if the request is for another pass, its timestamp is not current or its signature is
+    /// invalid.
     pub fn check(&self, request: &Request<'_>, signature: &str, now_s: u64) -> Result<(), Unfit> {
         if request.pass != self.id || request.at_s.abs_diff(now_s) > CLOCKS_S {
             return Err(Unfit::Unsigned);
@@ -96,28 +104,29 @@ impl Pass {
     }
 }
 
-/// The id of a pass that somebody else is to check, and until when it is good; none where it is no pass.
+/// Returns the ID and expiration time of a pass without verifying its signature, or `None` if `sealed` is not a pass.
 pub fn content(sealed: &str) -> Option<(String, u64)> {
-    signed::content::<Pass>(sealed).map(|pass| (pass.id, pass.until_s))
+    signing::content::<Pass>(sealed).map(|pass| (pass.id, pass.until_s))
 }
 
 impl Request<'_> {
-    /// Whether a buyer signed it, at whatever time.
+    /// Verifies that `buyer` signed this request, regardless of when.
     ///
     /// # Errors
-    /// [`BadSignature`].
+    /// Returns an error if the signature is invalid.
     pub fn is_signed(&self, buyer: &PublicKey, signature: &str) -> Result<(), BadSignature> {
         buyer.check("request", &[self.pass, self.id, self.body, &self.at_s.to_string()], signature)
     }
 
-    /// Signs it, as the buyer. Gives the [`HEADERS`] with what they say, the pass as the marketplace sealed it.
+    /// Signs the request with the buyer's key, and returns the [`HEADERS`] with their values. `sealed` is the pass as
+    /// the marketplace signed it.
     pub fn headers(&self, sealed: &str, buyer: &SigningKey) -> [(&'static str, String); 3] {
         let [pass, request, signature] = HEADERS;
         let signed = format!("{}.{}", self.at_s, self.sign(buyer));
         [(pass, sealed.to_owned()), (request, self.id.to_owned()), (signature, signed)]
     }
 
-    /// Signs it, as the buyer.
+    /// Signs the request with the buyer's key.
     pub fn sign(&self, buyer: &SigningKey) -> String {
         buyer.sign("request", &[self.pass, self.id, self.body, &self.at_s.to_string()])
     }
@@ -130,8 +139,9 @@ mod tests {
     const NOW: u64 = 1_800_000_000;
 
     #[test]
-    fn a_pass_is_good_for_its_buyer_at_its_endpoint_for_its_model_until_it_is_over() {
-        let (marketplace, buyer) = (SigningKey::of(&[1; 32]), SigningKey::of(&[2; 32]));
+    fn a_pass_is_valid_for_its_buyer_endpoint_and_model_until_it_expires() {
+        let marketplace = SigningKey::of(&[1; 32]);
+        let buyer = SigningKey::of(&[2; 32]);
         let pass = Pass {
             id: "p1".to_owned(),
             endpoint: "https://gpu.example.org".to_owned(),

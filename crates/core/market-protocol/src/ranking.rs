@@ -1,24 +1,24 @@
-//! Which offer is best: a score of price, latency, availability, throughput and region.
+//! Ranks offers by a score that combines price, latency, availability, throughput and region.
 
 use std::cmp::Ordering;
 
-/// What is compared of an offer.
+/// The properties of an offer that determine its rank.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Offer {
-    /// Dollars for a million tokens.
+    /// The price in USD per million tokens.
     pub usd_per_million: f64,
-    /// What 99 of 100 requests got their first byte within, in milliseconds.
+    /// The 99th percentile of the time to first byte, in milliseconds.
     pub first_byte_p99_ms: f64,
-    /// The part of requests that were answered, 0 to 1.
+    /// The fraction of requests that succeeded, from 0 to 1.
     pub availability: f64,
-    /// Tokens a second.
+    /// The throughput in tokens per second.
     pub tokens_per_sec: f64,
-    /// Whether it is in the buyer's region.
+    /// Whether the offer is in the buyer's region.
     pub is_near: bool,
 }
 
 impl Offer {
-    /// 0 to 1; the highest is the best.
+    /// Returns a score from 0 to 1, where higher is better.
     pub fn score(&self) -> f64 {
         let part = |of: f64| if of.is_finite() { of.clamp(0.0, 1.0) } else { 0.0 };
         0.40 * part(1.0 - self.usd_per_million / 30.0)
@@ -28,9 +28,9 @@ impl Offer {
             + 0.05 * if self.is_near { 1.0 } else { 0.5 }
     }
 
-    /// The better one first. Of equal scores the cheaper is, then the nearer, then the one with more throughput.
+    /// Orders the better offer first. Ties are broken by lower price, then by region and then by higher throughput.
     pub fn better_first(&self, other: &Self) -> Ordering {
-        // Scores that differ by less are equal: sums of floats have no last digit.
+        // Round the scores so that floating-point errors do not break ties.
         let rounded = |offer: &Self| (offer.score() * 1e9).round();
         let by = |ours: f64, theirs: f64| ours.partial_cmp(&theirs).unwrap_or(Ordering::Equal);
         by(rounded(other), rounded(self))
@@ -59,16 +59,16 @@ mod tests {
     }
 
     #[test]
-    fn p3_rout_001_of_equal_offers_the_cheapest_is_chosen() {
+    fn p3_rout_001_the_cheapest_of_otherwise_equal_offers_is_chosen() {
         let cheaper = Offer { usd_per_million: 8.0, ..offer() };
         assert_eq!(first([&offer(), &cheaper]), 1);
-        // Beyond 30 dollars the price counts nothing in the score, and decides all the same.
+        // Above $30, the price no longer affects the score, but it still breaks ties.
         let dear = |usd_per_million| Offer { usd_per_million, ..offer() };
         assert_eq!(first([&dear(50.0), &dear(40.0)]), 1);
     }
 
     #[test]
-    fn p3_rout_002_weights_are_those_that_are_promised() {
+    fn p3_rout_002_score_weights_match_the_specification() {
         let all = Offer {
             usd_per_million: 0.0,
             first_byte_p99_ms: 0.0,
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn p3_rout_003_the_same_region_wins_a_tie() {
         assert_eq!(first([&offer(), &Offer { is_near: true, ..offer() }]), 1);
-        // A tie of scores: what nearness adds, a slower first byte takes away.
+        // The scores are equal, because the slower first byte cancels the bonus for the region.
         let near = Offer { is_near: true, first_byte_p99_ms: 2_500.0 + 0.025 / 0.30 * 5_000.0, ..offer() };
         assert_eq!(first([&offer(), &near]), 1);
     }
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_supplier_makes_up_is_worth_nothing() {
+    fn fabricated_supplier_figures_earn_no_score() {
         let odd = Offer { usd_per_million: f64::NAN, availability: 7.0, tokens_per_sec: f64::INFINITY, ..offer() };
         assert!(odd.score() <= 0.5, "{}", odd.score());
     }

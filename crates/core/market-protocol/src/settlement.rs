@@ -1,27 +1,30 @@
-//! What is paid for an answer that both sides report.
+//! Determines the payment for a response that both the buyer and the supplier have reported.
 
 use crate::money::{Price, Tokens};
-use crate::signed::{BadSignature, PublicKey, SigningKey};
+use crate::signing::{BadSignature, PublicKey, SigningKey};
 
-/// By how much the numbers of the two sides may differ.
+/// The maximum difference between the costs that the two sides report, in percent.
 const ALIKE_PERCENT: u64 = 2;
 
-/// What becomes of an answer that both sides have reported.
+/// The outcome of settling a response that both sides have reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Settlement {
-    /// The supplier gets this much, in nano-dollars; the commission comes on top.
+    /// The supplier receives this amount, in nanodollars. The buyer also pays the commission.
     Paid(u64),
-    /// The same, of an answer that was broken off, where each side has seen another part of it.
+    /// The supplier receives this amount for an interrupted response, of which each side saw a different portion.
     Cut(u64),
-    /// The numbers are too far apart: nobody pays, and both have it on record.
+    /// The reports differ too much. Nothing is paid, and the mismatch is recorded for both sides.
     Frozen,
 }
 
-/// The lower of two numbers, as far as the pass still pays. They may differ by two percent, and by any part where a side says that the
-/// answer was cut: what was on its way then, only the supplier has counted.
+/// Settles a response at the lower of the two reported costs, capped at what is left on the pass.
+///
+/// The costs can differ by at most 2%. If either side reports that the response was interrupted, they can differ by any
+/// amount, because only the supplier counted the tokens that were in transit.
 pub fn settle(price: Price, [buyer, supplier]: [Tokens; 2], is_cut: bool, left_nano_usd: u64) -> Settlement {
     let [ours, theirs] = [price.of(buyer), price.of(supplier)];
-    let (lower, higher) = (ours.min(theirs), ours.max(theirs));
+    let lower = ours.min(theirs);
+    let higher = ours.max(theirs);
     let is_alike = u128::from(higher - lower) * 100 <= u128::from(higher) * u128::from(ALIKE_PERCENT);
     let cost = if price.total(lower) <= left_nano_usd { lower } else { price.cost_within(left_nano_usd) };
     match (is_alike, is_cut) {
@@ -31,16 +34,16 @@ pub fn settle(price: Price, [buyer, supplier]: [Tokens; 2], is_cut: bool, left_n
     }
 }
 
-/// What a buyer's gateway signs once it has an answer. Without it a supplier is not paid.
+/// Signs the receipt that a buyer's gateway issues for a response. A supplier is not paid without a receipt.
 pub fn sign_receipt(buyer: &SigningKey, request: &str, pass: &str, tokens: Tokens) -> String {
     let [prompt, completion] = [tokens.prompt, tokens.completion].map(|tokens| tokens.to_string());
     buyer.sign("receipt", &[request, pass, &prompt, &completion])
 }
 
-/// Checks a receipt.
+/// Verifies a receipt.
 ///
 /// # Errors
-/// When this buyer did not sign it, or signed other numbers.
+/// Returns an error if `buyer` did not sign the receipt, or signed different values.
 pub fn check_receipt(
     buyer: &PublicKey,
     request: &str,
@@ -64,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lower_number_is_paid_where_both_are_alike_and_nothing_where_they_are_not() {
+    fn the_lower_count_is_paid_when_reports_are_close_and_nothing_otherwise() {
         let settled = |buyer, supplier| settle(PRICE, [tokens(buyer), tokens(supplier)], false, u64::MAX);
         assert_eq!(settled(1_000, 1_000), Settlement::Paid(1_000_000));
         assert_eq!(settled(980, 1_000), Settlement::Paid(980_000));
@@ -75,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn of_an_answer_that_was_cut_the_lower_number_is_paid_however_far_they_are_apart() {
+    fn an_interrupted_response_is_paid_at_the_lower_count_despite_any_difference() {
         let settled = |buyer, supplier| settle(PRICE, [tokens(buyer), tokens(supplier)], true, u64::MAX);
         assert_eq!(settled(990, 1_000), Settlement::Paid(990_000));
         assert_eq!(settled(500, 1_000), Settlement::Cut(500_000));
@@ -83,13 +86,13 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_paid_than_the_pass_holds() {
+    fn a_payment_never_exceeds_the_pass_balance() {
         let paid = settle(PRICE, [tokens(1_000); 2], false, 525_000);
         assert_eq!(paid, Settlement::Paid(500_000));
     }
 
     #[test]
-    fn a_receipt_is_for_one_request_and_its_numbers() {
+    fn a_receipt_is_bound_to_one_request_and_its_token_counts() {
         let buyer = SigningKey::of(&[3; 32]);
         let receipt = sign_receipt(&buyer, "r", "p", tokens(5));
         assert_eq!(check_receipt(&buyer.public(), "r", "p", tokens(5), &receipt), Ok(()));

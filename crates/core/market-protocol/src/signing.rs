@@ -1,4 +1,4 @@
-//! Ed25519 keys, and texts that are signed with them in the compact form of RFC 7515 (`EdDSA`, RFC 8037).
+//! Ed25519 keys, and signed tokens in the compact format of RFC 7515 (`EdDSA`, RFC 8037).
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -7,12 +7,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A text that nobody signed whose key is asked for, or that is none.
+/// The error for input that is malformed or was not signed by the expected key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the signature does not fit")]
+#[error("the signature is invalid")]
 pub struct BadSignature;
 
-/// Signs.
+/// An Ed25519 key pair that creates signatures.
 pub struct SigningKey(Ed25519KeyPair);
 
 impl fmt::Debug for SigningKey {
@@ -22,22 +22,22 @@ impl fmt::Debug for SigningKey {
 }
 
 impl SigningKey {
-    /// The key of these 32 random bytes.
+    /// Creates a key from a random 32-byte seed.
     pub fn of(seed: &[u8; 32]) -> Self {
         Self(Ed25519KeyPair::from_seed_unchecked(seed).expect("any 32 bytes are a seed"))
     }
 
-    /// What its signatures are checked with.
+    /// Returns the public key that verifies this key's signatures.
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.public_key().as_ref().try_into().expect("a public key has 32 bytes"))
     }
 
-    /// Signs words. They are joined so that no other words give the same text.
+    /// Signs a list of strings for a purpose. The encoding is unambiguous, so no other list produces the same message.
     pub fn sign(&self, purpose: &str, words: &[&str]) -> String {
         BASE64.encode(self.0.sign(joined(purpose, words).as_bytes()))
     }
 
-    /// A value with its signature, as one word.
+    /// Serializes and signs `value` as a compact token.
     pub fn seal<T: Serialize>(&self, purpose: &str, value: &T) -> String {
         let head = BASE64.encode(format!(r#"{{"alg":"EdDSA","typ":"{purpose}"}}"#));
         let body = BASE64.encode(serde_json::to_vec(value).expect("what is sealed has no odd keys"));
@@ -46,32 +46,32 @@ impl SigningKey {
     }
 }
 
-/// Checks signatures.
+/// An Ed25519 public key that verifies signatures.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicKey([u8; 32]);
 
 impl PublicKey {
-    /// Reads what [`fmt::Display`] writes.
+    /// Parses a key in the format that [`fmt::Display`] writes.
     ///
     /// # Errors
-    /// When it is none.
+    /// Returns an error if `text` is not 32 bytes in base64url.
     pub fn parse(text: &str) -> Result<Self, BadSignature> {
         let bytes = BASE64.decode(text).map_err(|_| BadSignature)?;
         bytes.try_into().map(Self).map_err(|_| BadSignature)
     }
 
-    /// Checks what [`SigningKey::sign`] gave for these words.
+    /// Verifies a signature that [`SigningKey::sign`] created.
     ///
     /// # Errors
-    /// When it is not the signature of this key under these words.
+    /// Returns an error if `signature` is not this key's signature of `purpose` and `words`.
     pub fn check(&self, purpose: &str, words: &[&str], signature: &str) -> Result<(), BadSignature> {
         self.check_bytes(joined(purpose, words).as_bytes(), signature)
     }
 
-    /// Opens what [`SigningKey::seal`] gave.
+    /// Verifies and decodes a token that [`SigningKey::seal`] created.
     ///
     /// # Errors
-    /// When this key did not seal it, or for another purpose.
+    /// Returns an error if the token is malformed, was not signed by this key or was signed for another purpose.
     pub fn open<T: DeserializeOwned>(&self, purpose: &str, sealed: &str) -> Result<T, BadSignature> {
         let (signed, signature) = sealed.rsplit_once('.').ok_or(BadSignature)?;
         self.check_bytes(signed.as_bytes(), signature)?;
@@ -90,7 +90,7 @@ impl PublicKey {
     }
 }
 
-/// What is in a sealed word, whoever sealed it.
+/// Decodes the payload of a token without verifying its signature.
 pub(crate) fn content<T: DeserializeOwned>(sealed: &str) -> Option<T> {
     let body = sealed.split('.').nth(1)?;
     serde_json::from_slice(&BASE64.decode(body).ok()?).ok()
@@ -117,7 +117,8 @@ impl Serialize for PublicKey {
 impl<'de> Deserialize<'de> for PublicKey {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        Self::parse(&text).map_err(|_| serde::de::Error::custom("is no public key: 32 bytes in base64url"))
+        Self::parse(&text)
+            .map_err(|_| serde::de::Error::custom("must be a public key of 32 bytes, encoded as base64url"))
     }
 }
 
@@ -126,7 +127,7 @@ struct Head {
     typ: String,
 }
 
-/// Each word behind its length.
+/// Joins the purpose and the words into one message, prefixing each with its length.
 fn joined(purpose: &str, words: &[&str]) -> String {
     std::iter::once(&purpose).chain(words).map(|word| format!("{}:{word}\n", word.len())).collect()
 }
@@ -136,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_words_for_the_same_purpose_by_the_same_key_pass() {
+    fn a_signature_verifies_only_with_the_same_message_purpose_and_key() {
         let key = SigningKey::of(&[7; 32]);
         let signature = key.sign("receipt", &["a", "bc"]);
         let check = |key: &SigningKey, purpose: &str, words: &[&str]| key.public().check(purpose, words, &signature);
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sealed_is_opened_whole_and_by_its_purpose_only() {
+    fn a_signed_token_verifies_only_intact_and_for_its_purpose() {
         let key = SigningKey::of(&[7; 32]);
         let sealed = key.seal("pass", &("a", 5));
         assert_eq!(key.public().open::<(String, u8)>("pass", &sealed), Ok(("a".to_owned(), 5)));
@@ -162,9 +163,9 @@ mod tests {
         }
     }
 
-    /// Test 1 of RFC 8032, section 7.1.
+    /// Uses test vector 1 from RFC 8032, section 7.1.
     #[test]
-    fn a_public_key_is_that_of_the_standard() {
+    fn the_public_key_matches_the_rfc_8032_test_vector() {
         let seed = [
             0x9d, 0x61, 0xb1, 0x9d, 0xef, 0xfd, 0x5a, 0x60, 0xba, 0x84, 0x4a, 0xf4, 0x92, 0xec, 0x2c, 0xc4, 0x44, 0x49,
             0xc5, 0x69, 0x7b, 0x32, 0x69, 0x19, 0x70, 0x3b, 0xac, 0x03, 0x1c, 0xae, 0x7f, 0x60,

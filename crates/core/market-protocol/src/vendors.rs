@@ -1,6 +1,6 @@
-//! Vendors of models, whose capacity may not be sold on.
+//! Identifies commercial model providers, whose capacity must not be resold.
 
-/// Their domains.
+/// The domains of commercial model providers.
 const VENDORS: [&str; 22] = [
     "openai.com",
     "anthropic.com",
@@ -26,13 +26,13 @@ const VENDORS: [&str; 22] = [
     "moonshot.cn",
 ];
 
-/// The vendor that a host belongs to, if it is one's.
+/// Returns the domain of the commercial provider that `host` belongs to, if any.
 pub fn vendor_of(host: &str) -> Option<&'static str> {
     let host = host.trim_end_matches('.').to_lowercase();
     VENDORS.into_iter().find(|domain| is_below(&host, domain))
 }
 
-/// Whether a host, in small letters, is a domain or below it.
+/// Returns whether the lowercase `host` is `domain` or one of its subdomains.
 pub fn is_below(host: &str, domain: &str) -> bool {
     host == domain || host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
 }
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_vendors_hosts_are_below_its_domain() {
+    fn a_vendors_hosts_are_its_subdomains() {
         assert_eq!(vendor_of("API.OpenAI.com."), Some("openai.com"));
         assert_eq!(vendor_of("notopenai.com"), None);
     }

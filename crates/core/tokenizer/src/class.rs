@@ -1,25 +1,25 @@
-//! What a character is to the splitting rules.
+//! Classifies characters for the splitting rules.
 
 use unicode_properties::{GeneralCategory, UnicodeGeneralCategory};
 
-/// Classes of characters, each those of Unicode's general category, as bits.
+/// A bit set of character classes, which are based on Unicode general categories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Class(u8);
 
 impl Class {
-    /// `Lu` and `Lt`.
+    /// Uppercase and titlecase letters (`Lu` and `Lt`).
     pub(crate) const UPPER: Self = Self(1);
-    /// `Ll`.
+    /// Lowercase letters (`Ll`).
     pub(crate) const LOWER: Self = Self(2);
-    /// `Lm` and `Lo`: letters without a case.
+    /// Letters without case (`Lm` and `Lo`).
     pub(crate) const CASELESS: Self = Self(4);
-    /// `M`: accents and other marks on the letter before.
+    /// Accents and other marks that combine with the preceding letter (`M`).
     pub(crate) const MARK: Self = Self(8);
-    /// `N`.
+    /// Numbers (`N`).
     pub(crate) const NUMBER: Self = Self(16);
-    /// White space, line ends among it.
+    /// Whitespace, including line breaks.
     pub(crate) const SPACE: Self = Self(32);
-    /// Everything else.
+    /// All other characters.
     pub(crate) const OTHER: Self = Self(64);
 
     pub(crate) const LETTER: Self = Self::UPPER.or(Self::LOWER).or(Self::CASELESS);
@@ -28,7 +28,7 @@ impl Class {
         Self(self.0 | other.0)
     }
 
-    /// Whether the character is of one of these classes.
+    /// Returns whether this class is one of the classes in `any`.
     pub(crate) fn is(self, any: Self) -> bool {
         self.0 & any.0 != 0
     }
@@ -41,7 +41,7 @@ impl Class {
             ' ' | '\t'..='\r' => Self::SPACE,
             '\0'..='\x7f' => Self::OTHER,
             _ if char.is_whitespace() => Self::SPACE,
-            // Most of what is written without cases.
+            // CJK ideographs and Hangul syllables make up most caseless text.
             '\u{3400}'..='\u{4dbf}' | '\u{4e00}'..='\u{9fff}' | '\u{ac00}'..='\u{d7a3}' => Self::CASELESS,
             _ => Self::of_category(char.general_category()),
         }

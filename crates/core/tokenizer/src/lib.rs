@@ -1,8 +1,10 @@
-//! Counts the tokens of a text as OpenAI's models do. Pure, and without a regular expression: the two vocabularies have one
-//! splitting rule each, which `split` spells out, and `merge` joins bytes by rank.
+//! Counts the tokens in a text in the same way as OpenAI's models.
 //!
-//! `data/*.vocab` are the vocabularies that OpenAI publishes with tiktoken (MIT licence): the tokens by rank, each behind one byte
-//! with its length.
+//! The crate performs no I/O and uses no regular expressions. Each of the two vocabularies has one splitting rule,
+//! which `split` implements by hand. `merge` then merges bytes by rank.
+//!
+//! The files `data/*.vocab` contain the vocabularies that OpenAI publishes with tiktoken (MIT license). Tokens are
+//! stored in rank order, each prefixed by one byte with its length.
 
 mod class;
 mod merge;
@@ -12,12 +14,12 @@ mod table;
 use std::sync::LazyLock;
 use table::Table;
 
-/// A vocabulary, and how texts are split for it.
+/// A token vocabulary and its rule for splitting text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vocabulary {
-    /// GPT-4o and later.
+    /// The vocabulary of GPT-4o and later models.
     O200kBase,
-    /// GPT-4 and GPT-3.5.
+    /// The vocabulary of GPT-4 and GPT-3.5.
     Cl100kBase,
 }
 
@@ -25,8 +27,9 @@ static O200K: LazyLock<Table> = LazyLock::new(|| Table::new(include_bytes!("../d
 static CL100K: LazyLock<Table> = LazyLock::new(|| Table::new(include_bytes!("../data/cl100k_base.vocab")));
 
 impl Vocabulary {
-    /// Counts the tokens of a text; marks of a conversation's format are text like any other. The time grows with the length of the
-    /// text, and within one endless word by its logarithm, too.
+    /// Counts the tokens in `text`. The special tokens of the chat format are treated as ordinary text.
+    ///
+    /// The running time is linear in the length of the text, and O(n log n) within a single very long word.
     pub fn count(self, text: &str) -> usize {
         match self {
             Self::O200kBase => split::o200k(text).map(|piece| merge::count(&O200K, piece.as_bytes())).sum(),
@@ -34,7 +37,7 @@ impl Vocabulary {
         }
     }
 
-    /// The text that tokens stand for, as far as it is one; those beyond the vocabulary are left out.
+    /// Decodes tokens to text, replacing invalid UTF-8. Tokens outside the vocabulary are skipped.
     pub fn text(self, tokens: &[u32]) -> String {
         let table: &Table = match self {
             Self::O200kBase => &O200K,

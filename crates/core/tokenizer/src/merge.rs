@@ -1,10 +1,12 @@
-//! Byte pair encoding of one piece: the two neighbours whose union has the lowest rank are joined, until no two can be.
+//! Applies byte pair encoding to one piece of text. The adjacent parts whose concatenation has the lowest rank are
+//! merged, until no more parts can be merged.
 
 use crate::table::{NONE, Table};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Up to this length the lowest rank is looked for in all of the piece, which beats the heap's upkeep.
+/// The maximum length of a piece for which a linear search for the lowest rank is used. Up to this length, the search
+/// is faster than maintaining a heap.
 const SHORT: usize = 64;
 
 /// Counts the tokens of a piece.
@@ -18,7 +20,7 @@ pub(crate) fn count(table: &Table, piece: &[u8]) -> usize {
 }
 
 pub(crate) fn count_short(table: &Table, piece: &[u8]) -> usize {
-    // Where each part begins, and the rank of its union with the next one.
+    // Track the start of each part, and the rank that results from merging it with the next part.
     let mut starts = [0_u8; SHORT + 1];
     let mut ranks = [NONE; SHORT + 1];
     let mut parts = piece.len();
@@ -43,14 +45,14 @@ pub(crate) fn count_short(table: &Table, piece: &[u8]) -> usize {
     }
 }
 
-/// A part of a long piece, at the place where it begins.
+/// A part of a long piece, stored at the index at which the part starts.
 #[derive(Clone, Copy)]
 struct Part {
-    /// Where the part before it begins.
+    /// The start offset of the previous part.
     before: usize,
-    /// Where it ends.
+    /// The end offset of this part.
     end: usize,
-    /// The rank of its union with the next part.
+    /// The rank of the token that results from merging this part with the next part.
     rank: u32,
 }
 
@@ -58,7 +60,7 @@ pub(crate) fn count_long(table: &Table, piece: &[u8]) -> usize {
     let mut parts: Vec<Part> =
         (0..piece.len()).map(|at| Part { before: at.saturating_sub(1), end: at + 1, rank: NONE }).collect();
     let mut lowest = BinaryHeap::with_capacity(piece.len());
-    // Notes the rank of a part's union with the next one.
+    // Records the rank that results from merging a part with the next part.
     let note = |parts: &mut [Part], lowest: &mut BinaryHeap<Reverse<(u32, usize)>>, at: usize| {
         let end = parts.get(parts[at].end).map(|next| next.end);
         parts[at].rank = end.map_or(NONE, |end| table.rank(&piece[at..end]));
@@ -69,7 +71,7 @@ pub(crate) fn count_long(table: &Table, piece: &[u8]) -> usize {
     (0..piece.len()).for_each(|at| note(&mut parts, &mut lowest, at));
     let mut count = piece.len();
     while let Some(Reverse((rank, at))) = lowest.pop() {
-        // What was noted of a part that has changed since is void.
+        // Skip stale heap entries, whose part has changed since they were pushed.
         if parts[at].rank != rank {
             continue;
         }

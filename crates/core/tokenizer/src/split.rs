@@ -1,20 +1,20 @@
-//! Splits a text into the pieces within which tokens are found.
+//! Splits a text into pieces that are tokenized independently.
 //!
-//! Source: the patterns of `cl100k_base` and `o200k_base` in tiktoken's `tiktoken_ext/openai_public.py`. What they say is quoted at
-//! the function that does it; where an expression would try again with less, so does the code.
+//! Source: the patterns of `cl100k_base` and `o200k_base` in tiktoken's `tiktoken_ext/openai_public.py`. Each function
+//! quotes the part of the pattern that it implements. The code backtracks wherever the regular expression would.
 
 use crate::class::Class;
 
-/// What may stand before the letters of a word: neither letter nor number nor the end of a line.
+/// The classes that cannot be the leading character before a word's letters. Line breaks are excluded separately.
 const NO_LEAD: Class = Class::LETTER.or(Class::NUMBER);
-/// Letters that a word of `o200k_base` may begin with.
+/// The classes of the letters that can start a word in `o200k_base`.
 const HEAD: Class = Class::UPPER.or(Class::CASELESS).or(Class::MARK);
-/// Letters that it may end with.
+/// The classes of the letters that can end a word in `o200k_base`.
 const TAIL: Class = Class::LOWER.or(Class::CASELESS).or(Class::MARK);
-/// What is no part of a run of signs.
+/// The classes that cannot be part of a run of symbols.
 const NO_SIGN: Class = Class::SPACE.or(Class::LETTER).or(Class::NUMBER);
 
-/// The pieces of a text for `cl100k_base`.
+/// Splits `text` into pieces for `cl100k_base`.
 pub(crate) fn cl100k(text: &str) -> impl Iterator<Item = &str> {
     pieces(text, |rest, first| {
         let ended = |end: usize| (end > 0).then_some(end);
@@ -22,12 +22,13 @@ pub(crate) fn cl100k(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The pieces of a text for `o200k_base`.
+/// Splits `text` into pieces for `o200k_base`.
 pub(crate) fn o200k(text: &str) -> impl Iterator<Item = &str> {
     pieces(text, |rest, first| cased_word(rest, first).or_else(|| signs(rest, |char| is_line_end(char) || char == '/')))
 }
 
-/// Cuts one piece after the other. `own` finds those that the vocabularies differ in; numbers and white space are alike in both.
+/// Iterates over the pieces of `text`. `own` matches the pieces that are specific to a vocabulary. Both vocabularies
+/// split numbers and whitespace in the same way.
 fn pieces<'a>(text: &'a str, own: impl Fn(&'a str, char) -> Option<usize>) -> impl Iterator<Item = &'a str> {
     let mut rest = text;
     std::iter::from_fn(move || {
@@ -46,7 +47,7 @@ fn is_line_end(char: char) -> bool {
     matches!(char, '\r' | '\n')
 }
 
-/// How many bytes of the text's beginning are of these characters.
+/// Returns the length in bytes of the longest prefix of `text` whose characters satisfy `is`.
 fn run(text: &str, is: impl Fn(char) -> bool) -> usize {
     text.char_indices().find(|&(_, char)| !is(char)).map_or(text.len(), |(at, _)| at)
 }
@@ -55,26 +56,27 @@ fn run_of(text: &str, any: Class) -> usize {
     run(text, |char| Class::of(char).is(any))
 }
 
-/// `(?i:'s|'t|'re|'ve|'m|'ll|'d)`: its length, or 0.
+/// Returns the length of the match of `(?i:'s|'t|'re|'ve|'m|'ll|'d)`, or 0 if there is no match.
 fn contraction(text: &str) -> usize {
     let Some(rest) = text.strip_prefix('\'') else { return 0 };
     let mut chars = rest.chars();
     match (chars.next(), chars.next()) {
         (Some('s' | 'S' | 't' | 'T' | 'm' | 'M' | 'd' | 'D'), _) => 2,
-        // The long s, which is an s in another case.
+        // The long s case-folds to "s".
         (Some('\u{17f}'), _) => 3,
         (Some('r' | 'R' | 'v' | 'V'), Some('e' | 'E')) | (Some('l' | 'L'), Some('l' | 'L')) => 3,
         _ => 0,
     }
 }
 
-/// Where a word's letters may begin: behind a character that is no part of it, and at once.
+/// Returns the offsets at which a word's letters can start: after a leading character that is not part of the word, or
+/// at 0.
 fn starts(first: char) -> [Option<usize>; 2] {
     let leads = !is_line_end(first) && !Class::of(first).is(NO_LEAD);
     [leads.then_some(first.len_utf8()), Some(0)]
 }
 
-/// `[^\r\n\p{L}\p{N}]?\p{L}+`
+/// Matches `[^\r\n\p{L}\p{N}]?\p{L}+`.
 fn plain_word(text: &str, first: char) -> Option<usize> {
     starts(first).into_iter().flatten().find_map(|start| {
         let letters = run_of(&text[start..], Class::LETTER);
@@ -82,12 +84,16 @@ fn plain_word(text: &str, first: char) -> Option<usize> {
     })
 }
 
-/// `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+(?i:'s|'t|'re|'ve|'m|'ll|'d)?`, or else
-/// `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]+[\p{Ll}\p{Lm}\p{Lo}\p{M}]*(?i:'s|'t|'re|'ve|'m|'ll|'d)?`
+/// Matches a word of `o200k_base`.
+///
+/// The first alternative is
+/// `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+(?i:'s|'t|'re|'ve|'m|'ll|'d)?`. The
+/// second alternative is
+/// `[^\r\n\p{L}\p{N}]?[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]+[\p{Ll}\p{Lm}\p{Lo}\p{M}]*(?i:'s|'t|'re|'ve|'m|'ll|'d)?`.
 fn cased_word(text: &str, first: char) -> Option<usize> {
     let from = || starts(first).into_iter().flatten();
     let with_tail = from().find_map(|start| Some(start + head_and_tail(&text[start..])?));
-    // Where there is no tail, a head is followed by nothing that could be one.
+    // If the first alternative failed, no tail character follows the head, so only the head needs to be matched.
     let end = with_tail.or_else(|| {
         from().find_map(|start| {
             let head = run_of(&text[start..], HEAD);
@@ -97,19 +103,19 @@ fn cased_word(text: &str, first: char) -> Option<usize> {
     Some(end + contraction(&text[end..]))
 }
 
-/// `[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+`
+/// Matches `[\p{Lu}\p{Lt}\p{Lm}\p{Lo}\p{M}]*[\p{Ll}\p{Lm}\p{Lo}\p{M}]+`.
 fn head_and_tail(text: &str) -> Option<usize> {
     let head = run_of(text, HEAD);
     let tail = run_of(&text[head..], TAIL);
     if tail > 0 {
         return Some(head + tail);
     }
-    // The head gives back what can be a tail: all behind the last letter that can.
+    // Backtrack: the match ends after the last character of the head that is also a valid tail.
     let last = text[..head].char_indices().rev().find(|&(_, char)| Class::of(char).is(TAIL));
     last.map(|(at, char)| at + char.len_utf8())
 }
 
-/// ` ?[^\s\p{L}\p{N}]+` and what may follow.
+/// Matches ` ?[^\s\p{L}\p{N}]+` and any subsequent characters that satisfy `follows`.
 fn signs(text: &str, follows: impl Fn(char) -> bool) -> Option<usize> {
     let start = usize::from(text.starts_with(' '));
     let signs = run(&text[start..], |char| !Class::of(char).is(NO_SIGN));
@@ -117,19 +123,19 @@ fn signs(text: &str, follows: impl Fn(char) -> bool) -> Option<usize> {
     (signs > 0).then(|| end + run(&text[end..], follows))
 }
 
-/// `\p{N}{1,3}`
+/// Matches `\p{N}{1,3}`.
 fn number(text: &str) -> usize {
     let digits = text.chars().take(3).take_while(|&char| Class::of(char) == Class::NUMBER);
     digits.map(char::len_utf8).sum()
 }
 
-/// `\s*[\r\n]+|\s+(?!\S)|\s+`
+/// Matches `\s*[\r\n]+|\s+(?!\S)|\s+`.
 fn space(text: &str) -> usize {
     let end = run_of(text, Class::SPACE);
     if let Some(line_end) = text[..end].rfind(['\r', '\n']) {
         return line_end + 1;
     }
     let last = text[..end].chars().next_back().map_or(0, char::len_utf8);
-    // The last one belongs to the word that follows, unless it is the only one.
+    // The last whitespace character belongs to the next word, unless it is the only whitespace character.
     if end == text.len() || end == last { end } else { end - last }
 }

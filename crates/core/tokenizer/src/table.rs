@@ -1,36 +1,36 @@
-//! A vocabulary, by its tokens' bytes.
+//! Looks up the tokens of a vocabulary by their bytes.
 
 use std::sync::OnceLock;
 
-/// The ranks of all tokens, in an open hash table: a lookup reads one slot, and the token's bytes only when a part of the hash is
-/// the same.
+/// An open-addressing hash table of token ranks. A lookup reads a slot, and compares the token's bytes only if the
+/// slot's tag matches the hash.
 #[derive(Debug)]
 pub(crate) struct Table {
-    /// The tokens by rank, each behind one byte with its length.
+    /// The tokens in rank order, each prefixed by one byte with its length.
     tokens: &'static [u8],
     slots: Box<[Slot]>,
-    /// The ranks of tokens of two bytes, which every piece begins with, by these.
+    /// The ranks of two-byte tokens, indexed by their bytes. Merging a piece always starts with these lookups.
     pairs: Box<[u32]>,
     /// The length of the longest token.
     longest: usize,
-    /// Where each token stands by its rank; made when it is first asked for.
+    /// The offset of each token, indexed by rank. The index is built on first use.
     starts: OnceLock<Box<[u32]>>,
 }
 
-/// The rank of what is no token.
+/// The rank of a byte sequence that is not a token.
 pub(crate) const NONE: u32 = u32::MAX;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     /// The upper half of the token's hash.
     tag: u32,
-    /// Where the token stands; 0 in an empty slot, since a length stands before the first one.
+    /// The offset of the token, or 0 for an empty slot. No token is at offset 0, because a length byte comes first.
     at: u32,
     rank: u32,
 }
 
 impl Table {
-    /// Reads a vocabulary's file.
+    /// Builds the table from the contents of a vocabulary file.
     pub(crate) fn new(tokens: &'static [u8]) -> Self {
         let starts = || {
             let mut at = 0;
@@ -60,7 +60,7 @@ impl Table {
         table
     }
 
-    /// The rank of the token with these bytes, or [`NONE`].
+    /// Returns the rank of the token with these bytes, or [`NONE`].
     pub(crate) fn rank(&self, bytes: &[u8]) -> u32 {
         if let &[first, second] = bytes {
             return self.pairs[pair(first, second)];
@@ -82,7 +82,7 @@ impl Table {
         }
     }
 
-    /// The bytes of the token with this rank, if there is one.
+    /// Returns the bytes of the token with this rank, if the token exists.
     pub(crate) fn bytes(&self, rank: u32) -> Option<&'static [u8]> {
         let starts = self.starts.get_or_init(|| {
             let mut starts: Vec<(u32, u32)> =
@@ -99,7 +99,7 @@ impl Table {
     }
 
     fn place(&self, hash: u64) -> usize {
-        // The lower half; the upper one is the tag.
+        // Use the lower half of the hash, because the upper half is the tag.
         hash as u32 as usize & (self.slots.len() - 1)
     }
 }
@@ -112,7 +112,8 @@ fn tag(hash: u64) -> u32 {
     (hash >> 32) as u32
 }
 
-/// Not for keys that an adversary chooses: the table holds nothing but the vocabulary.
+/// Hashes the bytes of a token. The hash does not resist adversarial keys, which is safe because the table contains
+/// only the vocabulary.
 fn hash(bytes: &[u8]) -> u64 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let mix = |hash: u64, part: u64| {

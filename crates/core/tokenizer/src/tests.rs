@@ -1,9 +1,10 @@
-//! Counts beside those of another implementation, and what holds for every text.
+//! Compares token counts with another implementation, and tests properties that apply to every text.
 
 use super::*;
 use proptest::prelude::*;
 
-/// Texts, and their tokens in both vocabularies as `bpe-openai` 0.3.2 counts them, which is tested against tiktoken.
+/// Texts and their token counts in both vocabularies, according to `bpe-openai` 0.3.2, which is tested against
+/// tiktoken.
 const COUNTS: &[(&str, usize, usize)] = &[
     ("", 0, 0),
     ("hello world", 2, 2),
@@ -87,7 +88,7 @@ const COUNTS: &[(&str, usize, usize)] = &[
     ("'theété\r\n", 4, 4),
 ];
 
-/// The same for texts of one word, so many times.
+/// Reference counts for texts that repeat one word: the word, the number of repetitions and both token counts.
 const REPEATED: [(&str, usize, usize, usize); 6] = [
     ("ab", 200, 100, 200),
     (" ", 500, 5, 5),
@@ -98,7 +99,7 @@ const REPEATED: [(&str, usize, usize, usize); 6] = [
 ];
 
 #[test]
-fn counts_are_those_of_the_vocabularies() {
+fn token_counts_match_the_reference() {
     for &(text, o200k, cl100k) in COUNTS {
         assert_eq!(Vocabulary::O200kBase.count(text), o200k, "{text:?}");
         assert_eq!(Vocabulary::Cl100kBase.count(text), cl100k, "{text:?}");
@@ -106,7 +107,7 @@ fn counts_are_those_of_the_vocabularies() {
 }
 
 #[test]
-fn one_endless_word_is_counted_like_a_short_one() {
+fn a_very_long_word_is_counted_like_a_short_one() {
     for (word, times, o200k, cl100k) in REPEATED {
         let text = word.repeat(times);
         assert_eq!(Vocabulary::O200kBase.count(&text), o200k, "{times} times {word:?}");
@@ -114,7 +115,8 @@ fn one_endless_word_is_counted_like_a_short_one() {
     }
 }
 
-/// Letters of every kind, marks, digits, signs, spaces and line ends, those that the rules name among them.
+/// Generates text with all types of letters, marks, digits, symbols, spaces and line breaks, including the characters
+/// that appear in the splitting rules.
 fn any_text() -> impl Strategy<Value = String> {
     proptest::collection::vec(prop_oneof!["[a-zA-Z'/ \\r\\n0-9]{1,6}", "\\PC{1,3}", "[\\s\u{300}-\u{36f}]{1,3}"], 0..12)
         .prop_map(|parts| parts.concat())
@@ -124,7 +126,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
     #[test]
-    fn the_pieces_of_a_text_are_all_of_it(text in any_text()) {
+    fn split_pieces_cover_the_whole_text(text in any_text()) {
         for pieces in [split::o200k(&text).collect::<Vec<_>>(), split::cl100k(&text).collect()] {
             prop_assert!(pieces.iter().all(|piece| !piece.is_empty()));
             prop_assert_eq!(pieces.concat(), text.as_str());
@@ -132,14 +134,14 @@ proptest! {
     }
 
     #[test]
-    fn both_ways_to_merge_give_the_same(piece in "[a-z=é中]{2,21}") {
+    fn both_merge_algorithms_agree(piece in "[a-z=é中]{2,21}") {
         prop_assert_eq!(merge::count_short(&O200K, piece.as_bytes()), merge::count_long(&O200K, piece.as_bytes()));
     }
 }
 
 #[test]
-fn tokens_say_what_they_stand_for() {
-    // As tiktoken's `encode` gives them: "hello world" and " é".
+fn tokens_decode_to_their_text() {
+    // These are the tokens that tiktoken's `encode` returns for "hello world".
     assert_eq!(Vocabulary::Cl100kBase.text(&[15_339, 1_917]), "hello world");
     assert_eq!(Vocabulary::O200kBase.text(&[24_912, 2_375]), "hello world");
     assert_eq!(Vocabulary::Cl100kBase.text(&[u32::MAX]), "");

@@ -1,20 +1,22 @@
-//! The only place that reads a clock.
+//! Reads the system clocks. No other module reads a clock.
 //!
-//! Leases and the ledger's time run on the boot clock, which goes on while the machine sleeps and which nobody can
-//! set. The wall clock serves only what people read: log lines, usage rows, windows of quotas. Where a moment that people named
-//! decides something, as the end of a key, it is held against the wall clock that a majority of the group shows.
+//! Leases and ledger time use the boot clock, which keeps running while the machine is suspended and cannot be set. The
+//! wall clock is used only for values that users read: log lines, usage records and quota periods. If a time that a
+//! user specified affects a decision, such as the expiration of a key, it is compared with the wall clock of a majority
+//! of the cluster.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-/// What the wall clock of a majority shows beyond this machine's boot clock, in microseconds; [`NOBODYS`] while none is known.
+/// The offset of the majority's wall clock from this machine's boot clock, in microseconds, or [`NOBODYS`] while the
+/// offset is unknown.
 static AGREED: AtomicI64 = AtomicI64::new(NOBODYS);
 const NOBODYS: i64 = i64::MIN;
 
-/// Microseconds of the machine's boot clock.
+/// Returns the time on the machine's boot clock.
 ///
-/// Units: microseconds since boot. Source: `clock_gettime(2)`, `CLOCK_BOOTTIME`. On systems without it the monotonic
-/// clock stands in, which is good enough for development only.
+/// Units: microseconds since boot. Source: `clock_gettime(2)`, `CLOCK_BOOTTIME`. Systems without a boot clock fall back
+/// to the monotonic clock, which is suitable only for development.
 pub fn boot_us() -> u64 {
     #[cfg(target_os = "linux")]
     let id = rustix::time::ClockId::Boottime;
@@ -26,9 +28,10 @@ pub fn boot_us() -> u64 {
     us
 }
 
-/// Microseconds of the wall clock since the Unix epoch.
+/// Returns the wall-clock time in microseconds since the Unix epoch.
 ///
-/// Read through the C library, unlike the boot clock, so that tests can have a process live on another day.
+/// Unlike the boot clock, the wall clock is read through the C library, so that tests can run a process with a fake
+/// date.
 #[expect(clippy::disallowed_methods, reason = "this is where clocks are read")]
 pub fn wall_us() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
@@ -38,10 +41,10 @@ pub fn wall_us() -> u64 {
     us
 }
 
-/// Microseconds since the Unix epoch, as the wall clocks of a majority of the group last agreed; those of this machine's own
-/// wall clock where there was no such majority.
+/// Returns the wall-clock time that a majority of the cluster last agreed on, in microseconds since the Unix epoch.
 ///
-/// It goes on with the boot clock, so that whoever sets this machine's wall clock does not change it.
+/// The agreed time advances with the boot clock, so setting this machine's wall clock does not change it. If there is
+/// no agreed time, this function returns the local wall-clock time.
 pub fn agreed_us() -> u64 {
     match AGREED.load(Ordering::Relaxed) {
         NOBODYS => wall_us(),
@@ -49,21 +52,21 @@ pub fn agreed_us() -> u64 {
     }
 }
 
-/// Takes over what a majority's wall clock is ahead of this machine's own; none: this one's own is right.
+/// Records how far the majority's wall clock is ahead of the local wall clock. Pass `None` to use the local wall clock.
 pub fn agree(ahead_us: Option<i64>) {
     let beyond_us =
         ahead_us.map(|ahead_us| wall_us().saturating_add_signed(ahead_us).cast_signed() - boot_us().cast_signed());
     AGREED.store(beyond_us.unwrap_or(NOBODYS), Ordering::Relaxed);
 }
 
-/// Names the machine's present boot, so that a restart of the process can be told from a restart of the machine.
+/// Returns the ID of the machine's current boot, which distinguishes a process restart from a reboot.
 ///
-/// Source: `random(4)`, `/proc/sys/kernel/random/boot_id`. Empty where the system does not say.
+/// Source: `random(4)`, `/proc/sys/kernel/random/boot_id`. The result is empty if the system provides no boot ID.
 pub fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
 }
 
-/// The boot clock as a duration, for differences.
+/// Returns the time on the boot clock as a `Duration`, for measuring elapsed time.
 pub fn boot() -> Duration {
     Duration::from_micros(boot_us())
 }

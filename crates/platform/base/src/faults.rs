@@ -1,11 +1,13 @@
-//! What a test build breaks on purpose, to show that a test or a checker notices. Compiled only with the cargo feature
-//! `sabotage`, which nothing that is shipped has. Clocks that go wrong are in `faults/clocks.rs`.
+//! Injects deliberate faults into test builds, to show that a test or checker detects them.
+//!
+//! This module is compiled only with the Cargo feature `sabotage`, which no shipped build enables. Clock faults are in
+//! `faults/clocks.rs`.
 
 pub(crate) mod clocks;
 
 use std::sync::OnceLock;
 
-/// Whether this is broken in this process: what the environment variable `GATEWAYD_SABOTAGE` names.
+/// Returns whether the environment variable `GATEWAYD_SABOTAGE` enables the fault `name` in this process.
 pub fn are_on(name: &str) -> bool {
     static NAMED: OnceLock<String> = OnceLock::new();
     NAMED.get_or_init(|| std::env::var("GATEWAYD_SABOTAGE").unwrap_or_default()) == name

@@ -1,18 +1,18 @@
-//! One thing that is wrong with a configuration.
+//! Defines the error type for an invalid configuration setting.
 
 use std::fmt;
 
-/// One thing that is wrong with a configuration.
+/// A validation error for one configuration setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// The key, with its section: `cluster.heartbeat_ms`.
+    /// The key of the setting, including its section, e.g. `cluster.heartbeat_ms`.
     pub key: String,
-    /// What is wrong, in lower case and without a final stop.
+    /// The description of the error, in lowercase and without a final period.
     pub message: String,
 }
 
 impl Problem {
-    /// Names a problem of one key.
+    /// Creates a validation error for the setting `key`.
     pub fn new(key: impl Into<String>, message: impl Into<String>) -> Self {
         Self { key: key.into(), message: message.into() }
     }

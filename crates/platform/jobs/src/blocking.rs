@@ -2,7 +2,8 @@
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Runs `work` on a thread of the blocking pool. The work completes even if the future is dropped, and its panic resumes in the caller.
+/// Runs `work` on a thread of the blocking pool. The work completes even if the future is dropped, and its panic
+/// resumes in the caller.
 pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {
         Ok(output) => output,
@@ -14,9 +15,11 @@ pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
     }
 }
 
-/// Runs `work` on this thread, after moving the thread's other tasks to another one. Use it where the caller cannot await.
+/// Runs `work` on this thread, after moving the thread's other tasks to another one. Use it where the caller cannot
+/// await.
 ///
-/// Only the shared runtime, which runs jobs and admin routes, can move tasks. Code that serves model requests must use [`run`].
+/// Only the shared runtime, which runs jobs and admin routes, can move tasks. Code that serves model requests must use
+/// [`run`].
 pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
     let is_shared = Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     if is_shared { tokio::task::block_in_place(work) } else { work() }

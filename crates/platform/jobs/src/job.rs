@@ -28,7 +28,8 @@ pub(crate) enum DatabaseUse {
 }
 
 impl Job {
-    /// Describes a job that runs on every node until [`Jobs::stop`](crate::Jobs::stop). The name is the label of its metrics.
+    /// Describes a job that runs on every node until [`Jobs::stop`](crate::Jobs::stop). The name is the label of its
+    /// metrics.
     pub const fn new(name: &'static str) -> Self {
         Self {
             name,
@@ -39,7 +40,8 @@ impl Job {
         }
     }
 
-    /// Runs the job only while this node is the leader. A supervised loop checks this with [`Reporter::may_run`](crate::Reporter::may_run).
+    /// Runs the job only while this node is the leader. A supervised loop checks this with
+    /// [`Reporter::may_run`](crate::Reporter::may_run).
     pub const fn leader_only(self) -> Self {
         Self { is_leader_only: true, ..self }
     }
@@ -49,7 +51,8 @@ impl Job {
         Self { database: DatabaseUse::Waits, ..self }
     }
 
-    /// Keeps the job running while the database is down. Those failures are counted, but `doctor` reports the outage instead.
+    /// Keeps the job running while the database is down. Those failures are counted, but `doctor` reports the outage
+    /// instead.
     pub const fn uses_database(self) -> Self {
         Self { database: DatabaseUse::KeepsTrying, ..self }
     }
@@ -59,7 +62,8 @@ impl Job {
         Self { is_reported_elsewhere: true, ..self }
     }
 
-    /// Keeps the job running after [`Jobs::stop`](crate::Jobs::stop), because the leadership transfer that follows needs it.
+    /// Keeps the job running after [`Jobs::stop`](crate::Jobs::stop), because the leadership transfer that follows
+    /// needs it.
     pub const fn outlives_stores(self) -> Self {
         Self { outlives_stores: true, ..self }
     }

@@ -30,8 +30,8 @@ const STOP_GRACE: Duration = Duration::from_millis(500);
 
 /// The job runner of a process. Clones share it.
 ///
-/// A job's state is kept across a panic, so that a restarted job loses nothing that is queued for it. The state must therefore be
-/// valid wherever a run can be interrupted.
+/// A job's state is kept across a panic, so that a restarted job loses nothing that is queued for it. The state must
+/// therefore be valid wherever a run can be interrupted.
 #[derive(Clone, Default)]
 pub struct Jobs(Arc<Inner>);
 
@@ -73,7 +73,8 @@ impl<S: Send, F: Send + for<'a> FnMut(&'a mut S, &'a Reporter) -> BoxFuture<'a, 
 }
 
 impl Jobs {
-    /// Sets the check for [`Job::leader_only`]. Until it is set, such jobs do not run. Only the first call has an effect.
+    /// Sets the check for [`Job::leader_only`]. Until it is set, such jobs do not run. Only the first call has an
+    /// effect.
     pub fn set_leader_check(&self, is_leader: impl Fn() -> bool + Send + Sync + 'static) {
         let _ = self.0.registry.is_leader.set(Box::new(is_leader));
     }
@@ -92,7 +93,8 @@ impl Jobs {
         self.start(job, Some(schedule), Box::new(Scheduled(state, run)))
     }
 
-    /// Runs a loop until it returns or the node stops, and restarts it after a panic. Dropping the handle leaves the job running.
+    /// Runs a loop until it returns or the node stops, and restarts it after a panic. Dropping the handle leaves the
+    /// job running.
     ///
     /// The loop must report each of its runs. Otherwise the job never shows a success.
     pub fn supervise<S, F>(&self, job: Job, state: S, run: F) -> JoinHandle<()>
@@ -103,7 +105,8 @@ impl Jobs {
         self.start(job, None, Box::new(Supervised(state, run)))
     }
 
-    /// Runs a task that must not be restarted. Its panic completes [`Jobs::fatal`], and [`Jobs::stop`] does not cancel it.
+    /// Runs a task that must not be restarted. Its panic completes [`Jobs::fatal`], and [`Jobs::stop`] does not cancel
+    /// it.
     pub fn critical(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         self.start_critical(name, Box::pin(task))
     }

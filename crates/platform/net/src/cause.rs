@@ -1,9 +1,9 @@
-//! Why a call failed, in words that may be shown.
+//! Extracts an error message that is safe to display from a failed request.
 
 use std::error::Error;
 
-/// The innermost words of an error. Those around them repeat the address, which may hold a secret.
+/// Returns the message of the innermost cause of `error`. The outer errors repeat the URL, which can contain a secret.
 pub fn root_cause(error: &(dyn Error + 'static)) -> String {
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
-    causes.last().map_or_else(|| "no answer".to_owned(), ToString::to_string)
+    causes.last().map_or_else(|| "no response".to_owned(), ToString::to_string)
 }

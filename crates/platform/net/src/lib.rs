@@ -1,4 +1,5 @@
-//! How the gateway and the marketplace listen, and how they reach others: whose certificates count, and where suppliers may be.
+//! Networking for the gateway and the marketplace: TCP listeners, trusted TLS certificates and restrictions on supplier
+//! addresses.
 
 mod cause;
 mod listener;

@@ -1,18 +1,20 @@
-//! Which addresses a supplier of the marketplace may have: those of the internet, private ones where the operator has named their network,
-//! and never those of this link, where clouds keep their secrets.
+//! Restricts the IP addresses at which marketplace suppliers can be called.
+//!
+//! Public addresses are allowed. Private addresses are allowed only if the operator has listed their network.
+//! Link-local addresses are never allowed, because cloud providers serve credentials there.
 
 use ipnet::IpNet;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// Looks names up, and leaves out what may not be called.
+/// A DNS resolver that returns only the addresses that are allowed for suppliers.
 #[derive(Clone, Debug)]
 pub(crate) struct SupplierAddresses(pub(crate) Arc<[IpNet]>);
 
-/// A supplier is where none may be.
+/// The error for a supplier that has no allowed address.
 #[derive(Debug, thiserror::Error)]
-#[error("this supplier is in a private network that provider.marketplace.allowed_networks does not name")]
+#[error("the supplier is on a private network that is not listed in `provider.marketplace.allowed_networks`")]
 struct Private;
 
 impl Resolve for SupplierAddresses {
@@ -28,14 +30,14 @@ impl Resolve for SupplierAddresses {
 /// Resolves a supplier's host name or IP address to the addresses that may be called.
 ///
 /// # Errors
-/// When the lookup fails, or none of the addresses is allowed.
+/// Returns an error if the lookup fails or none of the addresses is allowed.
 pub async fn resolve_supplier(host: &str, port: u16, networks: &[IpNet]) -> std::io::Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host((host, port)).await?;
     let allowed: Vec<SocketAddr> = found.filter(|address| may_call(address.ip(), networks)).collect();
     if allowed.is_empty() { Err(std::io::Error::other(Private)) } else { Ok(allowed) }
 }
 
-/// Whether a supplier may be called at an address.
+/// Returns whether a supplier may be called at `address`, given the allowed private `networks`.
 pub(crate) fn may_call(address: IpAddr, networks: &[IpNet]) -> bool {
     let address = address.to_canonical();
     let is_of_link = match address {
@@ -46,7 +48,7 @@ pub(crate) fn may_call(address: IpAddr, networks: &[IpNet]) -> bool {
         return false;
     }
     let is_private = match address {
-        // RFC 6598 has the networks behind providers' own translation.
+        // RFC 6598 reserves 100.64.0.0/10 for carrier-grade NAT.
         IpAddr::V4(v4) => {
             v4.is_private()
                 || v4.is_loopback()
@@ -63,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn private_networks_need_a_name_and_the_link_is_never_called() {
+    fn private_networks_must_be_listed_and_link_local_is_never_allowed() {
         let networks = ["10.0.0.0/8", "169.254.0.0/16", "fd00::/8"].map(|network| network.parse().unwrap());
         for (address, without, with) in [
             ("93.184.216.34", true, true),

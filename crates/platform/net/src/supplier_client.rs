@@ -1,4 +1,7 @@
-//! Calls suppliers of the marketplace, whom strangers name: no redirect, no proxy, and only addresses that may be called.
+//! An HTTP client for marketplace suppliers.
+//!
+//! Supplier URLs come from untrusted parties, so the client follows no redirects, uses no proxy and connects only to
+//! allowed addresses.
 
 use crate::root_cause;
 use crate::supplier_addresses::{SupplierAddresses, may_call};
@@ -10,22 +13,23 @@ use reqwest::{ClientBuilder, Url};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longer answers are not read.
+/// The maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
-/// A client for suppliers.
+/// An HTTP client that calls suppliers only at allowed addresses.
 #[derive(Clone, Debug)]
 pub struct SupplierClient {
     http: reqwest::Client,
-    /// Private networks in which suppliers may be.
+    /// The private networks in which suppliers are allowed.
     networks: Arc<[IpNet]>,
 }
 
 impl SupplierClient {
-    /// For programs that are no gateway. `is_private`: whether suppliers may be in private networks.
+    /// Creates a client for a program other than the gateway. If `is_private` is set, suppliers on private networks are
+    /// allowed.
     ///
     /// # Errors
-    /// When the HTTP client cannot start.
+    /// Returns an error if the HTTP client cannot be built.
     pub fn new(is_private: bool) -> Result<Self, String> {
         let all = ["0.0.0.0/0", "::/0"].iter().filter_map(|network| network.parse::<IpNet>().ok());
         let http = reqwest::Client::builder().tls_backend_preconfigured(tls::config()?);
@@ -39,17 +43,19 @@ impl SupplierClient {
         Ok(Self { http: http.map_err(|cause| cause.to_string())?, networks })
     }
 
-    /// The client for a supplier; none where its address may not be called. Names are looked up and checked with each connection.
+    /// Returns the HTTP client for `url`, or `None` if the host is an IP address that is not allowed. Host names are
+    /// resolved and checked for each connection.
     fn to(&self, url: &Url) -> Option<&reqwest::Client> {
         let host = url.host_str()?.trim_start_matches('[').trim_end_matches(']');
         let may_call = host.parse().map_or(true, |address| may_call(address, &self.networks));
         may_call.then_some(&self.http)
     }
 
-    /// Sends a body of JSON, and reads the answer.
+    /// Sends a POST request with a JSON body, and returns the status and body of the response.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Returns an error if the URL is invalid or not allowed, the request fails or times out, or the response is too
+    /// large.
     pub async fn post(
         &self,
         url: &str,
@@ -58,29 +64,31 @@ impl SupplierClient {
         within: Duration,
     ) -> Result<(StatusCode, Vec<u8>), String> {
         let url = Url::parse(url).map_err(|error| error.to_string())?;
-        let http = self.to(&url).ok_or("its address may not be called")?;
+        let http = self.to(&url).ok_or("the supplier's address is not allowed")?;
         let request = http.post(url).headers(headers).header(http::header::CONTENT_TYPE, "application/json");
         Self::answer(request.body(body).timeout(within)).await
     }
 
-    /// Asks for something, and reads the answer.
+    /// Sends a GET request, and returns the status and body of the response.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Returns an error if the URL is invalid or not allowed, the request fails or times out, or the response is too
+    /// large.
     pub async fn get(&self, url: &str, headers: HeaderMap, within: Duration) -> Result<(StatusCode, Vec<u8>), String> {
         let url = Url::parse(url).map_err(|error| error.to_string())?;
-        let http = self.to(&url).ok_or("its address may not be called")?;
+        let http = self.to(&url).ok_or("the supplier's address is not allowed")?;
         Self::answer(http.get(url).headers(headers).timeout(within)).await
     }
 
     async fn answer(request: reqwest::RequestBuilder) -> Result<(StatusCode, Vec<u8>), String> {
         let cause = |error: reqwest::Error| root_cause(&error.without_url());
         let mut answer = request.send().await.map_err(cause)?;
-        let (status, mut read) = (answer.status(), Vec::new());
+        let status = answer.status();
+        let mut read = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(cause)? {
             read.extend_from_slice(&piece);
             if read.len() > ANSWER_BYTES_MAX {
-                return Err("its answer is too large".to_owned());
+                return Err("the response is too large".to_owned());
             }
         }
         Ok((status, read))

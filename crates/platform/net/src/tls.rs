@@ -1,32 +1,34 @@
-//! TLS towards servers: by the machine's certificates, or by Mozilla's where the machine has none.
+//! Builds TLS client configurations that trust the machine's CA certificates, or Mozilla's if the machine has none.
 
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, RootCertStore};
 use std::sync::{Arc, LazyLock};
 
-/// The machine's CA certificates. They are read once, at startup, so that creating a client later does not block on the disk.
+/// The machine's CA certificates. They are read once, at startup, so that creating a client later does not block on the
+/// disk.
 static SYSTEM_ROOTS: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(system_roots);
 
 fn system_roots() -> Vec<CertificateDer<'static>> {
     let found = rustls_native_certs::load_native_certs();
     for error in found.errors {
-        tracing::warn!(%error, "certificates that SSL_CERT_FILE, SSL_CERT_DIR or the machine names cannot be read; servers may be refused");
+        tracing::warn!(%error, "failed to read CA certificates from SSL_CERT_FILE, SSL_CERT_DIR or the system store; TLS \
+            connections may fail");
     }
     found.certs
 }
 
-/// What a client goes by that speaks HTTP/1.1; for HTTP/2 it has to offer that.
+/// Returns the TLS configuration for an HTTP/1.1 client. To use HTTP/2, the caller must offer it through ALPN.
 ///
 /// # Errors
-/// When the versions of TLS do not fit the provider of cryptography.
+/// Returns an error if the cryptography provider does not support the default TLS versions.
 pub fn config() -> Result<ClientConfig, String> {
     config_with(&[])
 }
 
-/// The same, where servers may have certificates of these authorities, too.
+/// Returns a TLS configuration like [`config`] that also trusts the CA certificates in `authorities`.
 ///
 /// # Errors
-/// As [`config`].
+/// Returns an error if the cryptography provider does not support the default TLS versions.
 pub fn config_with(authorities: &[CertificateDer<'static>]) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(authorities.iter().cloned());

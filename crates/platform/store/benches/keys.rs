@@ -1,5 +1,5 @@
-//! Keys by the million: a hot lookup in memory below a microsecond (P2-LAYER-001), what the snapshot of a million keys
-//! takes, and a start with it and with its database.
+//! Benchmarks a store with a million keys: a cached lookup in under a microsecond (P2-LAYER-001), the size of the
+//! snapshot, and the startup time with the snapshot and with the database.
 
 #![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a bench prints, and stops where it cannot go on")]
 
@@ -12,7 +12,7 @@ use store::config::KeyMode;
 use store::identity::{Identity, Options};
 
 const KEYS: u64 = 1_000_000;
-/// As many as memory has room for.
+/// The number of hot keys, which equals the capacity of the in-memory cache.
 const HOT: usize = 10_000;
 const LOOKUPS: usize = 1_000_000;
 const START_MAX_US: u64 = 3_000_000;
@@ -21,7 +21,7 @@ fn secret(number: usize) -> String {
     format!("tok_{number:043}")
 }
 
-/// Fills the database: keys whose secrets are known, and a million others.
+/// Fills the database with a million keys, of which the hot keys have known secrets.
 async fn fill(path: &Path) {
     let pool = SqlitePool::connect_with(SqliteConnectOptions::new().filename(path)).await.unwrap();
     let mut change = pool.begin().await.unwrap();
@@ -64,7 +64,7 @@ fn options(database_url: String, snapshot: &Path) -> Options {
     }
 }
 
-/// Memory in use, in megabytes.
+/// Returns the resident memory of this process, in megabytes.
 fn resident_mb() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
@@ -75,7 +75,8 @@ fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         let dir = tempfile::tempdir().unwrap();
-        let (database, snapshot) = (dir.path().join("i.db"), dir.path().join("keys.snapshot"));
+        let database = dir.path().join("i.db");
+        let snapshot = dir.path().join("keys.snapshot");
         let url = format!("sqlite:{}", database.display());
         Identity::open(&url).await.unwrap().database().close().await;
         fill(&database).await;
@@ -91,14 +92,15 @@ fn main() {
         identity.database().close().await;
         drop(identity);
 
-        // Nobody answers there, so that what is measured is the snapshot's own.
+        // No database listens at this address, so only the snapshot is measured.
         let before = resident_mb();
         let began_us = base::clock::boot_us();
         let identity = Identity::start(options("postgres://127.0.0.1:9/none".into(), &snapshot)).await.unwrap();
         let with_snapshot_us = base::clock::boot_us() - began_us;
         assert_eq!(identity.snapshot_size().0, usize::try_from(KEYS).unwrap());
         let file_mb = snapshot.metadata().unwrap().len() >> 20;
-        let (bytes, now) = (snapshot.metadata().unwrap().len() / KEYS + 4, resident_mb());
+        let bytes = snapshot.metadata().unwrap().len() / KEYS + 4;
+        let now = resident_mb();
         println!("a snapshot of {KEYS} keys: {bytes} bytes a key, {file_mb} MB on disk, {} MB more in use", now.saturating_sub(before));
         println!(
             "a start with {KEYS} keys: {} ms with their database, {} ms with their snapshot alone (aim: 3000); the snapshot is taken in {refresh_ms} ms",
@@ -110,7 +112,7 @@ fn main() {
     });
 }
 
-/// Memory is full of keys, and each is asked for in turn.
+/// Fills the in-memory cache with keys and measures round-robin lookups of those keys.
 async fn hot(identity: &Identity) {
     let secrets: Vec<String> = (0..HOT).map(secret).collect();
     for secret in &secrets {

@@ -1,5 +1,7 @@
-//! Batches in SQL: a row for each, for each file, and for each line until its batch has ended. All that changes a batch or its lines holds the
-//! lock of the batch's row, so that nodes take turns. What runs lines is the crate `batches`.
+//! SQL storage for batches, with one row per batch, per file, and per line of a batch that has not ended.
+//!
+//! Changes to a batch or its lines lock the batch's row, which serializes the nodes. The `batches` crate runs the
+//! lines.
 
 mod batch;
 mod files;
@@ -15,36 +17,36 @@ pub use lines::{Line, LineResult, NewLine, Report, StoredResult, Turn, Written};
 
 use crate::db::sql::{Query, Row, sql, sql_of, unreadable};
 use crate::db::{Change, Database};
+use crate::encryption;
 use crate::identity::Identity;
-use crate::seal;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// The id of a file or a batch; ids sort by the time at which they were made.
+/// The ID of a file or a batch. IDs sort by creation time.
 pub type Id = [u8; 16];
 
-/// What the database says, later.
+/// A future that resolves to the result of a database operation.
 pub type Asked<'a, T> = BoxFuture<'a, Result<T, sqlx::Error>>;
 
 const COLUMNS: &str = "id, owner, key_id, dialect, session_id, model, input_file, created_at, terms, progress";
 
-/// Connections that batches use at once: usage rows and operators have the others.
+/// The maximum number of connections that batches use concurrently. The rest remain for usage records and operators.
 const CONNECTIONS: usize = 2;
 
-/// A part of a list.
+/// The pagination parameters of a list query.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Page {
-    /// It begins behind this one.
+    /// The ID after which the page starts.
     pub after: Option<Id>,
-    /// The oldest first, instead of the newest.
+    /// Whether the oldest entries come first. Otherwise, the newest come first.
     pub is_ascending: bool,
-    /// How many at the most.
+    /// The maximum number of entries.
     pub most: u64,
 }
 
 impl Page {
-    /// The end of a query whose `$1` is where the page begins, and `$2` its length.
+    /// Completes `query` with the pagination clauses. `$1` is bound to the start of the page and `$2` to its length.
     fn of(self, query: &str) -> Query {
         let (beyond, order, first) = if self.is_ascending { (">", "ASC", [0; 16]) } else { ("<", "DESC", [255; 16]) };
         let text = format!("{query} id {beyond} $1 ORDER BY id {order} LIMIT $2");
@@ -52,7 +54,8 @@ impl Page {
     }
 }
 
-/// Where batches are kept: the database of keys, which nobody waits for while it is down. Clones share it.
+/// The store for batches, backed by the key database. Operations fail without waiting while the database is down.
+/// Clones share the store.
 #[derive(Clone, Debug)]
 pub struct BatchStore {
     identity: Identity,
@@ -60,7 +63,7 @@ pub struct BatchStore {
 }
 
 impl BatchStore {
-    /// Keeps them in this database.
+    /// Creates a store that uses the database of `identity`.
     pub fn new(identity: Identity) -> Self {
         Self { identity, connections: Arc::new(Semaphore::new(CONNECTIONS)) }
     }
@@ -84,10 +87,10 @@ impl BatchStore {
         self.ask(|database| database.run(query))
     }
 
-    /// Keeps a new batch with all of its lines, or nothing. One that has ended already is kept until then.
+    /// Atomically stores a new batch with all its lines. A batch that has already ended is retained until `kept_until`.
     pub fn create<'a>(&'a self, batch: &'a Batch, lines: &'a [NewLine], kept_until: Option<u64>) -> Asked<'a, ()> {
         self.ask(move |database| async move {
-            let terms = seal::sealed(&hex::encode(batch.id), text(&batch.terms).as_bytes());
+            let terms = encryption::sealed(&hex::encode(batch.id), text(&batch.terms).as_bytes());
             let text = format!(
                 "INSERT INTO batches ({COLUMNS}, kept_until) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
             );
@@ -101,13 +104,13 @@ impl BatchStore {
         })
     }
 
-    /// A batch, unless it is kept no more.
+    /// Returns the batch with this ID, unless its retention period has passed.
     pub fn batch(&self, id: Id, now: u64) -> Asked<'_, Option<Batch>> {
         let text = format!("SELECT {COLUMNS} FROM batches WHERE id = $1 AND coalesce(kept_until, $2) >= $2");
         Box::pin(async move { Ok(self.all(sql_of(text).bind(id).bind(now), read).await?.pop()) })
     }
 
-    /// Batches of one owner in one dialect, or those of all.
+    /// Returns a page of batches, optionally filtered by owner and API format.
     pub fn batches(&self, of: Option<(Id, Dialect)>, page: Page, now: u64) -> Asked<'_, Vec<Batch>> {
         let kept = format!("SELECT {COLUMNS} FROM batches WHERE coalesce(kept_until, $3) >= $3 AND");
         let query = match of {
@@ -150,7 +153,7 @@ impl BatchStore {
         })
     }
 
-    /// Changes how a batch stands; gives it as it is then.
+    /// Updates the progress of a batch and returns the updated batch.
     pub fn change<'a>(&'a self, id: Id, how: impl FnOnce(&mut Progress) + Send + 'a) -> Asked<'a, Option<Batch>> {
         self.ask(move |database| async move {
             let Some((change, mut batch)) = lock(database, id).await? else { return Ok(None) };
@@ -160,7 +163,8 @@ impl BatchStore {
         })
     }
 
-    /// Ends a batch with the files of its results, which are its owner's from then on. False where another node was quicker.
+    /// Ends a batch and makes its result files available to the owner. Returns `false` if another node ended the batch
+    /// first.
     pub fn end<'a>(&'a self, id: Id, files: &'a [Option<File>; 2], now: u64, kept_until: u64) -> Asked<'a, bool> {
         self.ask(move |database| async move {
             let locked = lock(database, id).await?.filter(|(_, batch)| batch.progress.ended_at.is_none());
@@ -180,22 +184,22 @@ impl BatchStore {
         })
     }
 
-    /// Has a batch that has ended be kept no more.
+    /// Marks an ended batch for deletion by expiring its retention period.
     pub fn remove(&self, id: Id) -> Asked<'_, u64> {
         self.run(sql("UPDATE batches SET kept_until = 0 WHERE id = $1 AND kept_until IS NOT NULL").bind(id))
     }
 
-    /// Removes the rows of batches that are kept no more.
+    /// Deletes the batches whose retention period has passed.
     pub fn forget_batches(&self, now: u64) -> Asked<'_, u64> {
         self.run(sql("DELETE FROM batches WHERE kept_until < $1").bind(now))
     }
 }
 
-/// Begins a change of a batch, once no other node makes one.
+/// Starts a transaction and locks the batch, waiting for any other node that is changing the batch.
 async fn lock(database: &Database, id: Id) -> Result<Option<(Change, Batch)>, sqlx::Error> {
     let mut change = database.begin().await?;
     if database.is_server() {
-        // A machine that is lost with the lock closes no connection.
+        // A machine that fails while holding the lock never closes its connection.
         change.run(sql("SET LOCAL idle_in_transaction_session_timeout = '5s'")).await?;
     }
     let how = if database.is_server() { " FOR UPDATE" } else { "" };
@@ -215,14 +219,14 @@ fn text(value: &impl serde::Serialize) -> String {
 
 /// Reads a batch's ID, and the batch unless this node cannot decrypt or parse it. Such a batch is left to the other nodes.
 fn read_if_readable(row: &Row) -> Result<(Id, Option<Batch>), sqlx::Error> {
-    let batch = read(row).inspect_err(|cause| tracing::error!(%cause, "a batch cannot be read"));
+    let batch = read(row).inspect_err(|cause| tracing::error!(%cause, "failed to read a batch"));
     Ok((row.bytes("id")?, batch.ok()))
 }
 
 fn read(row: &Row) -> Result<Batch, sqlx::Error> {
     let id = row.bytes("id")?;
-    let terms = seal::opened(&hex::encode(id), row.optional_blob("terms")?.unwrap_or_default());
-    let terms = terms.map_err(|_| unreadable("terms", "is sealed with a key that this node does not have"))?;
+    let terms = encryption::opened(&hex::encode(id), row.optional_blob("terms")?.unwrap_or_default());
+    let terms = terms.map_err(|_| unreadable("terms", "is encrypted with a key that this node does not have"))?;
     Ok(Batch {
         id,
         owner: row.bytes("owner")?,
@@ -232,7 +236,7 @@ fn read(row: &Row) -> Result<Batch, sqlx::Error> {
         model: row.text("model")?,
         input_file: row.bytes("input_file")?,
         created_at: row.whole("created_at")?,
-        terms: serde_json::from_slice(&terms).map_err(|_| unreadable("terms", "is broken"))?,
-        progress: serde_json::from_str(&row.text("progress")?).map_err(|_| unreadable("progress", "is broken"))?,
+        terms: serde_json::from_slice(&terms).map_err(|_| unreadable("terms", "is corrupt"))?,
+        progress: serde_json::from_str(&row.text("progress")?).map_err(|_| unreadable("progress", "is corrupt"))?,
     })
 }

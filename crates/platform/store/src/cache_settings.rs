@@ -1,31 +1,32 @@
-//! Which keys and teams get stored answers, and on which terms. The answers themselves are on the disks of the nodes.
+//! The response cache settings of keys and teams. The cached responses themselves are stored on the nodes' disks.
 
 use crate::db::Database;
 use crate::db::sql::{Row, sql};
+use crate::format;
 use crate::identity::ModelPatterns;
-use crate::written;
 use ledger::model::{Scope, ScopeKind};
 
-/// The cache of one key or team.
+/// The response cache settings of one key or team.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CacheTerms {
-    /// Whose it is.
+    /// The key or team to which the settings apply.
     pub scope: Scope,
-    /// For how long an answer is given again.
+    /// The time for which a response is served from the cache.
     pub ttl_s: u64,
-    /// What it costs then, of what it cost the first time.
+    /// The price of a cache hit, as a percentage of the original cost.
     pub price_percent: u8,
-    /// The models that it is for.
+    /// The models whose responses are cached.
     pub models: ModelPatterns,
-    /// When it was turned on or cleared, in microseconds of the wall clock. A part of the name of each answer.
+    /// The wall-clock time at which the cache was enabled or last cleared, in microseconds. It is part of every cache
+    /// key.
     pub begun_at: u64,
 }
 
 impl Database {
-    /// Every cache.
+    /// Returns the settings of every response cache.
     ///
     /// # Errors
-    /// When the database does not answer.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn caches(&self) -> Result<Vec<CacheTerms>, sqlx::Error> {
         let query = sql(
             "SELECT scope_id, scope_kind, ttl_s, price_percent, models, begun_at FROM answer_caches ORDER BY scope_id",
@@ -33,25 +34,25 @@ impl Database {
         self.all(query).await?.iter().map(read).collect()
     }
 
-    /// Sets the terms of one.
+    /// Creates or updates the response cache settings of a key or team.
     ///
     /// # Errors
-    /// When the database does not answer.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn set_cache(&self, terms: &CacheTerms) -> Result<(), sqlx::Error> {
         let models = serde_json::json!(terms.models.iter().collect::<Vec<_>>()).to_string();
         let query = sql("INSERT INTO answer_caches (scope_id, scope_kind, ttl_s, price_percent, models, begun_at) \
                          VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (scope_id) DO UPDATE SET ttl_s = excluded.ttl_s, \
                          price_percent = excluded.price_percent, models = excluded.models, begun_at = excluded.begun_at");
-        let query = query.bind(terms.scope.id).bind(written::kind(terms.scope.kind)).bind(terms.ttl_s);
+        let query = query.bind(terms.scope.id).bind(format::kind(terms.scope.kind)).bind(terms.ttl_s);
         let mut change = self.begin().await?;
         change.run(query.bind(u64::from(terms.price_percent)).bind(models.as_str()).bind(terms.begun_at)).await?;
         change.commit().await
     }
 
-    /// Turns one off.
+    /// Disables the response cache of a key or team.
     ///
     /// # Errors
-    /// When the database does not answer.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn remove_cache(&self, scope: Scope) -> Result<(), sqlx::Error> {
         let mut change = self.begin().await?;
         change.run(sql("DELETE FROM answer_caches WHERE scope_id = $1").bind(scope.id)).await?;
@@ -60,7 +61,7 @@ impl Database {
 }
 
 fn read(row: &Row) -> Result<CacheTerms, sqlx::Error> {
-    let kind = if row.text("scope_kind")? == written::kind(ScopeKind::Team) { ScopeKind::Team } else { ScopeKind::Key };
+    let kind = if row.text("scope_kind")? == format::kind(ScopeKind::Team) { ScopeKind::Team } else { ScopeKind::Key };
     let models: Vec<String> =
         serde_json::from_str(&row.text("models")?).map_err(|cause| sqlx::Error::Decode(cause.into()))?;
     Ok(CacheTerms {

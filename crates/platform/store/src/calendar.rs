@@ -1,6 +1,8 @@
-//! Days and months of quotas: which window a wall clock shows in the configured time zone, and when the next begins.
+//! Maps wall-clock time to the daily and monthly quota windows of the configured time zone, and computes when the next
+//! window starts.
 //!
-//! The ledger knows windows by their numbers only. This is the one place where numbers and calendar meet.
+//! The ledger identifies windows only by number. This module is the only place that converts between those numbers and
+//! the calendar.
 
 pub mod hours;
 
@@ -13,28 +15,29 @@ use std::time::Duration;
 
 const QUARTER_US: u64 = 900_000_000;
 
-/// The calendar that quotas go by.
+/// The calendar that defines quota windows.
 #[derive(Clone, Debug)]
 pub struct Calendar {
     zone: TimeZone,
 }
 
 impl Calendar {
-    /// The calendar of a time zone, by its IANA name.
+    /// Returns the calendar for an IANA time zone name.
     ///
     /// # Errors
-    /// When there is no time zone of that name.
+    /// Returns an error if the time zone is unknown.
     pub fn of(name: &str) -> Result<Self, String> {
-        let zone = TimeZone::get(name).map_err(|_| format!("there is no time zone {name}"))?;
+        let zone = TimeZone::get(name)
+            .map_err(|_| format!("unknown time zone \"{name}\"; use an IANA name, e.g. Europe/Berlin"))?;
         Ok(Self { zone })
     }
 
-    /// The calendar of UTC.
+    /// Returns the UTC calendar.
     pub fn utc() -> Self {
         Self { zone: TimeZone::UTC }
     }
 
-    /// The windows that a wall clock shows.
+    /// Returns the windows that contain a wall-clock time.
     pub fn windows(&self, wall_us: u64) -> Windows {
         let date = self.local(wall_us).date();
         let epoch = Date::constant(1970, 1, 1);
@@ -44,7 +47,7 @@ impl Calendar {
         Windows { day: u64::try_from(days).unwrap_or(0), month: u64::try_from(months).unwrap_or(0), quarter }
     }
 
-    /// How long after a moment of the wall clock a quota begins anew, if that is what a refusal waits for.
+    /// Returns the time from `wall_us` until the quota resets, or `None` if `retry` does not wait for a reset.
     pub fn until(&self, retry: Retry, wall_us: u64) -> Option<Duration> {
         let now = self.local(wall_us);
         let first = match retry {
@@ -70,18 +73,18 @@ impl Calendar {
         self.zone.iana_name().unwrap_or("UTC")
     }
 
-    /// The moment at which clocks of the zone show this.
+    /// Converts a local date and time in this time zone to wall-clock microseconds.
     pub fn wall_us(&self, shown: DateTime) -> Option<u64> {
         let at = shown.to_zoned(self.zone.clone()).ok()?;
         u64::try_from(at.timestamp().as_microsecond()).ok()
     }
 
-    /// By how many quarters of an hour the zone's clocks are ahead of UTC.
+    /// Returns the time zone's offset from UTC, in quarter hours.
     pub fn quarters_ahead(&self, wall_us: u64) -> i64 {
         i64::from(self.local(wall_us).offset().seconds()).div_euclid(900)
     }
 
-    /// When a day is over; nothing where there is no such day.
+    /// Returns the time at which a day ends, or `None` if the date does not exist.
     pub fn end_of_day(&self, year: i32, month: u8, day: u8) -> Option<u64> {
         let date = Date::new(i16::try_from(year).ok()?, i8::try_from(month).ok()?, i8::try_from(day).ok()?).ok()?;
         self.wall_us(date.tomorrow().ok()?.at(0, 0, 0, 0))
@@ -103,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_and_a_month_begin_at_midnight_of_their_zone() {
+    fn days_and_months_start_at_midnight_in_their_zone() {
         let utc = Calendar::utc();
         assert_eq!(utc.windows(0), Windows::default());
         let shown = |day, month, quarter| Windows { day, month, quarter };
@@ -115,14 +118,14 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_for_the_next_window_counts_hours_as_they_pass() {
+    fn the_wait_for_the_next_window_counts_elapsed_hours() {
         let berlin = Calendar::of("Europe/Berlin").unwrap();
-        // On that day clocks go back: it has 25 hours.
+        // Daylight saving time ends on this day, so it has 25 hours.
         let midnight = us("2026-10-24T22:00:00Z");
         assert_eq!(berlin.until(Retry::NextDay, midnight), Some(Duration::from_secs(25 * 3_600)));
         assert_eq!(berlin.until(Retry::NextMonth, us("2026-12-31T22:59:00Z")), Some(Duration::from_secs(60)));
         assert_eq!(berlin.until(Retry::OnRelease, midnight), None);
-        // A Sunday: the next week has begun an hour later than the clocks of summer would have it.
+        // This day is a Sunday, so the clock change also delays the start of the next week by an hour.
         assert_eq!(berlin.until(Retry::NextWeek, midnight), Some(Duration::from_secs(25 * 3_600)));
         assert_eq!(
             berlin.until(Retry::Quarter(midnight / 900_000_000 + 2), midnight),
@@ -131,14 +134,17 @@ mod tests {
     }
 
     #[test]
-    fn a_day_is_over_at_midnight_of_its_zone() {
+    fn a_day_ends_at_midnight_in_its_zone() {
         let berlin = Calendar::of("Europe/Berlin").unwrap();
         assert_eq!(berlin.end_of_day(2027, 1, 31), Some(us("2027-01-31T23:00:00Z")));
         assert_eq!(Calendar::utc().end_of_day(2027, 2, 29), None);
     }
 
     #[test]
-    fn a_zone_that_does_not_exist_is_named() {
-        assert_eq!(Calendar::of("Mars/Olympus").unwrap_err(), "there is no time zone Mars/Olympus");
+    fn an_unknown_time_zone_is_reported() {
+        assert_eq!(
+            Calendar::of("Mars/Olympus").unwrap_err(),
+            "unknown time zone \"Mars/Olympus\"; use an IANA name, e.g. Europe/Berlin"
+        );
     }
 }

@@ -1,11 +1,10 @@
-//! What the gateway is configured by: listeners, identity, scheduling, upstreams and pools.
+//! The gateway's configuration types: listeners, identity, scheduling, upstreams and pools.
 //!
-//! Plain values with defaults; `0` and `""` mean "none" throughout, so that every key has a value to show. Reading files
-//! and the environment is not done here but in `node/src/config.rs`.
+//! These are plain values with defaults. `0` and `""` mean "none" throughout, so that every key has a value to display.
+//! Files and the environment are read in `node/src/config.rs`.
 
 mod added_models;
 mod address;
-mod advice;
 mod allowed_ips;
 mod aws_profile;
 mod batches;
@@ -31,6 +30,7 @@ mod time_rule;
 mod upstream;
 mod usage;
 mod vendors;
+mod warnings;
 
 pub use crate::prices::{ImagePrice, Price, Rate};
 pub use added_models::{AddedAlias, AddedModel, AddedModels, Origin};
@@ -68,74 +68,74 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Everything this crate is configured by.
+/// The complete configuration of this crate.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Config {
-    /// The listener and what a client may send.
+    /// The listener settings and the limits on client requests.
     pub http: Http,
-    /// Keys, and who may use the gateway.
+    /// The settings for API keys and authentication.
     pub identity: Identity,
-    /// Queues and priorities.
+    /// The settings for queues and priorities.
     pub scheduling: Scheduling,
-    /// How upstreams are called.
+    /// The settings for upstream requests.
     pub upstream: Upstream,
-    /// When a target is called no more, and tried again.
+    /// The circuit breaker settings for targets.
     pub circuit: Circuit,
-    /// Which targets may serve a request.
+    /// The settings that determine which targets can serve a request.
     pub routing: Routing,
-    /// The journal of what was used.
+    /// The settings for the usage journal.
     pub usage: Usage,
-    /// Responses that are kept.
+    /// The settings for stored responses of the Responses API.
     pub responses: Responses,
-    /// Answers that are kept for retries.
+    /// The settings for responses that are stored for idempotent retries.
     pub idempotency: Idempotency,
-    /// Batches and their files.
+    /// The settings for batches and their files.
     pub batches: Batches,
-    /// Tool calls that repeat.
+    /// The settings for detecting repeated tool calls.
     pub tool_loops: ToolLoops,
-    /// Where traces of requests go.
+    /// The settings for exporting request traces.
     pub traces: Traces,
-    /// Whether the gateway reports to its makers that it runs.
+    /// The settings for telemetry reports to the gateway's developers.
     pub telemetry: Telemetry,
     /// The models that are served.
     pub provider: Provider,
-    /// Other names of models: `alias = "model"`.
+    /// The model aliases, as `alias = "model"`.
     pub aliases: BTreeMap<String, String>,
-    /// Secrets by names, for models that are added while the node serves: `NAME = "env:VARIABLE"`.
+    /// Named secrets for models that are added at runtime, as `NAME = "env:VARIABLE"`.
     pub secrets: BTreeMap<String, Secret>,
-    /// What seals secrets on disks and in the database.
+    /// The keys that encrypt secrets on disk and in the database.
     pub seal: Seal,
-    /// The calendar of quotas, and who gets alerts about them.
+    /// The time zone and the alert settings for quotas.
     pub quotas: Quotas,
-    /// What tokens cost, by model or pool.
+    /// The token prices, by model or pool.
     pub prices: BTreeMap<String, Price>,
-    /// Reservations under budgets.
+    /// The settings for budget reservations.
     pub budgets: Budgets,
-    /// A catalogue that prices are kept up to date by.
+    /// The catalog from which prices are updated.
     pub price_catalogue: PriceCatalogue,
-    /// The report that comes by itself.
+    /// The settings for the automatic monthly report.
     pub monthly_report: MonthlyReport,
-    /// What holds at certain hours, by the name of the rule.
+    /// The schedule rules, by name.
     pub time_rules: BTreeMap<String, TimeRule>,
-    /// Whose tokens are believed, by the names that they have here.
+    /// The trusted token issuers, by their local names.
     pub issuers: BTreeMap<String, Issuer>,
-    /// What the environment says of the clouds; no key of a file.
+    /// The cloud providers' environment variables. They cannot be set in a configuration file.
     #[serde(skip)]
     pub cloud_variables: CloudVariables,
 }
 
-/// `[traces]`: where traces of requests go, over OTLP.
+/// The `[traces]` section, which configures the export of request traces over OTLP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Traces {
-    /// The collector's address for OTLP over HTTP; empty for none.
+    /// The collector's OTLP/HTTP endpoint. An empty value disables the export.
     pub endpoint: Secret,
-    /// What it gets in `Authorization`, if anything.
+    /// The optional `Authorization` header value for the collector.
     pub authorization: Secret,
-    /// Of requests that come without a trace, so many in a hundred get one.
+    /// The percentage of requests without an incoming trace for which a trace is started.
     pub sample_percent: u8,
-    /// Whether they hold what was asked and answered.
+    /// Whether traces include the content of requests and responses.
     pub content: bool,
 }
 
@@ -145,23 +145,26 @@ impl Default for Traces {
     }
 }
 
-/// `[seal]`: what seals secrets on disks and in the database; the same on all nodes.
+/// The `[seal]` section, which configures the encryption of secrets on disk and in the database. It must be the same on
+/// all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Seal {
-    /// The key, outside of data directory and database; empty: secrets stand in files that only their owner may read.
+    /// The encryption key, which is kept outside the data directory and the database. If it is empty, secrets are
+    /// stored in files that only their owner can read.
     pub key: Secret,
-    /// Keys of before, which still open what they sealed.
+    /// Previous keys, which can still decrypt the data that they encrypted.
     pub earlier_keys: Vec<Secret>,
 }
 
-/// `[price_catalogue]`: a public list of prices, by which those that nobody set are kept up to date.
+/// The `[price_catalogue]` section, which configures a public price list. The list updates all prices that were not set
+/// manually.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PriceCatalogue {
-    /// Where it is, in the form in which LiteLLM publishes it; empty: prices are imported by hand.
+    /// The URL of a catalog in LiteLLM's format. If it is empty, prices are imported manually.
     pub url: String,
-    /// How often it is read.
+    /// The interval between downloads of the catalog.
     pub every_hours: u64,
 }
 
@@ -171,17 +174,17 @@ impl Default for PriceCatalogue {
     }
 }
 
-/// `[telemetry]`: whether the gateway reports to its makers that it runs.
+/// The `[telemetry]` section, which controls whether the gateway reports to its developers that it is running.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Telemetry {
-    /// Whether it does.
+    /// Whether telemetry is enabled.
     pub enabled: bool,
     /// The version of the terms that the operator agrees to.
     pub consent: String,
-    /// The service that gets the reports.
+    /// The URL of the service that receives the reports.
     pub base_url: String,
-    /// Another text makes another installation of the cluster, for the receiver.
+    /// An arbitrary string. Changing it makes the cluster appear to the receiver as a new installation.
     pub renewal: String,
 }
 
@@ -196,43 +199,47 @@ impl Default for Telemetry {
     }
 }
 
-/// `[http]`: the listener and what a client may send.
+/// The `[http]` section, which configures the listener and the limits on client requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Http {
-    /// Address of inference, admin, metrics and health. Port 0 takes any free one.
+    /// The listen address for the inference, admin, metrics and health routes. Port 0 selects any free port.
     pub listen: String,
-    /// Pages in browsers that may call models, as `https://chat.example.org`; `*`: any. Each needs a key.
+    /// The browser origins that can call models, e.g. `https://chat.example.org`. `*` allows any origin. An API key is
+    /// still required.
     pub allowed_origins: Vec<String>,
-    /// Proxies that are believed whom `X-Forwarded-For` names: addresses, or networks as `10.0.0.0/8`.
+    /// The proxies whose `X-Forwarded-For` header is trusted, as addresses or as networks such as `10.0.0.0/8`.
     pub trusted_proxies: Vec<String>,
-    /// Addresses and networks that can use the admin API and the console's admin pages; empty: any.
+    /// The addresses and networks that can use the admin API and the console's admin pages. An empty list allows any
+    /// address.
     pub admin_allowed_ips: Vec<String>,
     /// The maximum number of open connections. At the limit, idle connections are closed to admit new clients.
     pub max_connections: usize,
-    /// The largest request body; larger ones are 413.
+    /// The maximum size of a request body. Larger bodies are rejected with 413.
     pub max_body_bytes: usize,
-    /// The largest form with files, which waits on the disk; larger ones are 413.
+    /// The maximum size of a form with file uploads, which is buffered on disk. Larger forms are rejected with 413.
     pub max_upload_bytes: usize,
-    /// What all such forms together may take of the disk.
+    /// The maximum total disk space for buffered uploads.
     pub max_uploads_mb: u64,
-    /// What the bodies of all requests that wait or run may take of memory; 0: a part of what the node may use.
+    /// The maximum total memory for the bodies of queued and running requests. 0 selects a share of the node's memory
+    /// limit.
     pub max_bodies_mb: u64,
-    /// The request line and all headers together; larger ones are 431.
+    /// The maximum combined size of the request line and all headers. Larger requests are rejected with 431.
     pub max_header_bytes: usize,
-    /// Headers of one request; more are 431.
+    /// The maximum number of headers in a request. Requests with more headers are rejected with 431.
     pub max_headers: usize,
     /// The maximum time that a client can take to send a request's headers, counted from the first byte.
     pub header_read_timeout_ms: u64,
     /// The time for which an idle HTTP/1.1 connection stays open between requests.
     pub keep_alive_timeout_ms: u64,
-    /// How long a client may take to send its body.
+    /// The maximum time that a client can take to send a request body.
     pub body_read_timeout_ms: u64,
-    /// How long a client may leave bytes of its answer unread before it counts as gone.
+    /// The maximum time that a client can leave response bytes unread before it counts as disconnected.
     pub write_timeout_ms: u64,
-    /// How long a stopping node says that it is not ready before it stops accepting, so that balancers turn away first.
+    /// The time for which a stopping node reports that it is not ready before it stops accepting connections. This lets
+    /// load balancers remove the node first.
     pub drain_notice_ms: u64,
-    /// How long a stopping node then lets running requests finish.
+    /// The time for which a stopping node then waits for running requests to finish.
     pub drain_timeout_ms: u64,
 }
 
@@ -262,34 +269,36 @@ impl Default for Http {
 }
 
 impl Http {
-    /// The networks of the proxies that are believed.
+    /// Returns the networks of the trusted proxies.
     pub fn proxies(&self) -> Vec<IpNet> {
         self.trusted_proxies.iter().filter_map(|proxy| network(proxy)).collect()
     }
 }
 
-/// A network, or a single address.
+/// Parses a network or a single address.
 fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| Some(text.parse::<IpAddr>().ok()?.into()))
 }
 
-/// `[identity]`: keys, and who may use the gateway.
+/// The `[identity]` section, which configures API keys and authentication.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Identity {
-    /// `sqlite:PATH` or `postgres://HOST/NAME`; empty means `identity.db` in the node's data directory.
+    /// The database URL: `sqlite:PATH` or `postgres://HOST/NAME`. An empty value selects `identity.db` in the node's
+    /// data directory.
     pub database_url: Secret,
-    /// A cache between the nodes and the database, a server or a cluster of them; empty for none.
+    /// The URL of a Redis server or cluster that caches keys between the nodes and the database. An empty value
+    /// disables Redis.
     pub redis_url: Secret,
-    /// The key of the admin routes.
+    /// The key for the admin routes.
     pub admin_key: Secret,
-    /// What happens to keys that cannot be looked up while the key stores are down.
+    /// The policy for keys that cannot be looked up while the key stores are down.
     pub degraded_mode: KeyMode,
-    /// How long a node and Redis believe what the database said of a key.
+    /// The time for which nodes and Redis cache a key that was read from the database.
     pub cache_ttl_ms: u64,
-    /// How many keys a node keeps in memory, those used last.
+    /// The maximum number of keys in a node's in-memory cache, which keeps the most recently used keys.
     pub cached_keys: u64,
-    /// How often each node takes a snapshot of all keys in force.
+    /// The interval at which each node takes a snapshot of all active keys.
     pub snapshot_refresh_ms: u64,
 }
 
@@ -307,44 +316,47 @@ impl Default for Identity {
     }
 }
 
-/// What happens to keys that cannot be looked up while the key stores are down.
+/// The policy for keys that cannot be looked up while the key stores are down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeyMode {
-    /// They are refused with 503.
+    /// Rejects the requests with 503.
     #[default]
     FailClosed,
-    /// They are served within a strict allowance.
+    /// Serves the requests under a strict allowance.
     FailOpen,
 }
 
-/// `[scheduling]`: queues and priorities.
+/// The `[scheduling]` section, which configures queues and priorities.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scheduling {
-    /// Off: no limits and no queues; identity and usage stay.
+    /// Whether limits and queues are enabled. Authentication and usage recording are not affected.
     pub enabled: bool,
-    /// Which limits of models of the file count.
+    /// The kinds of limits that are enforced for models in the configuration file.
     pub capacity_model: CapacityModel,
-    /// Who goes first when requests wait.
+    /// The order in which queued requests are served.
     pub policy: Policy,
-    /// Off: first come, first served, fair between keys. What keys and requests say of priorities does not count.
+    /// Whether priorities are enabled. If not, the priorities of keys and requests are ignored, and requests are served
+    /// in arrival order with fair sharing between keys.
     pub priority_enabled: bool,
-    /// Priorities are 0 to one less than this.
+    /// The number of priority levels. Priorities range from 0 to one less than this value.
     pub priority_levels: u8,
-    /// The priority of a new key that has neither one of its own nor a tier.
+    /// The priority of a new key for which neither a priority nor a tier is specified.
     pub default_priority: u8,
-    /// How long a request may wait in the queue, unless it says so itself.
+    /// The maximum time that a request waits in the queue, unless the request specifies its own timeout.
     pub queue_timeout_ms: u64,
-    /// The longest wait that a request may ask for.
+    /// The maximum queue timeout that a request can specify.
     pub queue_timeout_ms_max: u64,
-    /// A waiting request rises by one priority each such time, never into 0; 0 turns it off.
+    /// The interval at which a queued request is promoted by one priority level, though never to priority 0. A value of
+    /// 0 disables aging.
     pub aging_quantum_ms: u64,
-    /// Requests that may wait, per model, priority and node.
+    /// The maximum number of queued requests per model, priority and node.
     pub queue_depth: u32,
-    /// What happens without contact to a majority of the nodes.
+    /// The behavior of a node that cannot reach a majority of the cluster.
     pub degraded_mode: DegradedMode,
-    /// How much of a pool in `fair_share` is shared out among the voters, in percent; the rest serves whoever needs it.
+    /// The percentage of a `fair_share` pool that is divided among the voters. The rest is available to any node that
+    /// needs it.
     pub fair_share_percent: u8,
 }
 
@@ -367,19 +379,19 @@ impl Default for Scheduling {
     }
 }
 
-/// Which limits of models of the file count.
+/// The kinds of limits that are enforced for models in the configuration file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CapacityModel {
-    /// Those on requests over time alone.
+    /// Enforces only request rate limits.
     Simple,
-    /// All.
+    /// Enforces all limits.
     #[default]
     MultiDimensional,
 }
 
 impl CapacityModel {
-    /// What counts of a pool's limits.
+    /// Returns the subset of a pool's limits that is enforced.
     pub fn of(self, limits: PoolLimits) -> PoolLimits {
         match self {
             Self::Simple => PoolLimits { requests: limits.requests, ..PoolLimits::default() },
@@ -388,28 +400,30 @@ impl CapacityModel {
     }
 }
 
-/// Who goes first when requests wait.
+/// The order in which queued requests are served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Policy {
-    /// The more urgent priority, always.
+    /// Always serves the more urgent priority first.
     #[default]
     Strict,
-    /// Each priority has a share: `priority_levels - priority` parts.
+    /// Gives each priority a share with the weight `priority_levels - priority`.
     WeightedFair,
-    /// Priority 0 always first, the others by their shares.
+    /// Always serves priority 0 first, and the other priorities according to their shares.
     Hybrid,
 }
 
-/// `[circuit]`: when a target is called no more, and tried again.
+/// The `[circuit]` section, which configures the circuit breakers of targets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Circuit {
-    /// Failures in a row, over all nodes, that open the circuit of a target; 0: none ever is.
+    /// The number of consecutive failures across all nodes that opens a target's circuit breaker. 0 means that it never
+    /// opens.
     pub failures: u32,
-    /// How long it stays open before one request over the cluster tries the target.
+    /// The time for which a circuit breaker stays open before a single request in the cluster probes the target.
     pub open_ms: u64,
-    /// How long a target may answer none of several calls before requests go elsewhere; longer where its answers usually take long. 0: for ever.
+    /// The time for which a target can leave several requests without any response before requests are routed
+    /// elsewhere. The time is extended for targets that are usually slow. 0 disables this check.
     pub silent_ms: u64,
 }
 
@@ -419,29 +433,29 @@ impl Default for Circuit {
     }
 }
 
-/// `[routing]`: which targets may serve a request.
+/// The `[routing]` section, which determines the targets that can serve a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Routing {
-    /// Whether requests are translated to other dialects.
+    /// The policy for translating requests to other API formats.
     pub work_mode: WorkMode,
 }
 
-/// Whether requests are translated to other dialects.
+/// The policy for translating requests to other API formats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WorkMode {
-    /// Where a target speaks another dialect.
+    /// Translates a request if the target uses a different API format.
     #[default]
     Auto,
-    /// Never: only targets that speak the client's dialect serve it.
+    /// Never translates. Only targets that use the client's API format can serve a request.
     Passthrough,
-    /// Always: only targets that speak another dialect serve a client.
+    /// Always translates. Only targets that use a different API format can serve a request.
     Translation,
 }
 
 impl WorkMode {
-    /// As files and commands name it.
+    /// Returns the mode's name as used in configuration files and commands.
     pub fn name(self) -> &'static str {
         match self {
             Self::Auto => "auto",
@@ -450,16 +464,20 @@ impl WorkMode {
         }
     }
 
-    /// What it means, for people.
+    /// Returns a human-readable description of the mode.
     pub fn meaning(self) -> &'static str {
         match self {
-            Self::Auto => "the client's bytes pass to targets of its own dialect, and are translated for others",
-            Self::Passthrough => "only targets that speak the client's dialect serve it",
-            Self::Translation => "only targets that speak another dialect than the client serve it",
+            Self::Auto => {
+                "requests are forwarded unchanged to targets that use the client's API format, and translated for \
+                 other targets"
+            }
+            Self::Passthrough => "only targets that use the client's API format can serve the request",
+            Self::Translation => "only targets that use a different API format from the client's can serve the request",
         }
     }
 
-    /// Whether a request may go to a target that is of its own dialect, or is not.
+    /// Returns whether a request can be sent to a target. `is_same` indicates whether the target uses the client's API
+    /// format.
     pub fn allows(self, is_same: bool) -> bool {
         match self {
             Self::Auto => true,
@@ -469,17 +487,17 @@ impl WorkMode {
     }
 }
 
-/// `[responses]`: the conversations of OpenAI's Responses.
+/// The `[responses]` section, which configures stored conversations for OpenAI's Responses API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Responses {
-    /// Off: none is kept, and none can be gone on from.
+    /// Whether responses are stored. If not, conversations cannot be continued from a previous response.
     pub store: bool,
-    /// How long one is kept.
+    /// The time for which a response is kept.
     pub retention_hours: u64,
-    /// The largest that is kept, with what was said to it.
+    /// The maximum size of a stored response, including its input.
     pub max_bytes: usize,
-    /// What all of them together may take of the database.
+    /// The maximum total size of stored responses in the database.
     pub max_total_mb: u64,
 }
 
@@ -489,15 +507,15 @@ impl Default for Responses {
     }
 }
 
-/// `[idempotency]`: answers that are kept for retries with the same `Idempotency-Key`.
+/// The `[idempotency]` section, which configures the responses stored for retries with the same `Idempotency-Key`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Idempotency {
-    /// How long a key stands for its first request.
+    /// The time for which an idempotency key stays bound to its first request.
     pub ttl_hours: u64,
-    /// The largest answer that is kept.
+    /// The maximum size of a stored response.
     pub max_bytes: usize,
-    /// What all of them together may take of this node's disk.
+    /// The maximum total size of stored responses on this node's disk.
     pub max_total_mb: u64,
 }
 
@@ -507,15 +525,15 @@ impl Default for Idempotency {
     }
 }
 
-/// `[tool_loops]`: a model that makes the same call again and again.
+/// The `[tool_loops]` section, which configures the detection of models that keep repeating a tool call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ToolLoops {
-    /// Off: nobody looks.
+    /// Whether tool loop detection is enabled.
     pub enabled: bool,
-    /// So many equal calls since the user last spoke are shown in a header.
+    /// The number of identical tool calls since the last user message at which a warning header is added.
     pub warn_at: u32,
-    /// So many are refused.
+    /// The number of identical tool calls at which the request is rejected.
     pub refuse_at: u32,
 }
 
@@ -525,23 +543,23 @@ impl Default for ToolLoops {
     }
 }
 
-/// `[provider]`: where models come from.
+/// The `[provider]` section, which configures the sources of models.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Provider {
-    /// Models that this configuration lists.
+    /// The models that are listed in this configuration.
     pub local: Local,
-    /// Models of others, and what others may use of these.
+    /// The settings for buying and selling model capacity on the marketplace.
     pub marketplace: Marketplace,
 }
 
-/// `[provider.local]`: `enabled`, and beside it one table per pool.
+/// The `[provider.local]` section, which has the `enabled` flag and one table per pool.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Local {
-    /// Off: none of the pools is served.
+    /// Whether the pools in this section are served.
     pub enabled: bool,
-    /// The pools, by model name or by one wildcard pattern.
+    /// The pools, keyed by a model name or by a pattern with one wildcard.
     #[serde(flatten)]
     pub pools: BTreeMap<String, Pool>,
 }
@@ -553,19 +571,19 @@ impl Default for Local {
 }
 
 impl Config {
-    /// The pools that are served, by label.
+    /// Returns the pools that are served, with their labels.
     pub fn pools(&self) -> impl Iterator<Item = (&str, &Pool)> {
         let on = self.provider.local.enabled;
         self.provider.local.pools.iter().filter(move |_| on).map(|(label, pool)| (label.as_str(), pool))
     }
 
-    /// Finds everything that is wrong.
+    /// Returns all errors in the configuration.
     pub fn validate(&self) -> Vec<Problem> {
         check::config(self)
     }
 
-    /// Finds what a node serves with, and what is hardly meant.
+    /// Returns warnings about settings that are valid but probably unintended.
     pub fn advice(&self) -> Vec<Problem> {
-        advice::config(self)
+        warnings::config(self)
     }
 }

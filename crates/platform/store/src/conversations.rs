@@ -1,5 +1,5 @@
-//! Responses in SQL: a row for each, with the items that were said to it and the response itself; what came before it is the
-//! row that it names.
+//! SQL storage for responses. Each row contains a response and its input items, and refers to the previous response of
+//! the conversation.
 
 mod space;
 
@@ -12,46 +12,46 @@ use space::{HOUR_US, Owner, Space};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Responses that one conversation may have; the id of a later one cannot be gone on from.
+/// The maximum number of responses in a conversation. A response beyond this depth cannot be continued.
 pub const DEPTH_MAX: usize = 2_000;
 const LOOK_EVERY: Duration = Duration::from_secs(600);
-/// Most rows of one statement.
+/// The maximum number of rows that one statement deletes.
 const REMOVED_MAX: u64 = 1_000;
-/// What a row takes beside its two texts, with its indexes.
+/// The size of a row and its index entries, excluding the two text columns.
 const ROW_BYTES: u64 = 300;
-/// How long what was kept does not go to the database: it is one row for many responses.
+/// The delay before size changes are written to the database. They are batched because many responses share one row.
 const SETTLE_EVERY: Duration = Duration::from_secs(10);
-/// Rows that are looked at together when room is made, and how often at the most.
+/// The number of rows that one query examines to free space. `LOOKS_MAX` limits the number of such queries.
 const OLDEST: u64 = 100;
 const LOOKS_MAX: usize = 20;
 
-/// Where responses are kept: the database of keys, which nobody waits for while it is down.
+/// The store for responses, backed by the key database. Operations fail without waiting while the database is down.
 #[derive(Clone, Debug)]
 pub struct Conversations {
     identity: Identity,
     room: Arc<Space>,
 }
 
-/// A response as it is kept.
+/// A stored response and its input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredResponse {
-    /// Its id, as clients name it.
+    /// The client-visible ID of the response.
     pub id: String,
-    /// The response that it goes on from.
+    /// The ID of the response that this response continues.
     pub previous: Option<String>,
-    /// What was said to it: a JSON array of items.
+    /// The input, as a JSON array of items.
     pub input: String,
-    /// The response as the client got it.
+    /// The response as the client received it.
     pub response: String,
 }
 
 impl StoredResponse {
-    /// What it takes of the database.
+    /// Returns the space that the response uses in the database.
     fn bytes(&self) -> u64 {
         (self.input.len() + self.response.len()) as u64 + ROW_BYTES
     }
 
-    /// Its items, those that were said to it first.
+    /// Returns the input items followed by the output items.
     pub fn items(&self) -> Vec<String> {
         let mut all = items::split(&self.input).unwrap_or_default();
         all.extend(items::of_response(&self.response).unwrap_or_default());
@@ -60,7 +60,7 @@ impl StoredResponse {
 }
 
 impl Conversations {
-    /// Keeps them in this database.
+    /// Creates a store that uses the database of `identity`.
     pub fn new(identity: Identity) -> Self {
         Self { identity, room: Arc::default() }
     }
@@ -72,8 +72,11 @@ impl Conversations {
         self.identity.while_up(question(self.identity.database().clone())).await
     }
 
-    /// Keeps a response of a key, of which all together take `most` bytes; false when there is no room for it. Its key's oldest go for it,
-    /// and then the oldest of all, but for those `before` it in its conversation.
+    /// Stores a response for a key, within a limit of `most` bytes for all responses. Returns `false` if there is no
+    /// space.
+    ///
+    /// To free space, the key's oldest responses are evicted first, and then the oldest responses of any key. The
+    /// responses in `before`, which precede the new response in its conversation, are never evicted.
     pub async fn keep(
         &self,
         key_id: Owner,
@@ -81,7 +84,8 @@ impl Conversations {
         before: &[String],
         most: u64,
     ) -> Result<bool, sqlx::Error> {
-        let (size, now) = (kept.bytes(), base::clock::wall_us());
+        let size = kept.bytes();
+        let now = base::clock::wall_us();
         let insert = sql("INSERT INTO responses (id, key_id, previous_id, created_at, input, response) \
                           VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (id) DO NOTHING")
         .bind(kept.id.as_str())
@@ -119,7 +123,8 @@ impl Conversations {
         });
     }
 
-    /// Removes the oldest responses of a key, or of all, until so many bytes are free; false when there are not so many.
+    /// Evicts the oldest responses of one key, or of all keys, until `bytes` are freed. Returns `false` if too little
+    /// can be evicted.
     async fn free(
         &self,
         database: &Database,
@@ -130,7 +135,8 @@ impl Conversations {
         if bytes == 0 {
             return Ok(true);
         }
-        let (mut freed, mut gone) = (0, Vec::new());
+        let mut freed = 0;
+        let mut gone = Vec::new();
         let mut place = (first_hour(database, of).await? * HOUR_US, String::new());
         for _ in 0..LOOKS_MAX {
             let rows = database.all(oldest(of, &place)).await?;
@@ -145,11 +151,15 @@ impl Conversations {
                 break;
             }
         }
-        // Of very many the rest goes with the next response.
+        // If very many responses must be evicted, the rest are evicted when the next response is stored.
         if freed < bytes && (gone.len() as u64) < OLDEST {
             return Ok(false);
         }
-        tracing::debug!(responses = gone.len(), bytes = freed, "the oldest responses go: there is no room for more");
+        tracing::debug!(
+            responses = gone.len(),
+            bytes = freed,
+            "deleted the oldest stored responses to stay within the storage limit"
+        );
         let text = "DELETE FROM responses WHERE id IN ({}) RETURNING key_id, created_at, \
                     CAST(octet_length(input) AS BIGINT) + CAST(octet_length(response) AS BIGINT) AS bytes";
         self.count_removed(&database.all(sql_among(text, gone.iter().map(String::as_str))).await?)?;
@@ -166,7 +176,7 @@ impl Conversations {
         Ok(())
     }
 
-    /// A response of a key.
+    /// Returns the response with this ID if it belongs to the key.
     pub async fn one(&self, key_id: [u8; 16], id: &str) -> Result<Option<StoredResponse>, sqlx::Error> {
         let query = sql("SELECT id, previous_id, input, response FROM responses WHERE id = $1 AND key_id = $2");
         let query = query.bind(id).bind(key_id);
@@ -174,7 +184,8 @@ impl Conversations {
         row.as_ref().map(read).transpose()
     }
 
-    /// A response of a key and all that came before it, the first one first; empty where a part of it is gone.
+    /// Returns a key's response and all its predecessors, oldest first. The list is empty if part of the conversation
+    /// is missing.
     pub async fn conversation(&self, key_id: [u8; 16], id: &str) -> Result<Vec<StoredResponse>, sqlx::Error> {
         let query = conversation(key_id, id);
         let rows = self.ask(|database| async move { database.all(query).await }).await?;
@@ -183,7 +194,7 @@ impl Conversations {
         Ok(if is_whole { found } else { Vec::new() })
     }
 
-    /// Removes a response of a key; says whether there was one.
+    /// Deletes a key's response, and returns whether the response existed.
     pub async fn remove(&self, key_id: [u8; 16], id: &str) -> Result<bool, sqlx::Error> {
         let query = sql("DELETE FROM responses WHERE id = $1 AND key_id = $2 RETURNING key_id, created_at, \
                          CAST(octet_length(input) AS BIGINT) + CAST(octet_length(response) AS BIGINT) AS bytes");
@@ -195,7 +206,8 @@ impl Conversations {
 }
 
 fn read(row: &Row) -> Result<StoredResponse, sqlx::Error> {
-    let (id, previous) = (row.text("id")?, row.optional_text("previous_id")?);
+    let id = row.text("id")?;
+    let previous = row.optional_text("previous_id")?;
     Ok(StoredResponse { id, previous, input: row.text("input")?, response: row.text("response")? })
 }
 
@@ -211,16 +223,16 @@ fn conversation(key_id: [u8; 16], id: &str) -> Query {
     .bind(DEPTH_MAX as u64)
 }
 
-/// The hour of the first response of a key, or of all, that is counted.
+/// Returns the hour of the key's earliest counted response, or 0 if no key is given.
 async fn first_hour(database: &Database, of: Option<Owner>) -> Result<u64, sqlx::Error> {
     let Some(owner) = of else { return Ok(0) };
-    // What the database does not have yet is of the last moments.
+    // Sizes that are not in the database yet belong to very recent responses.
     let last = base::clock::wall_us() / HOUR_US - 1;
     let query = sql("SELECT coalesce(min(hour), $2) AS hour FROM responses_held WHERE key_id = $1");
     database.first(query.bind(owner).bind(last)).await?.map_or(Ok(last), |row| Ok(row.whole("hour")?.min(last)))
 }
 
-/// The next responses in the order of their making.
+/// Builds the query for the next page of responses in order of creation.
 fn oldest(of: Option<Owner>, (created_at, id): &(u64, String)) -> Query {
     let query = match of {
         Some(_) => {
@@ -273,11 +285,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_conversation_is_whole_or_none_and_its_keys_own() {
+    async fn a_conversation_loads_completely_or_not_at_all_and_only_for_its_key() {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("id.db").display())).await.unwrap();
         let store = Conversations::new(identity.clone());
-        let (mine, other) = ([1; 16], [2; 16]);
+        let mine = [1; 16];
+        let other = [2; 16];
         for (id, previous) in [("a", None), ("b", Some("a")), ("c", Some("b")), ("d", Some("b"))] {
             assert!(store.keep(mine, &kept(id, previous), &[], 1 << 30).await.unwrap());
         }
@@ -294,23 +307,21 @@ mod tests {
         assert_eq!(store.one(mine, "d").await.unwrap(), None);
     }
 
-    /// What the database holds in all, as it counts it itself.
+    /// Returns the actual total size of the stored responses, and the total recorded in `responses_held`.
     async fn held(store: &Conversations) -> (u64, u64) {
-        // The space before them keeps them out of what is judged below.
-        let (rows, counted) = (
-            " SELECT CAST(coalesce(sum(octet_length(input) + octet_length(response) + 300), 0) AS BIGINT) AS bytes FROM responses",
-            " SELECT CAST(coalesce(sum(bytes), 0) AS BIGINT) AS bytes FROM responses_held",
-        );
+        // The leading space excludes these queries from the query plan check below.
+        let rows = " SELECT CAST(coalesce(sum(octet_length(input) + octet_length(response) + 300), 0) AS BIGINT) AS bytes FROM responses";
+        let counted = " SELECT CAST(coalesce(sum(bytes), 0) AS BIGINT) AS bytes FROM responses_held";
         let database = store.identity.database();
         let sum = async |text| database.first(sql(text)).await.unwrap().unwrap().whole("bytes").unwrap();
         (sum(rows).await, sum(counted).await)
     }
 
     #[tokio::test]
-    async fn responses_keep_to_their_room_and_no_key_takes_all_on_both_databases() {
+    async fn responses_stay_within_capacity_and_no_key_takes_all_on_both_databases() {
         let dir = tempfile::tempdir().unwrap();
         let server = support::PostgresServer::start().unwrap();
-        // Small tables would be read whole otherwise.
+        // PostgreSQL would otherwise use sequential scans for small tables.
         let postgres = format!("{}?options[enable_seqscan]=off", server.create("room").unwrap());
         for url in [format!("sqlite:{}", dir.path().join("id.db").display()), postgres] {
             let identity = Identity::open(&url).await.unwrap();
@@ -320,16 +331,18 @@ mod tests {
                 input: "[]".into(),
                 ..kept(&id, None)
             };
-            let (greedy, other, most) = ([1; 16], [2; 16], 100_000);
+            let greedy = [1; 16];
+            let other = [2; 16];
+            let most = 100_000;
             let first = "0".to_owned();
             for number in 0..80 {
-                // The second goes on from the first, over all that comes after it.
+                // Each response continues the first response, which must therefore survive eviction.
                 assert!(store.keep(greedy, &of(number.to_string()), std::slice::from_ref(&first), most).await.unwrap());
             }
             assert_eq!(held(&store).await.0, most / 2, "alone it has half");
             let is_there = async |number: u32| store.one(greedy, &number.to_string()).await.unwrap().is_some();
             assert_eq!([is_there(0).await, is_there(1).await, is_there(79).await], [true, false, true]);
-            // Others have room; a node that comes new knows what is held.
+            // Other keys still have space, and a new node reads the current sizes from the database.
             store.room.settle(identity.database()).await.unwrap();
             assert_eq!(held(&store).await, (50_000, 50_000));
             let store = Conversations::new(identity.clone());
@@ -343,7 +356,7 @@ mod tests {
                     .await
                     .unwrap()
             );
-            // Many newcomers have room, too: the oldest of all go.
+            // Many new keys also get space, because the oldest responses of any key are evicted.
             for number in 0..40u8 {
                 assert!(store.keep([100 + number; 16], &of(format!("new {number}")), &[], most).await.unwrap());
             }
@@ -354,7 +367,7 @@ mod tests {
             assert_eq!((rows, counted), (most - most / 10 - 1_000, rows));
             store.conversation(other, "other 38").await.unwrap();
             remove_before(identity.database(), 1).await.unwrap();
-            crate::db::plans::none_scans(identity.database()).await;
+            crate::db::query_plans::none_scans(identity.database()).await;
             identity.database().close().await;
         }
     }

@@ -1,17 +1,17 @@
-//! Prices from a past day: the calls since then are priced again, in rows, sums and budgets (decision 0039).
+//! Backdated prices: reprices past requests in usage records, totals and budgets (decision 0039).
 //!
-//! [`plan`] decides what becomes of a call, [`budgets`] in which windows that counts, and [`books`] writes a page of such decisions in one
-//! transaction. A preview goes the same way and writes nothing.
+//! [`plan`] computes the new cost of a request, [`budgets`] finds the affected budget windows, and [`books`] writes
+//! each page of changes in one transaction. A preview follows the same steps but writes nothing.
 
-mod books;
 mod budgets;
 mod plan;
+mod storage;
 #[cfg(test)]
 mod tests;
 
-pub use books::{Correction, list, return_budget_changes, take_budget_changes};
 pub use budgets::{BudgetWindow, Budgets};
 pub use plan::{MonthChange, PriceHistory};
+pub use storage::{Correction, list, return_budget_changes, take_budget_changes};
 
 use crate::calendar::Calendar;
 use crate::db::Lane;
@@ -21,52 +21,52 @@ use base::clock::wall_us;
 use plan::{Call, Repriced};
 use std::collections::{BTreeMap, HashMap};
 
-/// Gives the other names of a model that was asked for.
+/// A function that returns the other names of a requested model.
 pub type OtherNames<'a> = &'a (dyn Fn(&str) -> Names + Sync);
 
-/// What else than its own name the price of a model may be set for.
+/// The names, other than the requested name, under which a model's price may be set.
 #[derive(Clone, Debug)]
 pub struct Names {
-    /// The model behind an alias.
+    /// The model to which an alias resolves.
     pub behind: String,
-    /// What its provider calls that.
+    /// The provider's name for the resolved model.
     pub there: String,
-    /// Whether each of its targets may have a price, as `MODEL@TARGET`.
+    /// Whether each target of the model may have its own price, named `MODEL@TARGET`.
     pub by_target: bool,
 }
 
 impl Names {
-    /// Of a model that is served no more.
+    /// Returns the names to use for a model that is no longer served.
     pub fn unknown(model: &str) -> Self {
         Self { behind: model.to_owned(), there: model.to_owned(), by_target: true }
     }
 }
 
-/// What a correction changes.
+/// The changes that a correction makes.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
-    /// By the month of the calls, and the month in which it is booked.
+    /// The cost changes, keyed by the month of the requests and the month in which the change is recorded.
     pub months: BTreeMap<(String, String), MonthChange>,
-    /// What is added to what budgets have used.
+    /// The amount added to the spend of each budget window.
     pub budgets: BTreeMap<BudgetWindow, i64>,
 }
 
-/// Prices calls again.
+/// A service that reprices past requests.
 pub struct Corrector<'a> {
-    /// Where rows, prices and budgets are.
+    /// The store that contains usage records, prices and budgets.
     pub identity: &'a Identity,
-    /// The days and months of the quotas.
+    /// The calendar that defines quota windows.
     pub calendar: &'a Calendar,
-    /// The prices as they are set now.
+    /// The price history as it is currently set.
     pub prices: PriceHistory,
-    /// By what a call's price is found.
+    /// The function that returns the names under which a request's price is looked up.
     pub other_names: OtherNames<'a>,
 }
 
-/// One way over the calls that a correction is about.
+/// One pass over the requests that a correction affects.
 struct Pass<'a> {
     correction: Correction,
-    /// The prices with it, and without.
+    /// The price history with the correction and without it.
     prices: [PriceHistory; 2],
     names: HashMap<String, Names>,
     budgets: Budgets<'a>,
@@ -74,7 +74,7 @@ struct Pass<'a> {
 }
 
 impl<'a> Corrector<'a> {
-    /// What a price would change.
+    /// Returns the changes that a new price would make, without writing them.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -82,16 +82,18 @@ impl<'a> Corrector<'a> {
         let database = self.identity.database().on(Lane::Reports);
         let prices = [self.prices.clone().with(new), self.prices.clone()];
         let mut pass = self.pass(Correction::of(new, wall_us()), prices).await?;
-        let (closed, mut changes) = (closed(&database).await?, Changes::default());
+        let closed = closed(&database).await?;
+        let mut changes = Changes::default();
         loop {
-            let calls = books::page(&database, &pass.correction, &pass.models(), pass.until()).await?;
+            let calls = storage::page(&database, &pass.correction, &pass.models(), pass.until()).await?;
             let Some(last) = calls.last() else { return Ok(changes) };
             pass.correction.place = last.place.clone();
             pass.decide(&calls, &closed, &mut changes).await?;
         }
     }
 
-    /// Goes on with a correction to the end of its pass. Stops where anything has changed meanwhile: the next try goes on there.
+    /// Runs a correction to the end of its current pass. Stops early on a concurrent change, and the next attempt
+    /// resumes at the same position.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -102,32 +104,33 @@ impl<'a> Corrector<'a> {
         let closed = closed(database).await?;
         loop {
             let calls =
-                books::page(&database.on(Lane::Reports), &pass.correction, &pass.models(), pass.until()).await?;
-            let Some(last) = calls.last() else { return Ok(books::end_pass(database, &pass.correction).await?) };
+                storage::page(&database.on(Lane::Reports), &pass.correction, &pass.models(), pass.until()).await?;
+            let Some(last) = calls.last() else { return Ok(storage::end_pass(database, &pass.correction).await?) };
             let mut changes = Changes::default();
             let repriced = pass.decide(&calls, &closed, &mut changes).await?;
             let began_us = base::clock::boot_us();
-            if !books::write(database, &pass.correction, &last.place, &closed, &repriced, &changes).await? {
+            if !storage::write(database, &pass.correction, &last.place, &closed, &repriced, &changes).await? {
                 return Ok(());
             }
             pass.correction.place = last.place.clone();
-            // New rows and changes of keys wait for the same lock, and get it half of the time.
+            // New usage records and key changes need the same lock, so leave it free half of the time.
             tokio::time::sleep(std::time::Duration::from_micros(base::clock::boot_us().saturating_sub(began_us))).await;
         }
     }
 
     async fn pass(&self, correction: Correction, prices: [PriceHistory; 2]) -> Result<Pass<'a>, StoreError> {
-        let models = books::models(self.identity.database()).await?.into_iter();
+        let models = storage::models(self.identity.database()).await?.into_iter();
         let names = models.map(|model| (model.clone(), (self.other_names)(&model))).collect();
         Ok(Pass { correction, prices, names, budgets: Budgets::new(self.identity), calendar: self.calendar })
     }
 }
 
 impl Pass<'_> {
-    /// Nodes learn of a price within seconds, and a request may have waited for minutes with the one before.
+    /// The time for which the old price may still be used. Nodes receive a new price within seconds, but a request may
+    /// have been queued for minutes with the old price.
     const LEARNED_US: u64 = 900_000_000;
 
-    /// The names that calls were asked by, beside its own, which the price may be for.
+    /// Returns the requested model names that resolve to the corrected model.
     fn models(&self) -> Vec<&str> {
         let priced = self.correction.names();
         let is_priced = |others: &Names| priced.contains(&&*others.behind) || priced.contains(&&*others.there);
@@ -157,7 +160,7 @@ impl Pass<'_> {
             let others = self.names.get(&call.model);
             let [behind, there] = others.map_or([&call.model; 2], |others| [&others.behind, &others.there]);
             let own = [&call.model, behind, &call.pool, there].map(String::as_str);
-            // In the order in which a request looks for its price.
+            // Try the names in the same order as the price lookup of a request.
             let of_target = [behind, &call.pool].map(|name| format!("{name}@{}", call.provider));
             let of_target = of_target.iter().filter(|_| others.is_none_or(|others| others.by_target));
             let names: Vec<&str> = of_target.map(String::as_str).chain(own).collect();
@@ -181,7 +184,7 @@ impl Pass<'_> {
             let months = (of.clone(), if is_closed { month(now.day) } else { of });
             changes.months.entry(months.clone()).or_default().add(call, cost);
             for window in self.budgets.windows_of(call, &own[..3], now).await? {
-                // What a closed month has used stays in budgets, too.
+                // The spend of a closed month also stays unchanged in budgets, except for lifetime budgets.
                 if !is_closed || window.kind.is_total() {
                     *changes.budgets.entry(window).or_default() += cost.nano_usd - call.cost_nano_usd;
                 }

@@ -1,27 +1,27 @@
-//! The database that keys, usage and conversations share: PostgreSQL, or SQLite in a file. Its connections, its schema, and statements that
-//! both understand.
+//! The PostgreSQL or SQLite database shared by keys, usage and conversations: connections, schema, and portable SQL
+//! statements.
 
-mod change;
+mod backup;
 mod connections;
 mod database;
 mod foreign;
 mod hosts;
-mod kept_rows;
 mod migrate;
 #[cfg(test)]
 mod migrate_tests;
-mod moving;
 #[cfg(test)]
-pub(crate) mod plans;
+pub(crate) mod query_plans;
 mod schema;
 pub mod sql;
 mod tables;
+mod transaction;
+mod transfer;
 
-pub use change::Change;
+pub use backup::NotFilled;
 pub use database::{Database, DatabaseError};
 pub(crate) use database::{KEY_QUERIES_MAX, Lane};
 pub use foreign::read_tables;
 pub(crate) use hosts::parse as postgres_hosts;
-pub use kept_rows::NotFilled;
-pub use moving::{Followed, Moved, Mover, NotMoved, Progress};
 pub use schema::{Schema, Step};
+pub use transaction::Change;
+pub use transfer::{Followed, Moved, Mover, NotMoved, Progress};

@@ -1,7 +1,10 @@
-//! One key seals what is secret at rest: keys of providers and rules in the data directory, answers under idempotency keys, and conversations in the
-//! database. It stands outside of both, and can be replaced: what earlier ones sealed opens as long as they are named.
+//! Encryption at rest for provider API keys and rules in the data directory, and for idempotent responses and
+//! conversations in the database.
 //!
-//! The process has one such key, set before anything is read, so that no way to the disk can forget it.
+//! One key encrypts all of this data and is stored outside both locations. The key can be rotated: data encrypted with
+//! an earlier key stays readable as long as that key is configured.
+//!
+//! The key is global to the process and is set before anything is read, so that no write path can omit it.
 
 use crate::config;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -10,49 +13,53 @@ use sha2::{Digest, Sha256};
 use std::num::NonZeroU32;
 use std::sync::OnceLock;
 
-/// How a sealed text begins. Neither JSON nor a backup does so.
+/// The prefix of encrypted data. Neither JSON nor a backup starts with it.
 const MARK: &[u8] = b"tokligence sealed 1\n";
-/// The same of what a passphrase seals.
+/// The prefix of data that is encrypted with a passphrase.
 const BY_PASSPHRASE: &[u8] = b"tokligence sealed by passphrase 1\n";
 
-/// How often a passphrase is hashed. Source: OWASP, "Password Storage Cheat Sheet", 2026-12, for PBKDF2 with HMAC-SHA256.
+/// The number of PBKDF2-HMAC-SHA256 iterations for a passphrase. Source: OWASP, "Password Storage Cheat Sheet",
+/// 2026-12.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 const SALT_LEN: usize = 16;
 
-/// The first one seals, all open.
+/// The keys of this process. The first key encrypts, and any key can decrypt.
 static KEYS: OnceLock<Vec<LessSafeKey>> = OnceLock::new();
 
-/// One key apart from those of this process, for what is handed out and comes back: a browser's sign-in.
+/// An encryption key that is separate from the process keys, for data that a client holds and sends back, such as a
+/// browser's sign-in.
 #[derive(Debug)]
 pub struct Sealer(LessSafeKey);
 
 impl Sealer {
-    /// The key that follows from a secret, for one purpose.
+    /// Derives a key for one purpose from a secret.
     pub fn of(purpose: &str, secret: &str) -> Self {
         let purpose = Sha256::digest(purpose.as_bytes());
         Self(key_of(Sha256::new().chain_update(purpose).chain_update(secret).finalize()))
     }
 
-    /// Seals a text.
+    /// Encrypts a string and returns it in hexadecimal.
     pub fn seal(&self, text: &str) -> String {
         hex::encode(seal(&self.0, &[], "", text.as_bytes()))
     }
 
-    /// Opens what it has sealed, and nothing else.
+    /// Decrypts a string. Returns `None` unless the string was encrypted with this key.
     pub fn open(&self, sealed: &str) -> Option<String> {
         open(&self.0, "", &hex::decode(sealed).ok()?).and_then(|text| String::from_utf8(text).ok())
     }
 }
 
-/// What is sealed cannot be opened.
+/// The error for data that none of the configured keys can decrypt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is sealed with another key: `seal.key` must be that of before, or `seal.earlier_keys` name it")]
+#[error(
+    "the data was encrypted with a different key; restore the previous `seal.key`, or add it to `seal.earlier_keys`"
+)]
 pub struct Unopened;
 
-/// Sets the keys of this process; the first time counts.
+/// Installs the keys of this process. Only the first call has an effect.
 ///
 /// # Errors
-/// When one of them cannot be had.
+/// Returns an error if a key cannot be resolved.
 pub fn install(config: &config::Seal) -> Result<(), String> {
     let mut keys = Vec::new();
     for secret in [&config.key].into_iter().chain(&config.earlier_keys).filter(|secret| !secret.is_empty()) {
@@ -67,17 +74,18 @@ fn key_of(bytes: impl AsRef<[u8]>) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&AES_256_GCM, bytes.as_ref()).expect("a key of 32 bytes"))
 }
 
-/// Whether anything is sealed from now on.
+/// Returns whether new data is encrypted.
 pub fn is_on() -> bool {
     KEYS.get().is_some_and(|keys| !keys.is_empty())
 }
 
-/// Whether it is sealed.
+/// Returns whether `bytes` is encrypted.
 pub fn is_sealed(bytes: &[u8]) -> bool {
     bytes.starts_with(MARK)
 }
 
-/// Seals bytes for one place, so that they open nowhere else. Without a key they stay as they are.
+/// Encrypts bytes and binds them to `place`, so that they cannot be decrypted for another place. Without a key, returns
+/// the bytes unchanged.
 pub fn sealed(place: &str, bytes: &[u8]) -> Vec<u8> {
     match KEYS.get().and_then(|keys| keys.first()) {
         Some(key) => seal(key, MARK, place, bytes),
@@ -85,35 +93,34 @@ pub fn sealed(place: &str, bytes: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Opens what was sealed for a place; other bytes are what they are.
+/// Decrypts bytes that were encrypted for `place`. Unencrypted bytes are returned unchanged.
 ///
 /// # Errors
-/// When no key of this process opens it.
+/// Returns an error if none of this process's keys can decrypt the bytes.
 pub fn opened(place: &str, bytes: Vec<u8>) -> Result<Vec<u8>, Unopened> {
     let Some(sealed) = bytes.strip_prefix(MARK) else { return Ok(bytes) };
     KEYS.get().into_iter().flatten().find_map(|key| open(key, place, sealed)).ok_or(Unopened)
 }
 
-/// Seals a file with a passphrase that people keep.
+/// Encrypts a file's content with a user's passphrase.
 pub fn with_passphrase(passphrase: &str, bytes: &[u8]) -> Vec<u8> {
     let salt: [u8; SALT_LEN] = random();
     let mark = [BY_PASSPHRASE, &salt].concat();
     seal(&hashed(passphrase, &salt), &mark, "", bytes)
 }
 
-/// Opens it again; other bytes are what they are.
+/// Decrypts content that was encrypted with a passphrase. Other content is returned unchanged.
 ///
 /// # Errors
-/// Says that a passphrase is missing, or is not the one.
+/// Returns an error if the passphrase is missing or incorrect.
 pub fn without_passphrase(passphrase: Option<&str>, bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     let Some((salt, sealed)) = bytes.strip_prefix(BY_PASSPHRASE).and_then(|rest| rest.split_at_checked(SALT_LEN))
     else {
         return Ok(bytes);
     };
-    let passphrase =
-        passphrase.ok_or("it is sealed with a passphrase: --passphrase-file names the file that has it")?;
+    let passphrase = passphrase.ok_or("the file is encrypted; provide its passphrase with --passphrase-file")?;
     let opened = open(&hashed(passphrase, salt), "", sealed);
-    opened.ok_or_else(|| "the passphrase is not the one that it was sealed with, or the file is damaged".to_owned())
+    opened.ok_or_else(|| "the passphrase is incorrect, or the file is corrupt".to_owned())
 }
 
 fn hashed(passphrase: &str, salt: &[u8]) -> LessSafeKey {
@@ -151,8 +158,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sealed_opens_with_its_key_and_for_its_place_only() {
-        let (key, other) = (key_of([1; 32]), key_of([2; 32]));
+    fn ciphertext_decrypts_only_with_its_key_and_context() {
+        let key = key_of([1; 32]);
+        let other = key_of([2; 32]);
         let sealed = seal(&key, MARK, "a", b"hunter2");
         let rest = sealed.strip_prefix(MARK).unwrap();
         assert!(!sealed.windows(6).any(|part| part == b"hunter"));
@@ -163,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sealer_opens_what_was_sealed_by_its_secret_for_its_purpose() {
+    fn a_cipher_decrypts_data_encrypted_with_its_secret_and_purpose() {
         let sealed = Sealer::of("a", "secret").seal("hello");
         assert!(!sealed.contains(&hex::encode("hello")));
         assert_eq!(Sealer::of("a", "secret").open(&sealed).as_deref(), Some("hello"));
@@ -172,11 +180,11 @@ mod tests {
     }
 
     #[test]
-    fn a_passphrase_opens_what_it_sealed() {
+    fn a_passphrase_decrypts_what_it_encrypted() {
         let sealed = with_passphrase("correct horse", b"a backup");
         assert_eq!(without_passphrase(Some("correct horse"), sealed.clone()).as_deref(), Ok(&b"a backup"[..]));
         assert!(without_passphrase(None, sealed.clone()).unwrap_err().contains("--passphrase-file"));
-        assert!(without_passphrase(Some("battery"), sealed).unwrap_err().contains("not the one"));
+        assert!(without_passphrase(Some("battery"), sealed).unwrap_err().contains("passphrase is incorrect"));
         assert_eq!(without_passphrase(None, b"plain".to_vec()).as_deref(), Ok(&b"plain"[..]));
     }
 }

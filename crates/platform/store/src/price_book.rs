@@ -1,7 +1,7 @@
-//! The prices in force on this node: those of the database, and those of the configuration where it has none.
+//! The prices in effect on this node: prices from the database, falling back to prices from the configuration.
 //!
-//! Each node reads the database now and then and keeps what it read in a file, so that a start without the database
-//! does not charge less.
+//! Each node polls the database and caches the prices in a file, so that a node that starts without the database does
+//! not undercharge.
 
 use crate::config::Config;
 use crate::identity::{Identity, StoreError};
@@ -18,24 +18,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-/// How often the database is read.
+/// The interval between polls of the database.
 const REFRESH: Duration = Duration::from_secs(5);
-/// How long what was read is believed when no change is noted.
+/// The time for which cached prices are trusted if the database reports no change.
 const BELIEVED_US: u64 = 300_000_000;
 /// The maximum time that startup waits for the prices. The measured distance to the database is added.
 const FIRST_WAIT: Duration = Duration::from_secs(2);
-/// How many models without a price are named in the log.
+/// The maximum number of unpriced models that the log warning lists.
 const NAMED_MAX: usize = 10;
 
 type Stored = HashMap<String, Price>;
 
-/// The prices in force.
+/// The prices in effect on this node.
 #[derive(Debug, Default)]
 pub struct PriceBook {
     configured: BTreeMap<String, Price>,
-    /// Replaced as a whole when models change.
+    /// The served models, replaced as a whole when the models change.
     served: RwLock<Arc<Served>>,
-    /// How many of these have no price.
+    /// The gauge that counts the served models without a price.
     without_price: Option<IntGauge>,
     stored: RwLock<Arc<Stored>>,
     uses_list_prices: AtomicBool,
@@ -43,38 +43,38 @@ pub struct PriceBook {
     file: Option<PathBuf>,
 }
 
-/// The models of a moment.
+/// A snapshot of the served models.
 #[derive(Debug, Default)]
 struct Served {
     models: Vec<ServedModel>,
-    /// Models that the gateway answers by itself: they cost nothing, unless somebody says what.
+    /// The models that the gateway serves without a provider. They are free unless a price is set.
     built_in: HashSet<String>,
 }
 
-/// What the database was like when its prices were read.
+/// The state of the database when the prices were last read.
 #[derive(Clone, Copy, Debug, Default)]
 struct LastRead {
-    /// Its last changes when the last two reads began. A change has its number before it is committed, so that one read may miss it.
+    /// The latest change number at the start of each of the last two reads. A change gets its number before it commits,
+    /// so a single read can miss it.
     changes: [Option<u64>; 2],
-    /// Until when they hold, unless something changes: another price may begin.
+    /// The time until which the prices are valid if nothing changes. A scheduled price may start at this time.
     until: u64,
 }
 
 impl PriceBook {
-    /// The prices of the configuration alone.
+    /// Creates a price book that contains only the configured prices.
     pub fn configured(configured: BTreeMap<String, Price>) -> Self {
         Self { configured, ..Self::default() }
     }
 
-    /// Takes up the file of an earlier life, reads the database, names the models that have no price, and goes on reading.
+    /// Loads the cached price file, reads the database, warns about unpriced models, and starts the refresh job.
     pub fn start(
         config: &Config,
         identity: Identity,
         file: PathBuf,
         metrics: &Registry,
     ) -> prometheus::Result<BoxFuture<'static, Arc<Self>>> {
-        let help =
-            "models of the configuration whose price nobody has set; what they are asked costs nothing in budgets";
+        let help = "Number of configured models that have no price. Their usage does not count toward budgets.";
         let without_price = IntGauge::new("tokligence_models_without_price", help)?;
         metrics.register(Box::new(without_price.clone()))?;
         let mut book =
@@ -82,16 +82,16 @@ impl PriceBook {
         book.serve(config);
         Ok(Box::pin(async move {
             let stored = load(&file).unwrap_or_else(|error| {
-                tracing::warn!(path = %file.display(), %error, "the file of prices cannot be used");
+                tracing::warn!(path = %file.display(), %error, "failed to load the price file");
                 Stored::default()
             });
             book.uses_list_prices = list_marker(&file).exists().into();
             (book.stored, book.file) = (RwLock::new(Arc::new(stored)), Some(file));
             let book = Arc::new(book);
-            // A database that is down is read when it answers; until then the file holds.
+            // If the database is down, the cached file applies until the database responds.
             let read = tokio::time::timeout(identity.allow_for_distance(FIRST_WAIT), book.refresh(&identity)).await;
             book.count();
-            // Where neither has said anything, nobody knows which prices there are.
+            // Without data from the database or the file, it is unknown which models lack a price.
             if matches!(read, Ok(Ok(()))) || !book.stored().is_empty() {
                 book.warn();
             }
@@ -104,10 +104,10 @@ impl PriceBook {
         }))
     }
 
-    /// Reads the database now, unless nothing has changed there.
+    /// Reloads the prices from the database, unless nothing has changed.
     ///
     /// # Errors
-    /// See [`StoreError`]; the prices at hand stay in force.
+    /// See [`StoreError`]. The current prices stay in effect.
     pub async fn refresh(&self, identity: &Identity) -> Result<(), StoreError> {
         let now = base::clock::wall_us();
         let last_change = Some(identity.last_change().await?);
@@ -115,8 +115,9 @@ impl PriceBook {
         if last_read.changes == [last_change; 2] && now < last_read.until {
             return Ok(());
         }
-        let (mut stored, mut until) = (Stored::new(), now + BELIEVED_US);
-        // The oldest first, so that of those that have begun the newest stays.
+        let mut stored = Stored::new();
+        let mut until = now + BELIEVED_US;
+        // Rows arrive oldest first, so the newest price that has taken effect wins.
         for row in identity.prices().await? {
             if row.valid_from <= now {
                 stored.insert(row.model, row.price);
@@ -133,7 +134,7 @@ impl PriceBook {
         if let Some(file) = &self.file
             && let Err(error) = blocking::in_place(|| save(file, &stored))
         {
-            tracing::warn!(path = %file.display(), %error, "the file of prices cannot be written");
+            tracing::warn!(path = %file.display(), %error, "failed to write the price file");
         }
         *self.stored.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(stored);
         self.count();
@@ -148,17 +149,17 @@ impl PriceBook {
             && let Err(error) =
                 blocking::in_place(|| if is_enabled { fs::write(&marker, "") } else { fs::remove_file(&marker) })
         {
-            tracing::warn!(path = %marker.display(), %error, "cannot save the setting of the built-in prices");
+            tracing::warn!(path = %marker.display(), %error, "failed to save the built-in prices setting");
         }
         self.count();
     }
 
-    /// The price that the configuration has of each model or pool.
+    /// Returns the configured prices by model or pool.
     pub fn of_configuration(&self) -> &BTreeMap<String, Price> {
         &self.configured
     }
 
-    /// The models that the gateway serves.
+    /// Returns the models that the gateway serves.
     pub fn served(&self) -> Vec<ServedModel> {
         self.models().models.clone()
     }
@@ -167,14 +168,14 @@ impl PriceBook {
         self.served.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Other models are served now.
+    /// Replaces the served models with the models in `config`.
     pub fn serve(&self, config: &Config) {
         let served = Served { models: ServedModel::all(config), built_in: ServedModel::built_in(config) };
         *self.served.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(served);
         self.count();
     }
 
-    /// Those of them whose price nobody has set. A pattern has one where any name that fits it has.
+    /// Returns the served models that have no price. A pattern counts as priced if any matching name has a price.
     pub fn without_price(&self) -> Vec<String> {
         let uses_list_prices = self.uses_list_prices();
         let unpriced =
@@ -216,8 +217,9 @@ impl PriceBook {
             tracing::warn!(
                 models = first,
                 count = without_price.len(),
-                "models without a price: budgets count what they are asked as nothing. `gateway price import` and `gateway price set` give them \
-                 one, `gateway price set MODEL --free` says that they cost nothing"
+                "some models have no price, so their usage does not count toward budgets; use `gateway model price \
+                 set` or `gateway model price import`, or mark a model as free with `gateway model price set MODEL \
+                 --free`"
             );
         }
     }
@@ -272,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn what_earlier_builds_wrote_is_read() {
+    fn prices_written_by_earlier_builds_are_read() {
         for stored in support::Stored::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
@@ -283,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn stored_prices_beat_configured_ones_and_outlive_their_database() {
+    async fn stored_prices_override_configured_ones_and_survive_database_loss() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("prices.json");
         let identity = Identity::open(&format!("sqlite:{}/i.db", dir.path().display())).await.unwrap();
@@ -305,13 +307,13 @@ mod tests {
         assert_eq!(again.of("a"), Some(price(4)));
     }
     #[tokio::test]
-    async fn what_an_earlier_build_sets_counts_as_it_set_it() {
+    async fn prices_set_by_an_earlier_build_keep_their_meaning() {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}/i.db", dir.path().display())).await.unwrap();
         let written = Price { cache_write_nano_usd_per_1k: 9, ..price(7) };
         identity.import_prices(&[("m".to_owned(), written.clone())].into(), 1, &Actor::node()).await.unwrap();
         assert_eq!(identity.prices().await.unwrap()[0].price, written);
-        // It knows the three columns alone.
+        // An earlier release writes only these three price columns.
         let replace = sql("INSERT INTO prices (provider, model, valid_from, prompt_nano_usd_per_1k, \
                            completion_nano_usd_per_1k, cached_nano_usd_per_1k) VALUES ('', 'm', 1, 8, 0, 0) \
                            ON CONFLICT (provider, model, valid_from) DO UPDATE SET \
@@ -322,7 +324,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn models_without_a_price_are_known_until_they_have_one_or_are_free() {
+    async fn unpriced_models_are_tracked_until_priced_or_marked_free() {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}/i.db", dir.path().display())).await.unwrap();
         let mut config = Config::default();
@@ -342,7 +344,7 @@ mod tests {
         let shown = || metrics.gather()[0].get_metric()[0].get_gauge().get_value();
         assert_eq!(shown(), 3.0);
         identity.set_price("dear", price(3), 1, &Actor::node()).await.unwrap();
-        // Whoever sets a price of nothing says what it costs.
+        // Explicitly setting a price of zero marks the model as free.
         identity.set_price("unsaid", price(0), 1, &Actor::node()).await.unwrap();
         book.refresh(&identity).await.unwrap();
         assert_eq!((book.without_price(), shown()), (vec!["claude-*".to_owned()], 1.0));

@@ -1,9 +1,11 @@
-//! Prices in the form in which LiteLLM publishes them: one object, with an object for each model whose fields are named like
-//! `cache_read_input_token_cost_above_200k_tokens_batches`. <https://github.com/BerriAI/litellm>, `model_prices_and_context_window.json`.
+//! Parses LiteLLM's price catalog, `model_prices_and_context_window.json` from <https://github.com/BerriAI/litellm>.
+//!
+//! The catalog is a JSON object with one object per model. The fields have names such as
+//! `cache_read_input_token_cost_above_200k_tokens_batches`.
 
 pub(crate) mod decimal;
-mod kinds;
 mod media;
+mod modes;
 mod selection;
 
 pub use selection::{Selection, ServedModel};
@@ -13,32 +15,32 @@ use decimal::scaled;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The file's name, for those who have another.
+/// The name of the catalog file, which error messages suggest when another file is given.
 const NAME: &str = "model_prices_and_context_window.json";
-/// Models that are priced by tokens of text. Those of `kinds.rs` are read, too, and all others left out.
+/// The modes that are priced by text tokens. `modes.rs` handles further modes, and all other modes are skipped.
 const MODES: [&str; 4] = ["chat", "completion", "responses", "embedding"];
-/// From dollars for a token to nano-USD for a thousand.
+/// The power of ten that converts USD per token to nano-USD per thousand tokens.
 const PER_1K: i32 = 12;
 const NANO: i32 = 9;
 
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
-/// The models of a file, none of which is read yet.
+/// A price catalog whose model entries are parsed on demand.
 pub struct Catalogue<'a> {
     models: Fields<'a>,
     /// The entries that price one size and quality of an image model, by the model's name.
     image_variants: BTreeMap<String, Vec<media::Variant>>,
 }
 
-/// What the file says of a model.
+/// The parsed catalog entry of one model.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) price: Price,
-    /// Prices in it that the gateway has no room for.
+    /// The names of the price fields that the gateway does not support.
     pub(crate) unknown: BTreeSet<String>,
 }
 
-/// What a field of a rate is about.
+/// The component of a rate that a catalog field sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Input,
@@ -48,28 +50,26 @@ enum Part {
     WriteLong,
 }
 
-/// The parts of a rate that the file names.
+/// The components of a rate, each `None` if the catalog omits it.
 type Parts = [Option<u64>; 5];
 
 impl<'a> Catalogue<'a> {
-    /// Finds the models of a file.
+    /// Parses the list of models in a catalog file.
     ///
     /// # Errors
-    /// Says why the file is none.
+    /// Returns an error if the text is not a price catalog.
     pub fn of(text: &'a str) -> Result<Self, String> {
         if text.trim().is_empty() {
-            return Err(format!("is empty: take the file `{NAME}` that LiteLLM publishes"));
+            return Err(format!("is empty; use LiteLLM's `{NAME}` file"));
         }
         let models: Fields<'_> = serde_json::from_str(text).map_err(|error| match error.classify() {
             serde_json::error::Category::Data => {
-                format!("is no catalogue of prices: it must be an object with the models' names, as `{NAME}`")
+                format!("is not a price catalog; it must be a JSON object keyed by model name, like LiteLLM's `{NAME}`")
             }
-            _ => format!("is not JSON: {error}; take the whole file `{NAME}` that LiteLLM publishes"),
+            _ => format!("is not valid JSON ({error}); use LiteLLM's complete `{NAME}` file"),
         })?;
         if !models.values().any(|model| model.get().contains("cost_per_token")) {
-            return Err(format!(
-                "has no model with an `input_cost_per_token`: take the file `{NAME}` that LiteLLM publishes"
-            ));
+            return Err(format!("contains no model with an `input_cost_per_token`; use LiteLLM's `{NAME}` file"));
         }
         Ok(Self { image_variants: media::variants(models.keys()), models })
     }
@@ -87,10 +87,11 @@ impl<'a> Catalogue<'a> {
         text(&fields, "litellm_provider").filter(|_| media::Variant::parse(name).is_none())
     }
 
-    /// What a model costs; nothing where it has no price for tokens, or is for what the gateway does not serve.
+    /// Returns a model's price, or `None` if the model has no token price or is of a type that the gateway does not
+    /// serve.
     ///
     /// # Errors
-    /// Names the field that cannot be read.
+    /// Returns an error if a field cannot be parsed. The message contains the field's name.
     pub(crate) fn entry(&self, name: &str) -> Result<Option<Entry>, String> {
         let entry = self.own_entry(name)?;
         let is_by_tokens = entry.as_ref().is_some_and(|entry| entry.price.goes_by_tokens());
@@ -106,7 +107,7 @@ impl<'a> Catalogue<'a> {
             fields = inner(model).unwrap_or_default();
         }
         if let Some(mode) = text(&fields, "mode").filter(|mode| !MODES.contains(&mode.as_str())) {
-            return kinds::entry(&mode, &fields).map_err(|problem| format!("`{name}`: {problem}"));
+            return modes::entry(&mode, &fields).map_err(|problem| format!("`{name}`: {problem}"));
         }
         let mut entry = read(&fields).map_err(|problem| format!("`{name}`: {problem}"))?;
         if let Some(entry) = &mut entry {
@@ -143,7 +144,7 @@ fn read(fields: &Fields<'_>) -> Result<Option<Entry>, String> {
     let steps = rates.clone();
     let rates = rates.into_iter().filter(|(_, parts)| parts[Part::Input as usize].is_some());
     let rates = rates.map(|((class, above), parts)| {
-        // What is not named costs what it does in the usual class, from the same length on.
+        // An omitted price defaults to the standard tier's price for the same prompt length.
         let step = steps.get(&(ServiceClass::Standard, above)).copied().unwrap_or_default();
         let usual = std::array::from_fn(|part| step[part].or(standard[part]));
         Rate::new(class, above, complete(parts, usual))
@@ -159,17 +160,19 @@ fn read(fields: &Fields<'_>) -> Result<Option<Entry>, String> {
     Ok(Some(Entry { price: media::with_media(price, fields)?, unknown }))
 }
 
-/// Fills up what is not named. What goes into a cache costs the usual part of the price then.
+/// Fills in omitted prices from `usual`. Omitted cache write prices become 0, which selects the provider's usual
+/// percentage.
 fn complete(parts: Parts, usual: Parts) -> [u64; 5] {
     let [input, output, cached, write, write_long] = parts;
     let input = input.or(usual[0]).unwrap_or(0);
     let cached = cached.or(usual[2].map(|usual| usual.min(input)));
-    // A price of 0 for cached tokens is that of any other. A millionth of a dollar for a million is none.
+    // A cached price of 0 means the regular input price, so free cached tokens get the smallest possible price instead:
+    // a millionth of a dollar per million tokens.
     let cached = cached.map_or(0, |cached| if input > 0 { cached.max(1) } else { cached });
     [input, output.or(usual[1]).unwrap_or(0), cached, write.unwrap_or(0), write_long.unwrap_or(0)]
 }
 
-/// Which rate a field belongs to, and which part of it it is.
+/// Returns the rate to which a field belongs, and the component that the field sets.
 fn rate_field(name: &str) -> Option<((ServiceClass, u64), Part)> {
     const BASES: [(&str, Part); 5] = [
         ("input_cost_per_token_cache_hit", Part::Cached),
@@ -199,7 +202,7 @@ fn rate_field(name: &str) -> Option<((ServiceClass, u64), Part)> {
     Some(((class, above), part))
 }
 
-/// What Claude costs in its fast mode, which stands there as a factor on all its prices.
+/// Adds the rates for Claude's fast mode, which the catalog specifies as a multiplier on all prices.
 fn fast(percent: u64, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) {
     let usual: Vec<_> = rates.iter().filter(|((class, _), _)| *class == ServiceClass::Standard).collect();
     let times = |part: u64| u64::try_from(u128::from(part) * u128::from(percent) / 100).unwrap_or(u64::MAX);
@@ -212,7 +215,7 @@ fn fast(percent: u64, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) {
     }
 }
 
-/// Steps by length of prompt in a list of their own, each with the range of lengths that it is for.
+/// Adds the rates from the `tiered_pricing` list, in which each entry covers a range of prompt lengths.
 fn tiers(fields: &Fields<'_>, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) -> Result<(), String> {
     let tiers = fields.get("tiered_pricing").and_then(|list| serde_json::from_str::<Vec<&RawValue>>(list.get()).ok());
     for tier in tiers.unwrap_or_default().into_iter().filter_map(inner) {
@@ -227,7 +230,7 @@ fn tiers(fields: &Fields<'_>, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) 
     Ok(())
 }
 
-/// What a request costs that is kept in one region, in percent.
+/// Returns the price of a request that stays in one region, as a percentage of the regular price.
 fn region(fields: &Fields<'_>, more: &Fields<'_>) -> Result<Option<u64>, String> {
     let own = [
         "regional_processing_uplift_multiplier_eu",
@@ -239,14 +242,14 @@ fn region(fields: &Fields<'_>, more: &Fields<'_>) -> Result<Option<u64>, String>
     Ok(all.into_iter().flatten().max())
 }
 
-/// What a search of the web costs: of the sizes that some vendors tell apart, the usual one.
+/// Returns the price of a web search. If the provider prices by context size, the medium size is preferred.
 fn search(fields: &Fields<'_>) -> Result<Option<u64>, String> {
     let sizes = fields.get("search_context_cost_per_query").and_then(|sizes| inner(sizes)).unwrap_or_default();
     let names = ["search_context_size_medium", "search_context_size_high", "search_context_size_low"];
     names.into_iter().find(|name| sizes.contains_key(*name)).map_or(Ok(None), |name| number(&sizes, name, NANO))
 }
 
-/// Whether a field is about money.
+/// Returns whether a field contains a price.
 fn is_price(name: &str) -> bool {
     ["cost", "price", "pricing", "uplift"].iter().any(|word| name.contains(word))
 }
@@ -264,7 +267,7 @@ fn is_read_elsewhere(name: &str) -> bool {
         .contains(&name)
 }
 
-/// Whether a price of its own changes nothing: it is 0, or that of all that the model writes.
+/// Returns whether a price field has no effect, because it is 0 or equals the regular output price.
 fn is_nothing(fields: &Fields<'_>, name: &str, value: &RawValue) -> bool {
     let is_usual = name == "output_cost_per_reasoning_token"
         && fields
@@ -281,13 +284,13 @@ fn text(fields: &Fields<'_>, name: &str) -> Option<String> {
     serde_json::from_str(fields.get(name)?.get()).ok()
 }
 
-/// A number, which may stand in quotes.
+/// Reads a number, which may be quoted.
 fn number(fields: &Fields<'_>, name: &str, shift: i32) -> Result<Option<u64>, String> {
     let Some(value) = fields.get(name).map(|value| value.get()).filter(|value| *value != "null") else {
         return Ok(None);
     };
     let bare = value.trim_matches('"').trim();
-    scaled(bare, shift).map(Some).ok_or_else(|| format!("{name}: {value} is no price"))
+    scaled(bare, shift).map(Some).ok_or_else(|| format!("{name}: {value} is not a valid price"))
 }
 
 #[cfg(test)]

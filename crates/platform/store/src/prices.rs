@@ -9,93 +9,97 @@ mod tests;
 
 pub use bill::{Charge, Terms};
 use dialects::chat::Modality;
-use dialects::kinds::{Gives, Kind, REALTIME, Unit};
+use dialects::endpoints::{Gives, Kind, REALTIME, Unit};
 pub use fields::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 pub use images::ImagePrice;
 pub use rate::{Rate, ServiceClass};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// What a model costs. Of what is 0 or not there nothing is known, unless it says otherwise.
+/// The price list of a model. A price that is 0 or absent is unknown, unless the field specifies otherwise.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Price {
-    /// A thousand tokens that the model reads, in nano-USD.
+    /// The price of a thousand input tokens, in nano-USD.
     pub input_nano_usd_per_1k: u64,
-    /// A thousand tokens that it writes, in nano-USD.
+    /// The price of a thousand output tokens, in nano-USD.
     pub output_nano_usd_per_1k: u64,
-    /// A thousand tokens that it reads from the provider's cache, in nano-USD; 0 is the price of any that it reads.
+    /// The price of a thousand input tokens read from the provider's cache, in nano-USD. 0 means the regular input
+    /// price.
     pub cached_input_nano_usd_per_1k: u64,
-    /// A thousand tokens that go into the provider's cache for minutes, in nano-USD; 0 is what the vendor usually takes.
+    /// The price of a thousand tokens written to the provider's cache for minutes, in nano-USD. 0 means the provider's
+    /// usual rate.
     #[serde(skip_serializing_if = "is_default")]
     pub cache_write_nano_usd_per_1k: u64,
-    /// A thousand tokens that go there for an hour and longer, in nano-USD; 0 is what the vendor usually takes.
+    /// The price of a thousand tokens written to the provider's cache for an hour or longer, in nano-USD. 0 means the
+    /// provider's usual rate.
     #[serde(skip_serializing_if = "is_default")]
     pub cache_write_1h_nano_usd_per_1k: u64,
-    /// What tokens cost in a request that is served in one region, in percent of these prices.
+    /// The token prices for a request that is served in one region, as a percentage of the regular prices.
     #[serde(skip_serializing_if = "is_default")]
     pub region_percent: Option<u64>,
-    /// A search of the web by the vendor's own tool, in nano-USD.
+    /// The price of a web search with the provider's built-in tool, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub web_search_nano_usd: Option<u64>,
-    /// A search of stored files by the vendor's own tool, in nano-USD.
+    /// The price of a file search with the provider's built-in tool, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub file_search_nano_usd: Option<u64>,
-    /// A session in which the vendor runs code, in nano-USD.
+    /// The price of a code execution session at the provider, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub code_run_nano_usd: Option<u64>,
-    /// A search of Google Maps, in nano-USD.
+    /// The price of a Google Maps search, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub maps_search_nano_usd: Option<u64>,
-    /// A thousand audio input tokens, in nano-USD.
+    /// The price of a thousand audio input tokens, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub audio_input_nano_usd_per_1k: Option<u64>,
-    /// A thousand audio output tokens, in nano-USD.
+    /// The price of a thousand audio output tokens, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub audio_output_nano_usd_per_1k: Option<u64>,
-    /// A thousand cached audio input tokens, in nano-USD.
+    /// The price of a thousand cached audio input tokens, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub cached_audio_input_nano_usd_per_1k: Option<u64>,
-    /// A thousand image input tokens, in nano-USD.
+    /// The price of a thousand image input tokens, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub image_input_nano_usd_per_1k: Option<u64>,
-    /// A thousand image output tokens, in nano-USD.
+    /// The price of a thousand image output tokens, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub image_output_nano_usd_per_1k: Option<u64>,
-    /// A thousand cached image input tokens, in nano-USD.
+    /// The price of a thousand cached image input tokens, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub cached_image_input_nano_usd_per_1k: Option<u64>,
-    /// A thousand video input tokens, in nano-USD.
+    /// The price of a thousand video input tokens, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub video_input_nano_usd_per_1k: Option<u64>,
-    /// A thousand video output tokens, in nano-USD.
+    /// The price of a thousand video output tokens, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub video_output_nano_usd_per_1k: Option<u64>,
-    /// A thousand audio or image input tokens that have no price above, in nano-USD.
+    /// The fallback price of a thousand audio or image input tokens without a specific price, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub media_input_nano_usd_per_1k: Option<u64>,
-    /// A thousand audio, image or video output tokens that have no price above, in nano-USD.
+    /// The fallback price of a thousand audio, image or video output tokens without a specific price, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub media_output_nano_usd_per_1k: Option<u64>,
-    /// A picture that it makes, in nano-USD.
+    /// The price of a generated image, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub image_nano_usd: Option<u64>,
-    /// A minute that it hears, in nano-USD; charged by the millisecond.
+    /// The price of a minute of input audio, in nano-USD. It is charged by the millisecond.
     #[serde(skip_serializing_if = "is_default")]
     pub minute_nano_usd: Option<u64>,
-    /// A thousand characters that it speaks, in nano-USD.
+    /// The price of a thousand characters of synthesized speech, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub characters_nano_usd_per_1k: Option<u64>,
-    /// A page that it reads, in nano-USD.
+    /// The price of a processed page, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub page_nano_usd: Option<u64>,
-    /// A request to rank, score, classify or moderate, or a search that its provider makes of one, in nano-USD.
+    /// The price of a rerank, score, classification or moderation request, or of each search that the provider counts
+    /// for such a request, in nano-USD.
     #[serde(skip_serializing_if = "is_default")]
     pub request_nano_usd: Option<u64>,
-    /// It costs nothing, on purpose.
+    /// Whether the model is explicitly free.
     #[serde(skip_serializing_if = "is_default")]
     pub free: bool,
-    /// Prices of long prompts and of other classes of service.
+    /// The rates for long prompts and for other service tiers.
     #[serde(skip_serializing_if = "<[Rate]>::is_empty")]
     pub rates: Arc<[Rate]>,
     /// Prices of images by size and quality. They take precedence over `image_nano_usd`.
@@ -108,12 +112,12 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Price {
-    /// The price of what costs nothing, on purpose.
+    /// Returns the price of an explicitly free model.
     pub fn free() -> Self {
         Self { free: true, ..Self::default() }
     }
 
-    /// One with the prices of most requests in the order of [`Rate`]'s fields, and with others.
+    /// Creates a price from the standard prices, in the order of [`Rate`]'s fields, and additional rates.
     pub fn new(nano_usd_per_1k: [u64; 5], rates: Arc<[Rate]>) -> Self {
         let [input, output, cached, write, write_1h] = nano_usd_per_1k;
         Self {
@@ -127,7 +131,7 @@ impl Price {
         }
     }
 
-    /// One in which every key has a value, for those who ask which there are.
+    /// Returns a price with every field set, so that callers can list the valid keys.
     pub fn with_every_key() -> Self {
         let mut price = Self {
             cache_write_nano_usd_per_1k: 1,
@@ -141,7 +145,7 @@ impl Price {
         price
     }
 
-    /// Whether anybody has said what the model costs.
+    /// Returns whether a price has been set, including an explicitly free price.
     pub fn is_known(&self) -> bool {
         self.free || self.costs_something()
     }
@@ -157,17 +161,17 @@ impl Price {
         OPTIONAL_PRICES.iter().any(|field| which(field) && field.get(self).is_some_and(|price| price > 0))
     }
 
-    /// Whether it prices something that makes prices for text tokens optional, such as images or minutes.
+    /// Returns whether this price covers a unit that makes text token prices optional, such as images or minutes.
     pub fn replaces_text_prices(&self) -> bool {
         !self.images.is_empty() || OPTIONAL_PRICES.iter().any(|field| field.replaces_text && field.get(self).is_some())
     }
 
-    /// Whether tokens cost anything.
+    /// Returns whether any tokens have a price.
     pub fn goes_by_tokens(&self) -> bool {
         self.standard().is_priced() || self.has_positive(|field| field.unit == PriceUnit::Tokens)
     }
 
-    /// Whether it names what one of this unit costs.
+    /// Returns whether `unit` has a price.
     pub fn goes_by(&self, unit: Unit) -> bool {
         match unit {
             Unit::Token => self.goes_by_tokens(),
@@ -179,7 +183,10 @@ impl Price {
         }
     }
 
-    /// Whether it says what a call of this kind costs. Nobody tells the tokens of pages, and a voice costs many times what text does.
+    /// Returns whether this price covers requests of an endpoint type.
+    ///
+    /// Token prices do not cover pages, because providers report no tokens for them. Text prices do not cover realtime
+    /// audio, which costs many times more.
     pub fn covers(&self, kind: &Kind) -> bool {
         let has_voice = self.media_input(Modality::Audio).is_some() && self.media_output(Modality::Audio).is_some();
         match kind.unit {
@@ -211,7 +218,8 @@ impl Price {
         own.or(self.media_output_nano_usd_per_1k)
     }
 
-    /// Returns this price with text tokens at the audio price where that is higher, for tokens that can turn out to be either.
+    /// Returns this price with text tokens at the audio price where that is higher, for tokens that can turn out to be
+    /// either.
     #[must_use]
     pub fn at_dearest_medium(&self) -> Self {
         Self {
@@ -221,32 +229,32 @@ impl Price {
         }
     }
 
-    /// Whether somebody has said that it costs nothing.
+    /// Returns whether the model is explicitly free.
     pub fn is_free(&self) -> bool {
         self.free
     }
 
-    /// This price as one that somebody set: where all of it is 0, that is what it costs.
+    /// Treats this price as explicitly set, and marks it as free if all its prices are 0.
     pub fn or_free(self) -> Self {
         Self { free: !self.is_known() || self.free, ..self }
     }
 
-    /// What is wrong with it, and with which of its fields.
+    /// Validates the price. Returns the name of an invalid field and a message, or `None` if the price is valid.
     pub(crate) fn problem(&self) -> Option<(&'static str, &'static str)> {
         if self.free && self.costs_something() {
-            return Some(("free", "is for models that cost nothing: leave it out, or all prices"));
+            return Some(("free", "cannot be combined with prices; remove either `free` or the prices"));
         }
         let is_twice = |(place, rate): (usize, &Rate)| self.rates[..place].iter().any(|other| other.is_for(rate));
         if self.rates.iter().enumerate().any(is_twice) {
-            return Some(("rates", "has two of one class above the same length of prompt"));
+            return Some(("rates", "has two entries with the same `class` and `above_tokens`"));
         }
         if self.rates.iter().any(|rate| rate.is_for(&Rate::default())) {
-            return Some(("rates", "each must have a class, or be for prompts above some length"));
+            return Some(("rates", "must set `class` or `above_tokens` in each entry"));
         }
         ImagePrice::problem(&self.images).map(|problem| ("images", problem))
     }
 
-    /// The prices of most requests.
+    /// Returns the standard rate, which applies to most requests.
     pub(crate) fn standard(&self) -> Rate {
         let prices = [
             self.input_nano_usd_per_1k,
@@ -258,8 +266,10 @@ impl Price {
         Rate::new(ServiceClass::Standard, 0, prices)
     }
 
-    /// The prices of a prompt of this length in a class of service, and whether they are those of that class. A prompt above a step has the
-    /// prices of that step for all of its tokens: <https://platform.claude.com/docs/en/models/haiku-5-5/overview>,
+    /// Returns the rate for a prompt length and service tier, and whether the rate belongs to that tier.
+    ///
+    /// A prompt above a threshold is charged that threshold's rate for all its tokens. See
+    /// <https://platform.claude.com/docs/en/models/haiku-5-5/overview> and
     /// <https://developers.openai.com/api/docs/models/gpt-6.1-sol>.
     fn rate(&self, class: ServiceClass, prompt: u64) -> (Rate, bool) {
         let step = |class| {
@@ -269,7 +279,7 @@ impl Price {
         let standard = step(ServiceClass::Standard).unwrap_or_else(|| self.standard());
         match class {
             ServiceClass::Standard => (standard, true),
-            // One that has no price for so long a prompt is not known to be cheaper.
+            // A tier without a rate for such a long prompt cannot be assumed to be cheaper.
             class => match step(class).filter(|rate| rate.above_tokens >= standard.above_tokens) {
                 Some(rate) => (rate, true),
                 None => (standard, false),
@@ -278,11 +288,11 @@ impl Price {
     }
 }
 
-/// Where prices come from.
+/// A source of model prices.
 pub trait Prices: std::fmt::Debug + Send + Sync {
-    /// The price of a model, if there is one. Answers from memory, at once.
+    /// Returns the price of a model, if it has one. The lookup uses only memory and returns immediately.
     fn of(&self, model: &str) -> Option<Price>;
 
-    /// Whether the built-in list prices apply to models without a price of their own.
+    /// Returns whether the built-in list prices apply to models without their own price.
     fn uses_list_prices(&self) -> bool;
 }

@@ -1,4 +1,5 @@
-//! The names of priorities, for people: a name is its number, however many levels there are.
+//! Human-readable names for priorities. A name always maps to the same number, regardless of the number of priority
+//! levels.
 
 use crate::nearest;
 use ledger::model::Priority;
@@ -7,10 +8,10 @@ use ledger::model::Priority;
 pub const NAMES: [&str; 10] =
     ["critical", "urgent", "high", "elevated", "above_normal", "normal", "below_normal", "low", "bulk", "background"];
 
-/// Reads a priority, as its number up to `most` or as its name in any letter case.
+/// Parses a priority from a number up to `most` or from a case-insensitive name.
 ///
 /// # Errors
-/// Says what may be written instead.
+/// Returns an error if the text is not a valid priority. The message describes the valid values.
 pub fn parse(text: &str, most: u8) -> Result<Priority, String> {
     let text = text.trim();
     let name = text.to_ascii_lowercase().replace(['-', ' '], "_");
@@ -21,12 +22,12 @@ pub fn parse(text: &str, most: u8) -> Result<Priority, String> {
     let is_number = text.parse::<f64>().is_ok();
     let near = nearest(&name, NAMES.into_iter()).filter(|_| !is_number);
     Err(match near {
-        Some(near) => format!("must be a priority from 0 to {most} or its name; the nearest one is `{near}`"),
-        None => format!("must be a priority from 0 to {most} or its name: {}", NAMES.join(", ")),
+        Some(near) => format!("must be a number from 0 to {most} or a priority name, such as `{near}`"),
+        None => format!("must be a number from 0 to {most} or one of these names: {}", NAMES.join(", ")),
     })
 }
 
-/// A priority as people read it: its number, and its name where it has one.
+/// Formats a priority as its number, followed by its name if it has one.
 pub fn shown(priority: u64) -> String {
     let name = usize::try_from(priority).ok().and_then(|place| NAMES.get(place));
     name.map_or_else(|| priority.to_string(), |name| format!("{priority} {name}"))
@@ -57,8 +58,8 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_name_hears_the_nearest_and_anything_else_hears_all() {
-        assert!(parse("hihg", 31).unwrap_err().ends_with("0 to 31 or its name; the nearest one is `high`"));
+    fn a_mistyped_name_suggests_the_nearest_and_other_input_lists_all_names() {
+        assert!(parse("hihg", 31).unwrap_err().ends_with("0 to 31 or a priority name, such as `high`"));
         assert!(parse("backgroud", 9).unwrap_err().ends_with("`background`"));
         for text in ["", "-1", "1.5", "10", "256", "?"] {
             assert!(parse(text, 9).unwrap_err().ends_with("low, bulk, background"), "{text}");

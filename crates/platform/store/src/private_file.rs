@@ -1,17 +1,18 @@
-//! Files that only their owner may read: what they hold must not be in the log, nor in the database.
+//! Files that only their owner can read, for data that must stay out of the log and the database.
 
-use crate::seal;
+use crate::encryption;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// What a file is sealed for: its name, wherever its folder is.
+/// Returns the context to which a file's encryption is bound: the file name without its directory.
 fn place(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Writes a file, sealed where this process has a key for that. After a crash either the old or the new one stands there, whole.
+/// Writes a file atomically, encrypted if this process has an encryption key. After a crash, either the old or the new
+/// file exists in full.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     match std::fs::remove_file(&temporary) {
@@ -19,39 +20,39 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
         _ => {}
     }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(&seal::sealed(&place(path), bytes))?;
+    file.write_all(&encryption::sealed(&place(path), bytes))?;
     file.sync_all()?;
     std::fs::rename(&temporary, path)?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(folder)?.sync_all()
 }
 
-/// Reads what a file holds; nothing where there is none.
+/// Reads and decrypts a file. Returns `None` if the file does not exist.
 ///
 /// # Errors
-/// When it cannot be read, or is sealed with a key that this process does not have.
+/// Returns an error if the file cannot be read, or is encrypted with a key that this process does not have.
 pub fn read_bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match std::fs::read(path) {
-        Ok(bytes) => seal::opened(&place(path), bytes).map(Some).map_err(io::Error::other),
+        Ok(bytes) => encryption::opened(&place(path), bytes).map(Some).map_err(io::Error::other),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-/// Sees to it that a file is sealed with the key of now, if there is one.
+/// Re-encrypts a file with the current key, if a key is configured.
 ///
 /// # Errors
-/// As [`read_bytes`], and when it cannot be written.
+/// Returns an error if [`read_bytes`] fails or the file cannot be written.
 pub fn seal_anew(path: &Path) -> io::Result<()> {
     match read_bytes(path)? {
-        Some(bytes) if seal::is_on() => write(path, &bytes),
+        Some(bytes) if encryption::is_on() => write(path, &bytes),
         _ => Ok(()),
     }
 }
 
-/// Reads a file of JSON; nothing where there is none.
+/// Reads a JSON file. Returns `None` if the file does not exist.
 pub fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
     let Some(bytes) = read_bytes(path).map_err(|error| error.to_string())? else { return Ok(None) };
-    // What the reader says of broken JSON may repeat a part of it.
-    serde_json::from_slice(&bytes).map(Some).map_err(|error| format!("line {} is broken", error.line()))
+    // The parser's error message can quote the secret content, so report only the line number.
+    serde_json::from_slice(&bytes).map(Some).map_err(|error| format!("line {} is malformed", error.line()))
 }

@@ -1,4 +1,4 @@
-//! The models that the configuration serves, and what stands behind each: for those who want to know what they cost.
+//! The configured models and their upstream models, described for price lookups.
 
 use crate::config::{Config, Dialect, Pool};
 use crate::list_prices::Seller;
@@ -10,25 +10,25 @@ use std::collections::HashSet;
 /// A model that the gateway serves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ServedModel {
-    /// Its name, or the pattern that names of models have to fit.
+    /// The model name, or the pattern that requested names must match.
     pub model: String,
-    /// The models that answer.
+    /// The upstream models that serve the requests.
     pub upstreams: Vec<UpstreamModel>,
 }
 
 /// A model at an upstream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct UpstreamModel {
-    /// Its name there; none where it is the one that was asked for.
+    /// The model name at the upstream, or `None` if the requested name is passed through.
     pub model: Option<String>,
-    /// The host that serves it.
+    /// The host that serves the model.
     pub host: String,
-    /// What it speaks.
+    /// The API format of the upstream.
     pub dialect: Dialect,
-    /// `MODEL@TARGET`, where it may have a price of its own beside other targets.
+    /// The name `MODEL@TARGET`, if this target may have a different price from the model's other targets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priced_as: Option<String>,
-    /// The names that a catalogue may have for it in its cloud and region, the best first.
+    /// The names that a catalog may use for the model in its cloud and region, best match first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub in_catalogue: Vec<String>,
     /// The provider whose list prices can apply.
@@ -36,13 +36,14 @@ pub struct UpstreamModel {
     pub seller: Option<Seller>,
 }
 
-/// What the gateway answers by itself costs nothing, and what it buys, what its supplier asks for.
+/// Returns whether an API format needs no configured price. Loopback responses are free, and marketplace suppliers set
+/// their own prices.
 fn has_price_of_its_own(dialect: Dialect) -> bool {
     matches!(dialect, Dialect::Loopback | Dialect::Marketplace)
 }
 
 impl ServedModel {
-    /// Each of a configuration whose price somebody has to set.
+    /// Returns the configured models that need a price.
     pub(crate) fn all(config: &Config) -> Vec<Self> {
         let served = config.pools().map(|(label, pool)| {
             let targets = pool.targets(label);
@@ -51,7 +52,7 @@ impl ServedModel {
             for target in targets.iter().filter(|target| !has_price_of_its_own(target.dialect)) {
                 let url = Url::parse(&target.base_url).ok();
                 let host = url.and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
-                // A vendor knows its models without its own name before theirs.
+                // The provider's own model names do not have the provider prefix.
                 let vendor = target.dialect.vendor().filter(|vendor| vendor.host.0 == host);
                 let there = vendor.and_then(|vendor| label.strip_prefix(vendor.name)?.strip_prefix('/'));
                 let names =
@@ -73,7 +74,7 @@ impl ServedModel {
         served.filter(|served| !served.upstreams.is_empty()).collect()
     }
 
-    /// Names and patterns of those that the gateway answers by itself.
+    /// Returns the names and patterns of the models that the gateway serves without a provider.
     pub(crate) fn built_in(config: &Config) -> HashSet<String> {
         let is_built_in = |label: &str, pool: &Pool| {
             let targets = pool.targets(label);
@@ -90,24 +91,25 @@ impl ServedModel {
         })
     }
 
-    /// Whether list prices cover every upstream. A pattern counts as covered at a provider that has list prices.
+    /// Returns whether list prices cover every upstream. A pattern counts as covered at a provider that has list
+    /// prices.
     pub fn has_list_prices(&self) -> bool {
         self.list_prices().all(|(upstream, price)| {
             price.is_some() || upstream.seller.is_some() && upstream.model.as_ref().unwrap_or(&self.model).contains('*')
         })
     }
 
-    /// Whether this is its name, or one that fits its pattern.
+    /// Returns whether `name` equals the model's name or matches its pattern.
     pub fn serves(&self, name: &str) -> bool {
         fits(&self.model, name)
     }
 
-    /// Whether this is the name for the price of one of its targets.
+    /// Returns whether `name` is the price name of one of the model's targets.
     pub fn has_target(&self, name: &str) -> bool {
         self.upstreams.iter().any(|upstream| upstream.priced_as.as_ref().is_some_and(|own| fits(own, name)))
     }
 
-    /// Whether an upstream calls one of its models so.
+    /// Returns whether `name` is the model's name at one of its upstreams.
     pub fn is_called(&self, name: &str) -> bool {
         self.upstreams.iter().any(|upstream| upstream.model.as_ref().is_some_and(|model| fits(model, name)))
     }

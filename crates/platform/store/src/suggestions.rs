@@ -1,19 +1,19 @@
-//! The known name that a mistyped one was probably meant to be.
+//! Suggests the known name that is closest to a mistyped name.
 
-/// The name among `known` that was most likely meant.
+/// Returns the name in `known` that is closest to `name`, or `None` if no name is close enough.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let letters = |text: &str| {
         let mut letters: Vec<char> = text.chars().map(|letter| letter.to_ascii_lowercase()).collect();
         letters.sort_unstable();
         letters
     };
-    // Of two that are as near, the one with the same letters: fingers change places more often than they miss.
+    // On a tie, prefer the name with the same letters, because transpositions are the most common typo.
     let nearest = known.map(|known| (distance(name, known), letters(name) != letters(known), known)).min();
     let nearest = nearest.map(|(distance, _, known)| (distance, known));
     nearest.filter(|(distance, known)| *distance <= known.len().max(name.len()).div_ceil(2)).map(|(_, known)| known)
 }
 
-/// How many single-character edits lie between two names.
+/// Returns the number of single-character edits between two names.
 ///
 /// Source: Levenshtein 1966, the two-row form.
 fn distance(a: &str, b: &str) -> usize {
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typing_slip_finds_its_key() {
+    fn a_typo_suggests_the_intended_key() {
         let keys = ["policy", "priority_levels", "queue_depth"];
         assert_eq!(nearest("polcy", keys.into_iter()), Some("policy"));
         assert_eq!(nearest("queue_depht", keys.into_iter()), Some("queue_depth"));

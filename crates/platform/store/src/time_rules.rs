@@ -1,5 +1,6 @@
-//! Rules by time, from what people write to what the ledger takes: their hours, what they set, and of what. Nothing is looked up here, so
-//! that a configuration can be checked without a node.
+//! Validates schedules and converts them to the ledger's form: their hours, settings and subjects.
+//!
+//! This module performs no lookups, so a configuration can be checked without a running node.
 
 use crate::calendar::hours::Hours;
 use crate::config::{self, Config, TimedSetting};
@@ -11,7 +12,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What a rule may set of a pool, by the names that they have in its own table.
+/// The pool limits that a schedule can set, named as in the pool's configuration table.
 const OF_POOLS: [&str; 9] = [
     "max_rps",
     "max_rpm",
@@ -24,45 +25,45 @@ const OF_POOLS: [&str; 9] = [
     "max_output_tokens_per_min",
 ];
 
-/// The largest weight of a target, and the last priority of a key.
+/// The maximum weight of a target. `PRIORITY_MAX` is the largest priority number of a key.
 const WEIGHT_MAX: u64 = 1_000;
 const PRIORITY_MAX: u64 = 9;
 
-/// Things that one rule may set, which bounds what the ledger holds.
+/// The maximum number of entries in one schedule, which bounds the size of the ledger.
 const SETTINGS_MAX: usize = 100;
 
-/// What a rule sets, and of what.
+/// The values that a schedule sets, grouped by subject.
 pub(crate) type Settings = Vec<(Subject, Vec<TimedValue>)>;
 
-/// What a rule sets something of, by the name that people gave.
+/// The subject of a schedule entry, identified by its configured name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// A pool or a target.
     Pool(Arc<str>),
     /// A key, a user or a team.
     Tenant(ScopeKind, String),
-    /// All keys of a class.
+    /// All keys in a tier.
     Tier(Tier),
 }
 
-/// The pools and targets of a configuration, of which rules may set something.
+/// The configured pools and targets that schedules can refer to.
 #[derive(Clone, Debug, Default)]
 pub struct Places(BTreeMap<String, Place>);
 
-/// What a label may have.
+/// The type of object that a label refers to, which determines its valid settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     Pool,
-    /// One of several targets of a pool, and whether it has limits of its own.
+    /// One of a pool's targets, and whether the target has its own limits.
     Target {
         is_limited: bool,
     },
 }
 
-/// What is wrong with a rule: where, within it, and why.
+/// A validation error in a schedule: the path of the invalid field, and a message.
 type Wrong = (String, String);
 
-/// Finds what is wrong with the rules of a configuration.
+/// Validates the schedules in a configuration and returns all problems.
 pub fn check(config: &Config) -> Vec<Problem> {
     let places = Places::of(config);
     let mut found = Vec::new();
@@ -75,23 +76,25 @@ pub fn check(config: &Config) -> Vec<Problem> {
         found.extend(wrong.into_iter().map(|(key, problem)| Problem::new(format!("{table}.{key}"), problem)));
     }
     if config.time_rules.len() > ledger::state::TIME_RULES_MAX {
-        let problem = format!("there may be {} rules at the most", ledger::state::TIME_RULES_MAX);
+        let problem = format!("at most {} schedules are allowed", ledger::state::TIME_RULES_MAX);
         found.push(Problem::new("time_rules", problem));
     }
     found
 }
 
-/// Says whether a rule may have this name.
+/// Validates the name of a schedule.
 pub fn check_name(name: &str) -> Result<(), String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let is_fit = (1..=64).contains(&name.len()) && name.chars().all(is_plain);
-    is_fit.then_some(()).ok_or_else(|| "a rule's name has 1 to 64 letters, digits, `-` and `_`".to_owned())
+    is_fit.then_some(()).ok_or_else(|| {
+        "a schedule name must be 1 to 64 characters long and contain only letters, digits, `-` and `_`".to_owned()
+    })
 }
 
-/// Reads what a rule sets; `zone` is where its hours are unless it says so.
+/// Validates a schedule and returns its settings. `zone` is the time zone for a schedule that specifies none.
 ///
 /// # Errors
-/// Everything that is wrong.
+/// Returns every validation error in the schedule.
 pub fn read(rule: &config::TimeRule, zone: &str, places: &Places) -> Result<Settings, Vec<Wrong>> {
     let mut wrong = Vec::new();
     let zone = if rule.time_zone.is_empty() { zone } else { &rule.time_zone };
@@ -101,11 +104,11 @@ pub fn read(rule: &config::TimeRule, zone: &str, places: &Places) -> Result<Sett
     if rule.set.is_empty() {
         wrong.push((
             "set".to_owned(),
-            "sets nothing: name something, as `{ of = \"gpt-4\", max_rpm = 600 }`".to_owned(),
+            "must contain at least one entry, e.g. `{ of = \"gpt-4\", max_rpm = 600 }`".to_owned(),
         ));
     }
     if rule.set.len() > SETTINGS_MAX {
-        wrong.push(("set".to_owned(), format!("may have {SETTINGS_MAX} lines at the most")));
+        wrong.push(("set".to_owned(), format!("can contain at most {SETTINGS_MAX} entries")));
     }
     let mut sets = Vec::new();
     for (at, line) in (1..).zip(&rule.set) {
@@ -118,7 +121,7 @@ pub fn read(rule: &config::TimeRule, zone: &str, places: &Places) -> Result<Sett
 }
 
 impl Places {
-    /// Those of a configuration.
+    /// Collects the pools and targets of a configuration.
     pub fn of(config: &Config) -> Self {
         let mut places = BTreeMap::new();
         for (label, pool) in config.pools() {
@@ -135,10 +138,10 @@ impl Places {
 fn setting(line: &TimedSetting, places: &Places) -> Result<(Subject, Vec<TimedValue>), Wrong> {
     let at = |key: &str, problem: &str| (key.to_owned(), problem.to_owned());
     let Some(of) = line.get("of").and_then(Value::as_str) else {
-        return Err(at("of", "must name a model, MODEL@TARGET, key:NAME, user:NAME, team:NAME or tier:NAME"));
+        return Err(at("of", "must be a model name, MODEL@TARGET, key:NAME, user:NAME, team:NAME or tier:NAME"));
     };
     if line.len() == 1 {
-        return Err(at("of", "nothing is set of it"));
+        return Err(at("of", "the entry must set at least one limit, weight or priority"));
     }
     if let Some(place) = places.0.get(of) {
         return Ok((Subject::Pool(of.into()), of_pool(line, *place)?));
@@ -152,7 +155,8 @@ fn setting(line: &TimedSetting, places: &Places) -> Result<(Subject, Vec<TimedVa
     match of.split_once(':') {
         Some(("tier", name)) => {
             let names = || Tier::ALL.map(Tier::as_str).join(", ");
-            let tier = Tier::parse(name).ok_or_else(|| ("of".to_owned(), format!("a tier is one of {}", names())))?;
+            let tier =
+                Tier::parse(name).ok_or_else(|| ("of".to_owned(), format!("the tier must be one of {}", names())))?;
             known(line, &["priority"])?;
             Ok((Subject::Tier(tier), priority(line)?.into_iter().collect()))
         }
@@ -162,8 +166,8 @@ fn setting(line: &TimedSetting, places: &Places) -> Result<(Subject, Vec<TimedVa
         }
         _ => {
             let near = nearest(of, places.0.keys().map(String::as_str));
-            let near = near.map(|near| format!("; the nearest is `{near}`")).unwrap_or_default();
-            Err(("of".to_owned(), format!("no pool of the configuration is called `{of}`{near}")))
+            let near = near.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
+            Err(("of".to_owned(), format!("model \"{of}\" is not configured{near}")))
         }
     }
 }
@@ -179,7 +183,7 @@ fn of_pool(line: &TimedSetting, place: Place) -> Result<Vec<TimedValue>, Wrong> 
         }
     }
     if let (Some(name), Place::Target { is_limited: false }) = (values.keys().next(), place) {
-        let problem = "this target has no limits of its own: give it some in the configuration first";
+        let problem = "this target has no limits to change; set limits on the target in the configuration first";
         return Err(((*name).to_owned(), problem.to_owned()));
     }
     let limits = config::pool_limits(&values)?;
@@ -191,7 +195,7 @@ fn of_pool(line: &TimedSetting, place: Place) -> Result<Vec<TimedValue>, Wrong> 
     set.extend(has(&OF_POOLS[7..8]).then_some(TimedValue::InputTokens(limits.input_tokens)));
     set.extend(has(&OF_POOLS[8..]).then_some(TimedValue::OutputTokens(limits.output_tokens)));
     if let Some(weight) = line.get("weight") {
-        let wrong = || ("weight".to_owned(), format!("must be 1 to {WEIGHT_MAX}"));
+        let wrong = || ("weight".to_owned(), format!("must be between 1 and {WEIGHT_MAX}"));
         let weight = whole("weight", weight, WEIGHT_MAX).ok().filter(|weight| *weight > 0).ok_or_else(wrong)?;
         set.push(TimedValue::Weight(u32::try_from(weight).map_err(|_| wrong())?));
     }
@@ -206,7 +210,7 @@ fn of_tenant(line: &TimedSetting, kind: ScopeKind) -> Result<Vec<TimedValue>, Wr
     if let Some(row) = LIMITS.iter().find(|row| row.by_time().is_none() && line.contains_key(row.name)) {
         return Err((
             row.name.to_owned(),
-            "holds for a session from its beginning, and does not change by time".to_owned(),
+            "is fixed when a session starts and cannot be changed by a schedule".to_owned(),
         ));
     }
     known(line, &names)?;
@@ -218,7 +222,7 @@ fn of_tenant(line: &TimedSetting, kind: ScopeKind) -> Result<Vec<TimedValue>, Wr
         if let Some((name, value)) = in_dollars.as_ref().and_then(|name| Some((name, line.get(name)?))) {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let nano = if text == "0" { Some(0) } else { nano_usd(&text) };
-            let wrong = || (name.clone(), "must be dollars, as 5 or \"0.5\"; 0 is none".to_owned());
+            let wrong = || (name.clone(), "must be an amount in USD, e.g. 5 or \"0.5\" (0 means no limit)".to_owned());
             change.set(row.name, Some(nano.ok_or_else(wrong)?));
         }
     }
@@ -238,14 +242,14 @@ fn priority(line: &TimedSetting) -> Result<Option<TimedValue>, Wrong> {
     Ok(u8::try_from(priority).ok().map(TimedValue::Priority))
 }
 
-/// Says which member of a setting is none.
+/// Rejects an entry that has a key outside `names`, and suggests the closest valid key.
 fn known(line: &TimedSetting, names: &[&str]) -> Result<(), Wrong> {
     let names: BTreeSet<&str> = names.iter().copied().collect();
     let Some(unknown) = line.keys().find(|key| *key != "of" && !names.contains(key.as_str())) else { return Ok(()) };
     let near = nearest(unknown, names.iter().copied());
     let near = near.map_or_else(
-        || format!("; known are {}", names.iter().copied().collect::<Vec<_>>().join(", ")),
-        |near| format!("; the nearest known one is `{near}`"),
+        || format!("; valid keys are {}", names.iter().copied().collect::<Vec<_>>().join(", ")),
+        |near| format!("; did you mean `{near}`?"),
     );
     Err((unknown.clone(), format!("unknown key{near}")))
 }
@@ -272,12 +276,13 @@ mod tests {
     }
 
     fn rule(set: Value) -> config::TimeRule {
-        let (from, to) = ("22:00".to_owned(), "06:00".to_owned());
+        let from = "22:00".to_owned();
+        let to = "06:00".to_owned();
         config::TimeRule { from, to, set: serde_json::from_value(set).unwrap(), ..config::TimeRule::default() }
     }
 
     #[test]
-    fn settings_become_what_the_ledger_takes() {
+    fn settings_convert_to_the_ledger_format() {
         let set = json!([
             { "of": "gpt-4.1", "max_rpm": 600, "max_concurrent": 0 },
             { "of": "gpt-4.1@west", "weight": 5 },
@@ -303,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_that_is_wrong_has_its_place_and_says_what_to_write() {
+    fn every_validation_error_has_a_location_and_a_suggested_fix() {
         let mut config = config();
         let set = json!([
             { "of": "gpt-4", "max_rpm": 600 },
@@ -321,18 +326,18 @@ mod tests {
         config.time_rules.insert("night".into(), config::TimeRule { from: "late".into(), ..rule(set) });
         let found: Vec<String> = check(&config).iter().map(Problem::to_string).collect();
         let says = [
-            "time_rules.night.from: `late` is no time of the day: write it as 06:30",
-            "time_rules.night.set[1].of: no pool of the configuration is called `gpt-4`; the nearest is `gpt-4.1`",
-            "time_rules.night.set[2].max_rpn: unknown key; the nearest known one is `max_rp",
-            "time_rules.night.set[3].max_rpm: set one of max_rps and max_rpm",
-            "time_rules.night.set[4].max_rpm: this target has no limits of its own",
+            "time_rules.night.from: `late` is not a valid time; use the format HH:MM, e.g. 06:30",
+            "time_rules.night.set[1].of: model \"gpt-4\" is not configured; did you mean `gpt-4.1`?",
+            "time_rules.night.set[2].max_rpn: unknown key; did you mean `max_rp",
+            "time_rules.night.set[3].max_rpm: cannot be set together with `max_rps`",
+            "time_rules.night.set[4].max_rpm: this target has no limits to change",
             "time_rules.night.set[5].weight: unknown key",
-            "time_rules.night.set[6].weight: must be 1 to 1000",
-            "time_rules.night.set[7].session_tokens: holds for a session from its beginning",
+            "time_rules.night.set[6].weight: must be between 1 and 1000",
+            "time_rules.night.set[7].session_tokens: is fixed when a session starts",
             "time_rules.night.set[8].priority: unknown key",
-            "time_rules.night.set[9].of: a tier is one of internal",
-            "time_rules.night.set[10].of: nothing is set of it",
-            "time_rules.night.set[11].of: must name a model",
+            "time_rules.night.set[9].of: the tier must be one of internal",
+            "time_rules.night.set[10].of: the entry must set at least one limit",
+            "time_rules.night.set[11].of: must be a model name",
         ];
         assert_eq!(found.len(), says.len(), "{found:#?}");
         for (found, says) in found.iter().zip(says) {

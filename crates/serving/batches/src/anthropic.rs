@@ -1,7 +1,8 @@
-//! `/v1/messages/batches`. The body that makes one is kept as its file. Source: `resources/messages/batches.py` and
-//! `types/messages/message_batch.py` of Anthropic's Python SDK.
+//! Implements `/v1/messages/batches`. The body of the request that creates a batch is stored as the batch's input file.
+//!
+//! Source: `resources/messages/batches.py` and `types/messages/message_batch.py` in Anthropic's Python SDK.
 
-use crate::asked::{Asked, list, reply};
+use crate::api_request::{Asked, list, reply};
 use crate::content::{self, Writer};
 use crate::input::InputReader;
 use crate::shared::{DAY_US, database_fails, now};
@@ -16,18 +17,21 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use store::batches::{Batch, Dialect, Ending, File, Page, Terms};
-use store::written::moment;
+use store::format::moment;
 
 const ENDPOINT: &str = "/v1/messages";
 
 pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, Error> {
-    let (shared, unparsed) = (&asked.shared, Arc::new(AtomicUsize::new(0)));
+    let shared = &asked.shared;
+    let unparsed = Arc::new(AtomicUsize::new(0));
     let chunks = large(&shared.app.bodies, File::BYTES_MAX as usize, (&asked.head.headers, body), unparsed.clone())?;
-    let (endpoint, window) = (ENDPOINT.to_owned(), "24h".to_owned());
+    let endpoint = ENDPOINT.to_owned();
+    let window = "24h".to_owned();
     let terms = Terms { endpoint, window, results_kept_us: shared.retention_us(), ..Terms::default() };
     let batch = create::begin(asked, Dialect::Anthropic, &Route::of(Wire::Anthropic), terms, DAY_US).await?;
     let mut reader = InputReader::new(Dialect::Anthropic, ENDPOINT, shared.app.bodies.bytes_max);
-    let (mut writer, mut chunks) = (Writer::begin(shared, asked.owner, asked.caller.key_id).await?, Box::pin(chunks));
+    let mut writer = Writer::begin(shared, asked.owner, asked.caller.key_id).await?;
+    let mut chunks = Box::pin(chunks);
     let mut buffer = shared.app.bodies.memory.arriving(asked.caller.key_id);
     while !reader.is_over()
         && let Some(chunk) = chunks.try_next().await?
@@ -45,7 +49,7 @@ pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, 
     writer.flush().await?;
     writer.file.purpose = files::MESSAGES.to_owned();
     shared.store.complete_file(&writer.file).await.map_err(database_fails)?;
-    // Where it is dropped, it is purged as soon as no batch reads it.
+    // If the writer is dropped here, its file is purged as soon as no batch reads it.
     let batch = create::complete(asked, batch, writer.file.id, input).await?;
     writer.keep();
     Ok(reply(&shown(&batch)))
@@ -75,7 +79,8 @@ pub(crate) async fn results(asked: &Asked) -> Result<Response<Body>, Error> {
 }
 
 pub(crate) async fn delete(asked: &Asked) -> Result<Response<Body>, Error> {
-    let (batch, store) = (ended(asked).await?, &asked.shared.store);
+    let batch = ended(asked).await?;
+    let store = &asked.shared.store;
     for file in batch.progress.output_file.into_iter().chain([batch.input_file]) {
         store.expire_file(file).await.map_err(database_fails)?;
     }
@@ -86,13 +91,15 @@ pub(crate) async fn delete(asked: &Asked) -> Result<Response<Body>, Error> {
 
 async fn ended(asked: &Asked) -> Result<Batch, Error> {
     let batch = Some(asked.batch(Dialect::Anthropic).await?).filter(|batch| batch.progress.ended_at.is_some());
-    let message = "this batch has not ended: wait for that, or cancel it".to_owned();
+    let message = "This batch is still in progress. Wait for it to finish, or cancel it.".to_owned();
     batch.ok_or(Error::Invalid { message, param: None })
 }
 
 fn shown(batch: &Batch) -> Value {
-    let (progress, totals) = (&batch.progress, &batch.progress.totals);
-    let (why, has_ended) = (progress.ending.map(|(why, _)| why), progress.ended_at.is_some());
+    let progress = &batch.progress;
+    let totals = &batch.progress.totals;
+    let why = progress.ending.map(|(why, _)| why);
+    let has_ended = progress.ended_at.is_some();
     let rest = batch.terms.lines.saturating_sub(totals.done());
     let rest_as = |this: Ending| if has_ended && why == Some(this) { rest } else { 0 };
     let cancelled_at = progress.ending.filter(|(why, _)| *why == Ending::Cancelled).map(|(_, at)| moment(at));
@@ -105,7 +112,8 @@ fn shown(batch: &Batch) -> Value {
         "id": batch.name(), "type": "message_batch", "processing_status": status,
         "created_at": moment(batch.created_at), "expires_at": moment(batch.terms.expires_at),
         "ended_at": progress.ended_at.map(moment), "cancel_initiated_at": cancelled_at, "archived_at": null,
-        // Without a host: behind a proxy the gateway does not know its own, and the SDKs take it from their base address.
+        // The URL is relative because a gateway behind a proxy does not know its own host. The SDKs resolve it against
+        // their base URL.
         "results_url": has_ended.then(|| format!("{ENDPOINT}/batches/{}/results", batch.name())),
         "request_counts": {
             "processing": if has_ended { 0 } else { rest }, "succeeded": totals.answered,

@@ -1,4 +1,4 @@
-//! A request to a route of files or batches, once its caller is known; and what all of these routes read and write alike.
+//! An authenticated request to a file or batch route, and the parsing and response code that these routes share.
 
 use crate::shared::{Shared, database_fails, now};
 use axum::body::Body;
@@ -15,10 +15,10 @@ use store::identity::{Caller, RouteGroup};
 pub(crate) struct Asked {
     pub(crate) shared: Arc<Shared>,
     pub(crate) caller: Arc<Caller>,
-    /// Whose files and batches it sees.
+    /// The owner whose files and batches the request can access.
     pub(crate) owner: Id,
     pub(crate) head: Parts,
-    /// The id in its path.
+    /// The ID in the request path.
     pub(crate) id: String,
 }
 
@@ -30,7 +30,7 @@ impl Asked {
         {
             return Err(Error::RouteNotAllowed { group: RouteGroup::Chat.as_str() });
         }
-        // People behind one key do not see each other's.
+        // End users who share an API key must not see each other's files and batches.
         let owner = caller.people_by().and(caller.user).map_or(caller.key_id, |person| {
             let hash = Sha256::new().chain_update(caller.key_id).chain_update(person).finalize();
             std::array::from_fn(|at| hash[at])
@@ -38,13 +38,15 @@ impl Asked {
         Ok(Self { shared, caller, owner, head, id })
     }
 
-    /// A parameter of its address.
+    /// Returns the value of a query parameter, unless it is missing or empty.
     pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
         let mut pairs = self.head.uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
         pairs.find(|(known, value)| *known == name && !value.is_empty()).map(|(_, value)| value)
     }
 
-    /// The page that it asks for, which begins behind the id in the parameter `after`. It is one longer, to see whether there are more.
+    /// Parses the pagination parameters. The page starts after the ID in the query parameter that `after` specifies.
+    ///
+    /// The page has one extra item, which shows whether more items follow.
     pub(crate) fn page(
         &self,
         after: &'static str,
@@ -53,13 +55,13 @@ impl Asked {
     ) -> Result<Page, Error> {
         let limit = self.parameter("limit").map_or(Some(usual), |limit| limit.parse().ok());
         let limit = limit.filter(|limit| (1..=most).contains(limit));
-        let limit = limit.ok_or_else(|| Error::invalid("limit", format!("`limit` must be 1 to {most}")))?;
-        let wrong = || Error::invalid(after, format!("`{after}` must be an id of this list"));
+        let limit = limit.ok_or_else(|| Error::invalid("limit", format!("`limit` must be between 1 and {most}.")))?;
+        let wrong = || Error::invalid(after, format!("`{after}` must be the ID of an item in this list."));
         let after = self.parameter(after).map(|id| id_of(id).ok_or_else(wrong)).transpose()?;
         Ok(Page { after, is_ascending: false, most: limit + 1 })
     }
 
-    /// The batch in its path. That of somebody else is as none.
+    /// Loads the batch whose ID is in the request path. Another owner's batch is reported as not found.
     pub(crate) async fn batch(&self, dialect: Dialect) -> Result<Batch, Error> {
         let unknown = || Error::UnknownObject { what: "batch", id: self.id.clone() };
         let id = Batch::id_of(&self.id).ok_or_else(unknown)?;
@@ -67,7 +69,7 @@ impl Asked {
         batch.filter(|batch| batch.owner == self.owner && batch.dialect == dialect).ok_or_else(unknown)
     }
 
-    /// Has no further line of it start. One that has ended stays as it is.
+    /// Cancels the batch, so that no more of its lines start. A finished batch is not changed.
     pub(crate) async fn cancel(&self, dialect: Dialect) -> Result<Batch, Error> {
         let batch = self.batch(dialect).await?;
         let changed = self.shared.store.change(batch.id, |progress| _ = progress.close(Ending::Cancelled, now())).await;
@@ -75,12 +77,12 @@ impl Asked {
         Ok(changed.map_err(database_fails)?.unwrap_or(batch))
     }
 
-    /// Refuses a further file where the key has no room for one.
+    /// Rejects a new file if the API key has reached its storage limit or the cluster upgrade has not been finalized.
     pub(crate) async fn check_room(&self) -> Result<(), Error> {
         let Shared { app, config, store, .. } = &*self.shared;
         if !app.admission.has_release(3) {
             return Err(Error::BatchesUnavailable {
-                why: "they need an upgraded group (`gateway cluster upgrade finalize`)",
+                why: "an administrator must first finalize the cluster upgrade with `gateway cluster upgrade finalize`",
             });
         }
         if store.bytes_of_key(self.caller.key_id, now()).await.map_err(database_fails)?
@@ -89,7 +91,8 @@ impl Asked {
             return Ok(());
         }
         let problem = format!(
-            "the files of this API key take all of the {} MiB that they may (batches.max_key_mb): delete some",
+            "This API key has reached its file storage limit of {} MiB. Delete some files, or ask an administrator \
+             to raise `batches.max_key_mb`.",
             config.max_key_mb
         );
         Err(Error::Rule { code: "storage_limit_reached", problem })
@@ -102,7 +105,7 @@ pub(crate) fn reply(body: &Value) -> Response<Body> {
     response
 }
 
-/// A page of a list, as both vendors have it.
+/// Builds the response for one page of a list, in the format that OpenAI and Anthropic share.
 pub(crate) fn list(mut found: Vec<Value>, page: Page, is_turned: bool) -> Response<Body> {
     let has_more = found.len() as u64 == page.most;
     found.truncate(found.len() - usize::from(has_more));

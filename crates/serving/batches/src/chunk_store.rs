@@ -1,4 +1,5 @@
-//! Where what files hold lies: in pieces of one size, each sealed by itself, on the disks of two nodes or in a bucket. A piece never changes.
+//! Stores file contents as fixed-size pieces, either on the disks of two nodes or in a bucket. Pieces are immutable and
+//! are encrypted individually.
 
 mod disk;
 mod peers;
@@ -14,16 +15,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use store::batches::Id;
-use store::seal;
+use store::encryption;
 use tokio::sync::Notify;
 
-/// The length of each piece but a file's last.
+/// The size of every piece except the last piece of a file.
 pub(crate) const PIECE: usize = 1 << 20;
 
-/// The form of a piece.
+/// The format version of a piece.
 const VERSION: u8 = 1;
 
-/// The pieces that a node has, by their files.
+/// The numbers of the pieces that a node has, by file.
 pub(crate) type Listing = BTreeMap<Id, BTreeSet<u64>>;
 
 #[derive(Debug)]
@@ -31,9 +32,9 @@ pub(crate) struct Pieces {
     disk: Disk,
     group: Participant,
     bucket: Option<Bucket>,
-    /// The node that gave a piece last.
+    /// The node from which a piece was last fetched.
     source: AtomicU64,
-    /// There is a new batch, at this node or at another.
+    /// Signals that this node or another node has created a batch.
     pub(crate) news: Notify,
 }
 
@@ -42,7 +43,7 @@ impl Pieces {
         Self { disk: Disk(folder), group, bucket, source: AtomicU64::new(0), news: Notify::new() }
     }
 
-    /// Keeps a piece. `partner` is the node that took the one before.
+    /// Stores a piece. `partner` is the node that stored the copy of the previous piece.
     pub(crate) async fn put(&self, file: Id, number: u64, data: &[u8], partner: &mut u64) -> Result<(), Error> {
         let packed = pack(file, number, data);
         if let Some(bucket) = &self.bucket {
@@ -52,13 +53,16 @@ impl Pieces {
             self.others(file, *partner).is_empty() || self.copy(file, number, &packed, partner).await
         });
         own.map_err(|cause| {
-            tracing::error!(%cause, "a file of batches cannot be written");
+            tracing::error!(%cause, "failed to write a batch file");
             Error::UploadUnwritten
         })?;
-        is_copied.then_some(()).ok_or(Error::BatchesUnavailable { why: "no second node takes a copy of the file" })
+        is_copied
+            .then_some(())
+            .ok_or(Error::BatchesUnavailable { why: "the file could not be copied to a second node" })
     }
 
-    /// Reads a piece wherever it is. Those of before a bucket was named are still on the nodes.
+    /// Reads a piece from the local disk, the bucket or another node. Pieces that were written before a bucket was
+    /// configured are still on the nodes.
     pub(crate) async fn get(&self, file: Id, number: u64) -> Result<Bytes, Error> {
         let opened = |packed: Vec<u8>| unpack(file, number, packed);
         if let Some(piece) = self.disk.read(file, number).await.ok().and_then(opened) {
@@ -76,17 +80,18 @@ impl Pieces {
                 return Ok(piece);
             }
         }
-        Err(Error::BatchesUnavailable { why: "no node that answers has the file" })
+        Err(Error::BatchesUnavailable { why: "no reachable node has the file" })
     }
 
-    /// Removes a file, whose length may be unknown. A node that does not answer finds that out by itself.
+    /// Deletes a file, whose size can be unknown. A node that does not respond deletes its pieces later, during its own
+    /// cleanup.
     pub(crate) async fn purge(&self, file: Id, bytes: Option<u64>) -> Result<(), Error> {
         if let Some(bucket) = &self.bucket {
             let mut count = bytes.map_or(0, |bytes| bytes.div_ceil(PIECE as u64));
             while bytes.is_none() && bucket.get(&name(file, count)).await.map_err(|why| bucket_fails(&why))?.is_some() {
                 count += 1;
             }
-            // From the end, so that a purge which broke off finds the rest.
+            // Delete in reverse order, so that an interrupted purge can find the remaining pieces.
             for number in (0..count).rev() {
                 bucket.delete(&name(file, number)).await.map_err(|why| bucket_fails(&why))?;
             }
@@ -98,32 +103,34 @@ impl Pieces {
 
     pub(crate) async fn remove_here(&self, file: Id) {
         if let Err(cause) = self.disk.remove(file).await {
-            tracing::warn!(%cause, "a file of batches that has ended is not removed");
+            tracing::warn!(%cause, "failed to delete an expired batch file");
         }
     }
 
-    /// The files of which this node has anything.
+    /// Returns the files of which this node has any pieces.
     pub(crate) async fn files_here(&self) -> Vec<Id> {
         self.disk.files().await.unwrap_or_default()
     }
 
-    /// Tells all nodes that there is a new batch, or one that is to end.
+    /// Notifies all nodes that a batch has been created or has to stop.
     pub(crate) async fn announce(&self) {
         self.news.notify_one();
         self.ask_all(Question::Look).await;
     }
 
-    /// The other nodes that answer.
+    /// Returns the other nodes that respond.
     pub(crate) async fn present(&self) -> BTreeSet<u64> {
         self.ask_all(Question::Present).await.into_keys().collect()
     }
 
-    /// Gives another node each piece that none which answers has; says whether all have their second place then.
+    /// Copies each local piece that no responding node has to another node. Returns whether all pieces now have a
+    /// second copy.
     pub(crate) async fn mend(&self) -> bool {
         let Ok(own) = self.disk.listing().await else { return false };
         let theirs: Vec<Listing> =
             self.ask_all(Question::List).await.values().map(|said| peers::listing(said)).collect();
-        let (mut partner, mut is_whole) = (0, true);
+        let mut partner = 0;
+        let mut is_whole = true;
         for (file, numbers) in own {
             let is_there =
                 |number: &u64| theirs.iter().any(|has| has.get(&file).is_some_and(|has| has.contains(number)));
@@ -145,7 +152,7 @@ impl Pieces {
         false
     }
 
-    /// The other members: this one first, and else in an order that differs by the file.
+    /// Returns the other cluster members, starting with `first`. The order of the rest depends on the file.
     fn others(&self, file: Id, first: u64) -> Vec<u64> {
         let own = self.group.identity().node_id;
         let mut others: Vec<u64> =
@@ -164,22 +171,23 @@ impl Pieces {
 }
 
 fn bucket_fails(why: &str) -> Error {
-    tracing::error!(why, "the bucket of batches.s3_url fails");
-    Error::BatchesUnavailable { why: "the bucket fails; the gateway's log says how" }
+    tracing::error!(why, "a request to the S3 bucket (batches.s3_url) failed");
+    Error::BatchesUnavailable { why: "the storage bucket returned an error (see the gateway's log)" }
 }
 
 fn name(file: Id, number: u64) -> String {
     format!("{}/{number}", hex::encode(file))
 }
 
-/// Shape: the version, 4 bytes of CRC-32 (little-endian) over the data, the data; all of it sealed where the node has a key for that.
+/// Encodes a piece as the version, a 4-byte little-endian CRC-32 of the data, and the data. The whole piece is
+/// encrypted if the node has an encryption key.
 fn pack(file: Id, number: u64, data: &[u8]) -> Bytes {
     let checked = [&[VERSION][..], &crc32fast::hash(data).to_le_bytes(), data].concat();
-    seal::sealed(&name(file, number), &checked).into()
+    encryption::sealed(&name(file, number), &checked).into()
 }
 
 fn unpack(file: Id, number: u64, packed: Vec<u8>) -> Option<Bytes> {
-    let checked = Bytes::from(seal::opened(&name(file, number), packed).ok()?);
+    let checked = Bytes::from(encryption::opened(&name(file, number), packed).ok()?);
     let (&[version, ref crc @ ..], data) = checked.split_first_chunk::<5>()?;
     (version == VERSION && crc32fast::hash(data) == u32::from_le_bytes(*crc)).then(|| checked.slice(5..))
 }
@@ -189,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_piece_keeps_its_form_and_a_broken_one_is_none() {
+    fn the_chunk_format_is_stable_and_a_corrupt_chunk_is_rejected() {
         let packed = pack([1; 16], 0, b"abc").to_vec();
         assert_eq!(packed, b"\x01\xc2\x41\x24\x35abc");
         assert_eq!(unpack([1; 16], 0, packed.clone()).unwrap(), "abc");

@@ -1,6 +1,6 @@
-//! Writes what a file holds, and reads it: whole, or a line at a time.
+//! Writes file contents, and reads them either completely or one line at a time.
 
-use crate::pieces::{PIECE, Pieces};
+use crate::chunk_store::{PIECE, Pieces};
 use crate::shared::{DAY_US, Shared, database_fails, now};
 use axum::body::Body;
 use bytes::Bytes;
@@ -14,13 +14,13 @@ use store::batches::{File, Id};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 
-/// Pieces that a reader of lines keeps.
+/// The number of pieces that a [`Reader`] caches.
 const KEPT: usize = 3;
 
-/// A file that is being written. Dropping it has it purged.
+/// A file that is being written. Dropping the writer causes the file to be purged.
 pub(crate) struct Writer {
     shared: Arc<Shared>,
-    /// What is known of it; its length is what was added so far.
+    /// The metadata of the file. Its size is the number of bytes added so far.
     pub(crate) file: File,
     pending: Vec<u8>,
     pieces: u64,
@@ -30,7 +30,8 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(crate) async fn begin(shared: &Arc<Shared>, owner: Id, key_id: Id) -> Result<Self, Error> {
-        let (id, created_at) = (shared.app.ids.next().0, now());
+        let id = shared.app.ids.next().0;
+        let created_at = now();
         let file = File { id, owner, key_id, created_at, expires_at: created_at + DAY_US, ..File::default() };
         shared.store.begin_file(&file).await.map_err(database_fails)?;
         Ok(Self { shared: shared.clone(), file, pending: Vec::new(), pieces: 0, partner: 0, is_kept: false })
@@ -49,7 +50,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes the last piece.
+    /// Writes the buffered data as a piece.
     pub(crate) async fn flush(&mut self) -> Result<(), Error> {
         if !self.pending.is_empty() {
             self.shared.pieces.put(self.file.id, self.pieces, &self.pending, &mut self.partner).await?;
@@ -59,7 +60,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Leaves it to the caller to complete its row. Without that it ends after a day.
+    /// Keeps the file, and leaves it to the caller to complete the database row. An incomplete file expires after a
+    /// day.
     pub(crate) fn keep(mut self) -> File {
         self.is_kept = true;
         self.file.clone()
@@ -69,7 +71,8 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         let Some(runtime) = Handle::try_current().ok().filter(|_| !self.is_kept) else { return };
-        let (shared, id) = (self.shared.clone(), self.file.id);
+        let shared = self.shared.clone();
+        let id = self.file.id;
         runtime.spawn(async move {
             if shared.store.expire_file(id).await.is_ok() {
                 shared.sweep.notify_one();
@@ -78,9 +81,13 @@ impl Drop for Writer {
     }
 }
 
-/// The reply that has all of a file. One that cannot be read at all is an error, not a reply that breaks off.
+/// Returns a response that streams a whole file.
+///
+/// The first piece is read in advance, so that an unreadable file produces an error instead of a truncated response.
 pub(crate) async fn reply(pieces: &Arc<Pieces>, file: &File) -> Result<Response<Body>, Error> {
-    let (pieces, id, count) = (pieces.clone(), file.id, file.bytes.div_ceil(PIECE as u64));
+    let pieces = pieces.clone();
+    let id = file.id;
+    let count = file.bytes.div_ceil(PIECE as u64);
     let first = if count > 0 { pieces.get(id, 0).await? } else { Bytes::new() };
     let rest = stream::iter(1..count).then(move |number| {
         let pieces = pieces.clone();
@@ -94,7 +101,7 @@ pub(crate) async fn reply(pieces: &Arc<Pieces>, file: &File) -> Result<Response<
     Ok(response)
 }
 
-/// Reads parts of one file that lie near each other.
+/// A reader for byte ranges of one file that are close to each other.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pieces: Arc<Pieces>,
@@ -107,13 +114,15 @@ impl Reader {
         Self { pieces, file, latest: Mutex::default() }
     }
 
-    /// A copy of so many bytes, so that a line which waits keeps no piece.
+    /// Reads a byte range into a new buffer, so that a waiting line does not keep a whole piece in memory.
     pub(crate) async fn read(&self, start: u64, bytes: u64) -> Result<Bytes, Error> {
         let length = usize::try_from(bytes).map_err(|_| Error::Internal)?;
-        let (mut read, mut latest) = (Vec::with_capacity(length), self.latest.lock().await);
+        let mut read = Vec::with_capacity(length);
+        let mut latest = self.latest.lock().await;
         while read.len() < length {
             let at = start + read.len() as u64;
-            let (number, within) = (at / PIECE as u64, (at % PIECE as u64) as usize);
+            let number = at / PIECE as u64;
+            let within = (at % PIECE as u64) as usize;
             let piece = match latest.iter().find(|(known, _)| *known == number) {
                 Some((_, piece)) => piece.clone(),
                 None => {

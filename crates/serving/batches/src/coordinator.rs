@@ -1,27 +1,29 @@
-//! What a batch needs beside its lines: dead workers found, its estimate held against its budgets, its forecast, and its end. Each worker does the
-//! first two, and the one with the lowest number the others; no harm comes of two that do.
+//! Performs the housekeeping for a batch: detecting dead workers, checking the cost estimate against budgets,
+//! forecasting and finalizing.
+//!
+//! Every worker does the first two tasks, and the worker with the lowest number does the other two. It is harmless if
+//! two workers do them at the same time.
 
 use crate::forecast::{Limits, LineSize, Outlook};
 use crate::shared::{DAY_US, HOUR_US, database_fails, now};
 use crate::work::{LEASE, Work, tenants};
-use crate::{results, service};
+use crate::{provider_batch, results};
 use engine::error::Error;
 use jobs::Job;
 use ledger::model::ScopeKind;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use store::batches::{Batch, Ending, HourOfUse, Problem, Progress};
-use store::identity::Amount;
 use tokio::time::Instant;
 
-/// So many past weeks count.
+/// The number of past weeks that a forecast uses.
 const WEEKS: u64 = 4;
 
-/// Its pace is that of the last minutes, and unknown in the first seconds.
+/// The window over which a batch's throughput is measured. Throughput is unknown until the samples span `PACE_FROM`.
 const PACE_OVER: Duration = Duration::from_secs(300);
 const PACE_FROM: Duration = Duration::from_secs(2);
 
-/// How often the forecast is made anew.
+/// The interval between forecast updates.
 const FORECAST_EVERY: Duration = Duration::from_secs(2);
 
 /// The pause after a failure, which doubles up to its maximum. Each attempt to finalize rewrites the result files.
@@ -30,13 +32,13 @@ const RETRY_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Default)]
 struct Tender {
-    /// The beat of each other worker, and since when it stands.
+    /// Each worker's heartbeat counter, and the time since which it has been unchanged.
     beats: BTreeMap<u64, (u64, Instant)>,
     looked: Option<Instant>,
-    /// How many lines were done, second by second.
+    /// The number of completed lines, sampled once per second.
     done: VecDeque<(Instant, u64)>,
     forecast: Option<Instant>,
-    /// What people used in past weeks, from this hour on.
+    /// The first hour of the history, and the interactive usage in past weeks.
     history: Option<(u64, Vec<Vec<HourOfUse>>)>,
 }
 
@@ -93,10 +95,12 @@ impl Tender {
         Ok(())
     }
 
-    /// A worker is dead that has had no turn while this one had its own all the time. No clocks are compared, and a database that was away
-    /// kills nobody.
+    /// Declares a worker dead if it has taken no turn during a period in which this worker kept taking turns.
+    ///
+    /// This check compares no clocks across nodes, and a database outage cannot cause a worker to be declared dead.
     async fn find_dead(&mut self, work: &Work, batch: &Batch) -> Result<(), Error> {
-        let (workers, now) = (&batch.progress.workers, Instant::now());
+        let workers = &batch.progress.workers;
+        let now = Instant::now();
         if self.looked.replace(now).is_none_or(|looked| now - looked > LEASE) {
             self.beats.clear();
         }
@@ -107,7 +111,7 @@ impl Tender {
                 tracing::warn!(
                     batch = batch.name(),
                     node = worker.node,
-                    "a node is silent; its lines of a batch go to others"
+                    "a node is unresponsive; reassigning its batch requests to other nodes"
                 );
                 work.shared.store.lose(batch.id, number, beat).await.map_err(database_fails)?;
             }
@@ -125,15 +129,19 @@ impl Tender {
     }
 
     fn pace(&self) -> Option<f64> {
-        // The first second has the burst in it, and no answer yet of slow lines.
+        // Skip the first second, which includes the initial burst and no responses to slow lines.
         let mut samples = self.done.iter().skip(1).skip_while(|(_, done)| *done == 0);
-        let ((from, before), (to, after)) = (*samples.next()?, *samples.last()?);
+        let (from, before) = *samples.next()?;
+        let (to, after) = *samples.last()?;
         (to - from >= PACE_FROM).then(|| after.saturating_sub(before) as f64 / (to - from).as_secs_f64())
     }
 
     async fn forecast(&mut self, work: &Work, batch: &Batch) -> Result<(), Error> {
-        let (shared, progress) = (&work.shared, &batch.progress);
-        let (limits, pace, now) = (Limits::of_model(&shared.app, &batch.model), self.pace(), now());
+        let shared = &work.shared;
+        let progress = &batch.progress;
+        let limits = Limits::of_model(&shared.app, &batch.model);
+        let pace = self.pace();
+        let now = now();
         let (first_hour, weeks) = match &self.history {
             Some(history) => history,
             None => self.history.insert(history(work, now).await?),
@@ -150,15 +158,15 @@ impl Tender {
             pace,
         };
         let here = outlook.forecast();
-        let is_recalled = progress.service.is_some() && service::is_time_short(batch, now, here.latest - now);
+        let is_recalled = progress.service.is_some() && provider_batch::is_time_short(batch, now, here.latest - now);
         let change = |progress: &mut Progress| {
             if is_recalled {
                 progress.is_recalled = true;
-                progress
-                    .service_ended
-                    .get_or_insert_with(|| "the time is short, so that the rest runs here".to_owned());
+                progress.service_ended.get_or_insert_with(|| {
+                    "the deadline is near, so the gateway runs the remaining requests itself".to_owned()
+                });
             }
-            // Nobody knows when there is money again, nor when a provider answers.
+            // No forecast is possible while the batch waits for budget or for a provider's batch API.
             let is_known =
                 progress.paused.is_none() && progress.service_in_use().is_none() && progress.ending.is_none();
             progress.forecast = (is_known && progress.ended_at.is_none()).then_some(here);
@@ -167,9 +175,12 @@ impl Tender {
     }
 }
 
-/// What people used of the model in the hours of the window, in each past week that has any call of it.
+/// Loads the model's interactive usage during the hours of the completion window, for each past week in which the model
+/// had any requests.
 async fn history(work: &Work, now: u64) -> Result<(u64, Vec<Vec<HourOfUse>>), Error> {
-    let (app, batch, first_hour) = (&work.shared.app, &work.batch, now / HOUR_US);
+    let app = &work.shared.app;
+    let batch = &work.batch;
+    let first_hour = now / HOUR_US;
     let mut names = vec![batch.model.clone()];
     if let Some(found) = app.pools.find(&batch.model) {
         let aliases = app.pools.aliases();
@@ -189,29 +200,33 @@ async fn history(work: &Work, now: u64) -> Result<(u64, Vec<Vec<HourOfUse>>), Er
     Ok((first_hour, weeks))
 }
 
-/// Refuses a batch whose rest, at its estimate, needs more than its budgets have until its window ends.
+/// Fails a batch if the estimated cost of its remaining lines exceeds the budget that is available before its window
+/// ends.
 async fn judge(work: &Work, batch: &Batch) -> Result<(), Error> {
-    let (app, caller, now) = (&work.shared.app, work.caller().await?, now());
+    let app = &work.shared.app;
+    let caller = work.caller().await?;
+    let now = now();
     let session = app.admission.session_of_batch(&caller, batch).await?;
     let mut tenants = tenants(app, &caller, &batch.model).to_vec();
     tenants.extend(session.iter().flat_map(|session| &session.tenants));
     let money = app.admission.money_within(&tenants, Duration::from_micros(batch.terms.expires_at.saturating_sub(now)));
     let short = money.zip(batch.cost_of_rest()).filter(|((_, money), rest)| rest > money);
     let problem = short.map(|((scope, money), rest)| {
-        let (totals, amount) = (&batch.progress.totals, |nano_usd: u64| Amount(i64::try_from(nano_usd).unwrap_or(i64::MAX)));
+        let totals = &batch.progress.totals;
         let whose = match scope.kind {
             ScopeKind::Key => "your API key",
-            ScopeKind::User => "your user",
+            ScopeKind::User => "your user account",
             ScopeKind::Team => "your team",
             ScopeKind::Session => "its session",
         };
         let message = format!(
-            "this batch would cost about {}, and the budget of {whose} has {} left for it. Its first {} requests have cost {}, and \
-             have their results; send the others again when there is more money",
-            amount(totals.cost.saturating_add(rest)),
-            amount(money),
-            totals.done(),
-            amount(totals.cost),
+            "This batch would cost about {}, but the budget of {whose} has only {} left for it. Results are \
+             available for the first {}, which cost {}. Submit the remaining requests after the budget resets or is \
+             raised.",
+            base::format::money(totals.cost.saturating_add(rest)),
+            base::format::money(money),
+            base::format::plural(totals.done(), "request"),
+            base::format::money(totals.cost),
         );
         Problem { code: "insufficient_quota".to_owned(), message, line: None, param: None }
     });

@@ -1,8 +1,9 @@
-//! Makes a batch of a file that was read, in either dialect: its session, and what it needs of the request that made it.
+//! Creates a batch from a parsed input file, in either API format. This includes the batch's session and the data that
+//! is kept from the creating request.
 
-use crate::asked::Asked;
+use crate::api_request::Asked;
 use crate::input::{Input, InputReader};
-use crate::service;
+use crate::provider_batch;
 use crate::shared::{beside, database_fails, now};
 use bytes::Bytes;
 use dialects::Route;
@@ -13,15 +14,16 @@ use std::time::Duration;
 use store::batches::{Batch, Dialect, Ending, Id, Problem, Terms};
 use store::identity::{RouteGroup, TEAM_HEADER, read_tag};
 
-/// Batches of one key that have not ended.
+/// The maximum number of unfinished batches per API key.
 const OPEN_MAX: u64 = 200;
 
 const TAG_HEADER: &str = "x-tokligence-tag";
 
-/// Headers that each line has as the request had them, beside that which names a person.
+/// The headers that are copied from the creating request to each line, in addition to the header that identifies the
+/// end user.
 const KEPT_HEADERS: [&str; 4] = [TEAM_HEADER, TAG_HEADER, "anthropic-version", "anthropic-beta"];
 
-/// A batch as far as its request says it, before its file is read.
+/// Validates the creating request and builds a batch from it, before the input file is read.
 pub(crate) async fn begin(
     asked: &Asked,
     dialect: Dialect,
@@ -29,7 +31,9 @@ pub(crate) async fn begin(
     terms: Terms,
     window_us: u64,
 ) -> Result<Batch, Error> {
-    let (caller, headers, group) = (&asked.caller, &asked.head.headers, RouteGroup::of(route));
+    let caller = &asked.caller;
+    let headers = &asked.head.headers;
+    let group = RouteGroup::of(route);
     if !caller.scopes.allows(group) {
         return Err(Error::RouteNotAllowed { group: group.as_str() });
     }
@@ -37,30 +41,34 @@ pub(crate) async fn begin(
     if text(TAG_HEADER).is_some_and(|tag| read_tag(&tag).is_err()) {
         return Err(Error::invalid(
             "X-Tokligence-Tag",
-            "the header X-Tokligence-Tag must be a short text that can be seen",
+            "The X-Tokligence-Tag header must be short, printable UTF-8 text.",
         ));
     }
     let Terms { parent_session, budget_nano_usd, tokens, .. } = NamedSession::of_batch(headers)?;
     asked.check_room().await?;
     if asked.shared.store.count_open(caller.key_id).await.map_err(database_fails)? >= OPEN_MAX {
-        let problem = format!("this API key has {OPEN_MAX} batches that have not ended: wait for one, or cancel it");
+        let problem = format!(
+            "This API key already has {OPEN_MAX} batches in progress, and cannot start more. Wait for a batch to \
+             finish, or cancel one."
+        );
         return Err(Error::Rule { code: "batch_limit_reached", problem });
     }
     let kept = KEPT_HEADERS.into_iter().chain(caller.people_by());
-    let (id, created_at) = (asked.shared.app.ids.next().0, now());
+    let id = asked.shared.app.ids.next().0;
+    let created_at = now();
     let terms = Terms {
         expires_at: created_at + window_us,
         headers: kept.filter_map(|name| Some((name.to_owned(), text(name)?))).collect(),
         budget_nano_usd,
         tokens,
-        // Else an agent would get around the budget of its run.
+        // Keep the parent session, or an agent could use a batch to bypass its session budget.
         parent_session: parent_session.filter(|_| caller.session.is_some()),
         ..terms
     };
     Ok(Batch { id, owner: asked.owner, key_id: caller.key_id, dialect, created_at, terms, ..Batch::default() })
 }
 
-/// Reads the next piece of a file.
+/// Feeds the next piece of a file to `reader` on a blocking thread.
 pub(crate) async fn feed(mut reader: InputReader, piece: Bytes) -> Result<InputReader, Error> {
     beside(move || {
         reader.feed(&piece);
@@ -69,22 +77,24 @@ pub(crate) async fn feed(mut reader: InputReader, piece: Bytes) -> Result<InputR
     .await
 }
 
-/// What a file has, with the models among its problems that the caller cannot use.
+/// Finishes parsing the input, and adds validation errors for models that the caller cannot use.
 pub(crate) async fn checked(asked: &Asked, reader: InputReader) -> Result<Input, Error> {
-    let (app, mut input) = (&asked.shared.app, beside(move || reader.end()).await?);
+    let app = &asked.shared.app;
+    let mut input = beside(move || reader.end()).await?;
     if input.models.keys().any(|model| app.pools.find(model).is_none()) {
         app.catch_up_models().await;
     }
     let refused = input.models.iter().filter_map(|(model, &line)| {
         let failure = envelope::failure(&api::batches::find(app, &asked.caller, model).err()?);
-        let (code, param) = (failure.code.unwrap_or_default(), Some("model".to_owned()));
+        let code = failure.code.unwrap_or_default();
+        let param = Some("model".to_owned());
         Some(Problem { code, message: failure.message, line: Some(line), param })
     });
     input.problems.extend(refused.take(10));
     Ok(input)
 }
 
-/// Keeps the batch, and has all nodes begin with it. One whose file has problems has failed at once.
+/// Stores the batch and notifies all nodes to start it. A batch whose input has validation errors is stored as failed.
 pub(crate) async fn complete(asked: &Asked, mut batch: Batch, file: Id, mut input: Input) -> Result<Batch, Error> {
     let shared = &asked.shared;
     (batch.input_file, batch.model) = (file, std::mem::take(&mut input.model));
@@ -100,7 +110,8 @@ pub(crate) async fn complete(asked: &Asked, mut batch: Batch, file: Id, mut inpu
     let admission = &shared.app.admission;
     let session = admission.session_of_batch(&asked.caller, &batch).await?;
     if session.is_none() && batch.terms.budget_nano_usd.or(batch.terms.tokens).is_some() {
-        let why = "a batch has no budget while scheduling.enabled is false";
+        let why = "Batches cannot have a budget because `scheduling.enabled` is false on this gateway. Remove the \
+            budget and token limit headers.";
         return Err(Error::invalid("X-Tokligence-Session-Budget-Usd", why));
     }
     let mut tenants = crate::work::tenants(&shared.app, &asked.caller, &batch.model).to_vec();
@@ -109,10 +120,10 @@ pub(crate) async fn complete(asked: &Asked, mut batch: Batch, file: Id, mut inpu
     batch.progress.is_judged =
         batch.terms.budget_nano_usd.is_none() && admission.money_within(&tenants, Duration::ZERO).is_none();
     if input.models.len() == 1 {
-        batch.progress.service = service::offer(shared, &asked.caller, &batch, &tenants);
+        batch.progress.service = provider_batch::offer(shared, &asked.caller, &batch, &tenants);
     }
     shared.store.create(&batch, &input.lines, None).await.map_err(database_fails)?;
-    tracing::info!(batch = batch.name(), key = &*asked.caller.key_prefix, lines = batch.terms.lines, "a batch begins");
+    tracing::info!(batch = batch.name(), key = &*asked.caller.key_prefix, lines = batch.terms.lines, "batch started");
     let pieces = shared.pieces.clone();
     tokio::spawn(async move { pieces.announce().await });
     Ok(batch)

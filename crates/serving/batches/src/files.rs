@@ -1,6 +1,7 @@
-//! `/v1/files`, for files of batches. Source: `resources/files.py` and `types/file_object.py` of OpenAI's Python SDK 3.76.
+//! Implements `/v1/files` for batch files. Source: `resources/files.py` and `types/file_object.py` in OpenAI's Python
+//! SDK 3.76.
 
-use crate::asked::{Asked, list, reply};
+use crate::api_request::{Asked, list, reply};
 use crate::content::{self, Writer};
 use crate::shared::{HOUR_US, SECOND_US, database_fails, now};
 use axum::body::Body;
@@ -16,14 +17,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use store::batches::{File, Id, Page};
 use store::identity::parse_id;
 
-/// What a file is for: the lines of a batch, or its results.
+/// The purpose of a batch's input file. `OUTPUT` is the purpose of its result files.
 pub(crate) const INPUT: &str = "batch";
 pub(crate) const OUTPUT: &str = "batch_output";
 
-/// Both of a batch of Anthropic's; these routes do not show them.
+/// The purpose of the input and result files of an Anthropic batch. The `/v1/files` routes do not expose these files.
 pub(crate) const MESSAGES: &str = "messages";
 
-/// What a form may have beside its file.
+/// The maximum number of fields that are read from an upload form.
 const FIELDS_MAX: usize = 16;
 const FIELD_BYTES_MAX: usize = 1_024;
 const NAME_CHARS_MAX: usize = 255;
@@ -37,10 +38,17 @@ fn id_of(name: &str) -> Option<Id> {
 }
 
 pub(crate) async fn upload(asked: &Asked, body: Body) -> Result<Response<Body>, Error> {
-    let (shared, headers) = (&asked.shared, &asked.head.headers);
+    let shared = &asked.shared;
+    let headers = &asked.head.headers;
     let boundary = headers.get(CONTENT_TYPE).and_then(|said| multer::parse_boundary(said.to_str().ok()?).ok());
-    let no_form = || Error::invalid("file", "send multipart/form-data with one `file`, and `purpose` = `batch`");
-    let (boundary, unparsed) = (boundary.ok_or_else(no_form)?, Arc::new(AtomicUsize::new(0)));
+    let no_form = || {
+        Error::invalid(
+            "file",
+            "Send the upload as multipart/form-data with one `file` field and `purpose` set to `batch`.",
+        )
+    };
+    let boundary = boundary.ok_or_else(no_form)?;
+    let unparsed = Arc::new(AtomicUsize::new(0));
     let too_large = || Error::BodyTooLarge { limit: File::BYTES_MAX as usize };
     let chunks = large(&shared.app.bodies, File::BYTES_MAX as usize + (64 << 10), (headers, body), unparsed.clone());
     let mut form = Multipart::new(
@@ -48,7 +56,8 @@ pub(crate) async fn upload(asked: &Asked, body: Body) -> Result<Response<Body>, 
         boundary,
     );
     asked.check_room().await?;
-    let (mut writer, mut fields) = (None, BTreeMap::new());
+    let mut writer = None;
+    let mut fields = BTreeMap::new();
     for _ in 0..FIELDS_MAX {
         let Some(mut field) = form.next_field().await.map_err(broken_form)? else { break };
         let name = field.name().unwrap_or_default().to_owned();
@@ -58,7 +67,7 @@ pub(crate) async fn upload(asked: &Asked, body: Body) -> Result<Response<Body>, 
                 text.extend(chunk.iter().take(FIELD_BYTES_MAX.saturating_sub(text.len())));
             }
             fields.insert(name, String::from_utf8_lossy(&text).trim().to_owned());
-            // The SDKs say it before they send the file.
+            // The SDKs send the purpose before the file, so a wrong purpose can be rejected early.
             check_purpose(fields.get("purpose").map_or(INPUT, String::as_str))?;
             continue;
         }
@@ -85,15 +94,15 @@ pub(crate) async fn upload(asked: &Asked, body: Body) -> Result<Response<Body>, 
 }
 
 fn check_purpose(purpose: &str) -> Result<(), Error> {
-    let other = || Error::invalid("purpose", "this gateway keeps files for batches alone: `purpose` must be `batch`");
+    let other = || Error::invalid("purpose", "`purpose` must be `batch`. This gateway stores files only for batches.");
     (purpose == INPUT).then_some(()).ok_or_else(other)
 }
 
-/// How long a file is kept of which its client says so many seconds, or nothing.
+/// Returns the retention time of a file, which is the client's requested `seconds` capped at the configured retention.
 pub(crate) fn kept_us(asked: &Asked, member: &'static str, seconds: Option<u64>) -> Result<u64, Error> {
     let wished = seconds.map_or(u64::MAX, |seconds| seconds.saturating_mul(SECOND_US));
     if wished < HOUR_US {
-        return Err(Error::invalid(member, format!("the `seconds` of `{member}` must be 3600 at least")));
+        return Err(Error::invalid(member, format!("`{member}.seconds` must be at least 3600.")));
     }
     Ok(wished.min(asked.shared.retention_us()))
 }
@@ -115,7 +124,7 @@ pub(crate) async fn content(asked: &Asked) -> Result<Response<Body>, Error> {
     content::reply(&asked.shared.pieces, &find(asked, &asked.id).await?).await
 }
 
-/// A batch that reads it goes on.
+/// Deletes a file. A batch that is reading the file continues to run.
 pub(crate) async fn delete(asked: &Asked) -> Result<Response<Body>, Error> {
     let file = find(asked, &asked.id).await?;
     asked.shared.store.expire_file(file.id).await.map_err(database_fails)?;
@@ -123,7 +132,7 @@ pub(crate) async fn delete(asked: &Asked) -> Result<Response<Body>, Error> {
     Ok(reply(&json!({ "id": name(file.id), "object": "file", "deleted": true })))
 }
 
-/// A file of the caller. That of somebody else is as none.
+/// Loads one of the caller's files. Another owner's file is reported as not found.
 pub(crate) async fn find(asked: &Asked, name: &str) -> Result<File, Error> {
     let unknown = || Error::UnknownObject { what: "file", id: name.to_owned() };
     let found = asked.shared.store.file(asked.owner, id_of(name).ok_or_else(unknown)?, now()).await;

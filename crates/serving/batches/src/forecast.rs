@@ -1,5 +1,7 @@
-//! When a batch will end: its lines are laid into what people left free at the same hours of past weeks, at the pace that it really has. Pure,
-//! but for reading the limits.
+//! Forecasts when a batch will finish.
+//!
+//! The forecast fits the remaining lines into the capacity that interactive traffic left unused at the same hours of
+//! past weeks, adjusted for the batch's observed throughput. The code is pure, except that it reads the limits.
 
 use crate::shared::{DAY_US, HOUR_US, SECOND_US};
 use engine::App;
@@ -7,30 +9,32 @@ use ledger::model::{BucketLimit, PoolLimits, TenantLimits};
 use store::batches::{Batch, Forecast, HourOfUse};
 use store::config;
 
-/// It looks no further ahead.
+/// The maximum time span of a forecast.
 const HORIZON_US: u64 = 14 * DAY_US;
 const STEP_US: u64 = HOUR_US / 4;
 
-/// No hour is taken to have less free than this part.
+/// The minimum fraction of the capacity that is assumed to be free in any hour.
 const LEAST_FREE: f64 = 0.01;
 
-/// What a line is taken for before any was answered.
+/// The assumed number of bytes per token. This and the next two defaults apply until a line has succeeded.
 const BYTES_OF_TOKEN: f64 = 4.0;
 const GUESSED_OUTPUT: f64 = 256.0;
 const GUESSED_SECONDS: f64 = 5.0;
 
-/// In how many hours half of today's difference from past weeks is gone: most likely, and at the least.
+/// The half-life of today's deviation from past weeks, in hours. `FADES_H` is the most likely value, and `FADES_SOON_H`
+/// is the lowest.
 const FADES_H: f64 = 3.0;
 const FADES_SOON_H: f64 = 1.0;
 
-/// What a model takes each second, in the order of the ledger's rates; and requests at once. Infinite where nothing limits that.
+/// The per-second rate limits in the order that the ledger uses, followed by the concurrency limit. A missing limit is
+/// infinite.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Limits([f64; 5]);
 
 impl Limits {
     const NONE: Self = Self([f64::INFINITY; 5]);
 
-    /// Those of its pool, or of its targets or its replicas together where these are less.
+    /// Returns the limits of a model's pool, or the combined limits of its targets or replicas if those are lower.
     pub(crate) fn of_model(app: &App, model: &str) -> Self {
         let Some(found) = app.pools.find(model) else { return Self::NONE };
         let of = |pool: &str| app.board.limits(pool).map_or(Self::NONE, |limits| Self::of(&limits));
@@ -41,7 +45,7 @@ impl Limits {
         of(&found.pool.label).with(together, f64::min).with(of_replicas, f64::min)
     }
 
-    /// The tightest rates and requests in flight of a caller.
+    /// Returns the lowest rate and concurrency limits among a caller's tenants.
     pub(crate) fn of_caller(tenants: &[TenantLimits]) -> Self {
         let of = |&TenantLimits { tokens, requests, concurrent, .. }: &TenantLimits| {
             Self::of(&PoolLimits { tokens, requests, concurrent, ..PoolLimits::default() })
@@ -65,13 +69,13 @@ impl Limits {
         self == Self::NONE
     }
 
-    /// Lines that one node runs at once.
+    /// Returns the maximum number of lines that one node runs concurrently.
     pub(crate) fn lines_at_once(self, config: &config::Batches) -> u64 {
         if self.is_none() { config.max_concurrent_without_limits } else { config.max_concurrent }
     }
 }
 
-/// What a line takes on average.
+/// The average token usage and duration of a line.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LineSize {
     input: f64,
@@ -82,10 +86,12 @@ pub(crate) struct LineSize {
 
 impl LineSize {
     pub(crate) fn of(batch: &Batch) -> Self {
-        let (totals, terms) = (&batch.progress.totals, &batch.terms);
+        let totals = &batch.progress.totals;
+        let terms = &batch.terms;
         let bytes =
             terms.bytes.saturating_sub(totals.bytes) as f64 / terms.lines.saturating_sub(totals.done()).max(1) as f64;
-        let (answered, here) = (totals.answered as f64, totals.answered.saturating_sub(totals.served) as f64);
+        let answered = totals.answered as f64;
+        let here = totals.answered.saturating_sub(totals.served) as f64;
         if here == 0.0 {
             return Self {
                 input: bytes / BYTES_OF_TOKEN,
@@ -103,22 +109,22 @@ impl LineSize {
     }
 }
 
-/// All that a forecast rests on.
+/// The inputs of a forecast.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outlook<'a> {
     pub(crate) now: u64,
-    /// Lines without a result.
+    /// The number of lines without a result.
     pub(crate) rest: u64,
     pub(crate) line: LineSize,
-    /// Those of the model, and those of the batch's key, user and team.
+    /// The limits of the model. `of_caller` has the limits of the batch's key, user and team.
     pub(crate) limits: Limits,
     pub(crate) of_caller: Limits,
-    /// Lines that all nodes together run at once.
+    /// The number of lines that the whole cluster runs concurrently.
     pub(crate) at_once: u64,
-    /// What people used in each past week, hour by hour from `first_hour` on; behind its end it begins anew.
+    /// The interactive usage in each past week, per hour starting at `first_hour`. Each series repeats after its end.
     pub(crate) weeks: &'a [Vec<HourOfUse>],
     pub(crate) first_hour: u64,
-    /// Lines each second lately.
+    /// The recent throughput in lines per second.
     pub(crate) pace: Option<f64>,
 }
 
@@ -126,7 +132,7 @@ impl Outlook<'_> {
     pub(crate) fn forecast(&self) -> Forecast {
         let nobody = [Vec::new()];
         let weeks = if self.weeks.is_empty() { &nobody[..] } else { self.weeks };
-        // Without any past, nothing says that it will go otherwise than now.
+        // Without history, assume that the current throughput continues.
         let fades = if self.weeks.is_empty() { f64::INFINITY } else { FADES_H };
         let mut likely: Vec<u64> = weeks.iter().map(|week| self.takes_us(week, fades)).collect();
         likely.sort_unstable();
@@ -136,7 +142,7 @@ impl Outlook<'_> {
         let (least, most) = all.fold((likely, likely), |(least, most), one| (least.min(one), most.max(one)));
         let spread = if self.line.is_guess { 2.0 } else { 1.2 };
         let at = |us: f64| self.now + (us as u64).min(HORIZON_US);
-        // The last line has to be answered, too.
+        // Add the duration of the last line.
         let last = self.line.seconds * SECOND_US as f64;
         Forecast {
             earliest: at(least as f64 / spread),
@@ -146,7 +152,7 @@ impl Outlook<'_> {
         }
     }
 
-    /// How long the rest takes if people do as in one week.
+    /// Returns the time that the remaining lines take if interactive traffic is the same as in `week`.
     fn takes_us(&self, week: &[HourOfUse], fades_h: f64) -> u64 {
         let all = self.free(HourOfUse::default()).max(f64::MIN_POSITIVE);
         let free_at = |at: u64| {
@@ -156,9 +162,11 @@ impl Outlook<'_> {
         };
         let pace = self.pace.filter(|_| !self.line.is_guess);
         let correction = pace.map_or(1.0, |pace| if pace > 0.0 { pace / free_at(self.now) } else { LEAST_FREE });
-        let (mut rest, mut gone) = (self.rest as f64, 0);
+        let mut rest = self.rest as f64;
+        let mut gone = 0;
         while gone < HORIZON_US {
-            let (at, left) = (self.now + gone, 0.5_f64.powf(gone as f64 / HOUR_US as f64 / fades_h));
+            let at = self.now + gone;
+            let left = 0.5_f64.powf(gone as f64 / HOUR_US as f64 / fades_h);
             let rate = (free_at(at) * correction.powf(left)).min(all) / SECOND_US as f64;
             let step = STEP_US - at % STEP_US;
             if rate * step as f64 >= rest {
@@ -169,12 +177,13 @@ impl Outlook<'_> {
         HORIZON_US
     }
 
-    /// Lines each second that fit beside what people use in an hour.
+    /// Returns the number of lines per second that fit alongside one hour's interactive usage.
     fn free(&self, used: HourOfUse) -> f64 {
         let LineSize { input, output, seconds, .. } = self.line;
         let [calls, read, written] =
             [used.calls, used.input_tokens, used.output_tokens].map(|sum| sum as f64 / 3_600.0);
-        // The sums have no times: people's answers are taken to be written as fast as those of lines.
+        // The usage totals have no durations, so assume that interactive responses are generated as fast as batch
+        // responses.
         let in_flight = seconds * if output >= 1.0 { written / output } else { calls };
         let each =
             [(read + written, input + output), (calls, 1.0), (read, input), (written, output), (in_flight, seconds)];
@@ -189,7 +198,7 @@ impl Outlook<'_> {
 mod tests {
     use super::*;
 
-    /// So many lines at ten requests a second, from midnight on.
+    /// Returns the forecast in hours for `rest` lines at ten requests per second, starting at midnight.
     fn hours(rest: u64, weeks: &[Vec<HourOfUse>], pace: Option<f64>) -> [f64; 3] {
         let mut limits = Limits::NONE;
         limits.0[1] = 10.0;
@@ -200,7 +209,7 @@ mod tests {
         [end.earliest, end.likely, end.latest].map(|at| (at as f64 / HOUR_US as f64 * 10.0).round() / 10.0)
     }
 
-    /// People ask so often each second in the first two hours, and not at all then.
+    /// Returns a day with `each_second` interactive requests per second in the first two hours, and none afterward.
     fn busy(each_second: u64) -> Vec<HourOfUse> {
         (0..24)
             .map(|hour| HourOfUse { calls: if hour < 2 { each_second * 3_600 } else { 0 }, ..HourOfUse::default() })
@@ -208,14 +217,14 @@ mod tests {
     }
 
     #[test]
-    fn lines_go_into_what_was_free_and_weeks_that_differ_make_the_range() {
+    fn lines_fill_past_headroom_and_differing_weeks_give_the_range() {
         assert_eq!(hours(36_000, &[], None), [0.8, 1.0, 1.2]);
         assert_eq!(hours(36_000, &[busy(9)], None), [2.3, 2.8, 3.4]);
         assert_eq!(hours(36_000, &[busy(0), busy(5), busy(9)], None), [0.8, 2.0, 3.4]);
     }
 
     #[test]
-    fn its_own_pace_corrects_it() {
+    fn observed_throughput_corrects_the_forecast() {
         assert_eq!(hours(36_000, &[], Some(5.0))[1], 2.0);
         assert_eq!(hours(360, &[], Some(0.01))[1], 10.0, "also far below what the limit allows");
         let [_, quiet_today, _] = hours(36_000, &[busy(9)], Some(10.0));

@@ -1,7 +1,8 @@
-//! Finds the lines of a batch in its file as the pieces come, and what is wrong with them. Pure. Whether a model takes a line is the pipeline's
-//! to say, when it runs.
+//! Parses and validates the lines of a batch input file as its pieces arrive.
+//!
+//! This module performs no I/O. The request pipeline decides whether a model accepts a line when the line runs.
 
-use dialects::kinds::{Gives, KINDS, Sent, Unit};
+use dialects::endpoints::{Gives, KINDS, Sent, Unit};
 use dialects::{Route, Wire};
 use engine::error::short;
 use serde::Deserialize;
@@ -12,27 +13,27 @@ use store::batches::{Dialect, NewLine, Problem};
 pub(crate) const LINES_MAX: usize = 50_000;
 const CUSTOM_ID_MAX: usize = 512;
 
-/// Problems that are told; the rest of such a file is not read.
+/// The maximum number of reported validation errors. Once it is reached, the rest of the file is not read.
 const PROBLEMS_MAX: usize = 100;
 
-/// What a list of requests may have beside them and spaces.
+/// The maximum number of bytes in a request list, excluding the requests themselves and whitespace.
 const AROUND_MAX: usize = 4 * LINES_MAX;
 
-/// The route of lines that have this address, with or without its version.
+/// Returns the route for lines with this endpoint path, with or without the `/v1` prefix.
 pub(crate) fn route(endpoint: &str) -> Option<Route> {
     Some(match endpoint.strip_prefix("/v1").unwrap_or(endpoint) {
         "/chat/completions" => Route::of(Wire::Chat),
         "/responses" => Route::of(Wire::Responses),
         "/embeddings" => Route::of(Wire::Embeddings),
         "/messages" => Route::of(Wire::Anthropic),
-        // A line holds JSON, and so does its result.
+        // Only endpoints with JSON requests and responses can be used in a batch.
         path => Route::of_kind(KINDS.into_iter().find(|kind| {
             kind.path == path && kind.sent != Sent::Socket && kind.gives != Gives::Sound && kind.unit != Unit::Second
         })?),
     })
 }
 
-/// A line as clients write it.
+/// A line of an input file in the format that clients write.
 #[derive(Deserialize)]
 struct Written<'a> {
     custom_id: Option<String>,
@@ -42,23 +43,24 @@ struct Written<'a> {
     body: Option<&'a RawValue>,
 }
 
-/// The request in a line that was found good.
+/// Returns the request body in a line that has passed validation.
 pub(crate) fn request_in(line: &[u8]) -> Option<&[u8]> {
     Some(serde_json::from_slice::<Written<'_>>(line).ok()?.body?.get().as_bytes())
 }
 
-/// What a file has.
+/// The parsed contents of an input file.
 #[derive(Debug, Default)]
 pub(crate) struct Input {
     pub(crate) lines: Vec<NewLine>,
-    /// The model of its first line.
+    /// The model of the first line.
     pub(crate) model: String,
-    /// Each model, with the first line that names it.
+    /// Each model in the file, with the number of the first line that uses it.
     pub(crate) models: BTreeMap<String, u64>,
     pub(crate) problems: Vec<Problem>,
 }
 
-/// Reads a file: one request in each line, or Anthropic's object with a list of them.
+/// An incremental parser for an input file, which has either one request per line or Anthropic's object with a list of
+/// requests.
 #[derive(Debug, Default)]
 pub(crate) struct InputReader {
     dialect: Dialect,
@@ -66,23 +68,23 @@ pub(crate) struct InputReader {
     line_max: usize,
     input: Input,
     custom_ids: HashSet<String>,
-    /// How much was read, and which line of the file that ends in, from 1.
+    /// The number of bytes read so far. `number` is the current line number, starting at 1.
     position: u64,
     number: u64,
-    /// The line at hand, and where it begins.
+    /// The current line, which begins at offset `start`.
     line: Vec<u8>,
     start: u64,
     is_over: bool,
     list: ListState,
 }
 
-/// Where the reader of a list stands.
+/// The state of the parser for Anthropic's request list.
 #[derive(Debug, Default)]
 struct ListState {
     depth: u64,
     is_in_text: bool,
     is_escaped: bool,
-    /// All of it without spaces, with a 0 for each request.
+    /// The outer JSON without whitespace, in which each request is replaced by `0`.
     around: Vec<u8>,
 }
 
@@ -91,12 +93,13 @@ impl InputReader {
         Self { dialect, endpoint: endpoint.to_owned(), line_max, number: 1, ..Self::default() }
     }
 
-    /// Whether the rest of the file would change nothing.
+    /// Returns whether parsing has stopped, so that the rest of the file cannot change the result.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Returns the size of the incomplete line that the reader holds. A line that is over the limit is about to be dropped.
+    /// Returns the size of the incomplete line that the reader holds. A line that is over the limit is about to be
+    /// dropped.
     pub(crate) fn buffered_bytes(&self) -> usize {
         if self.is_over { 0 } else { self.line.len() }
     }
@@ -104,7 +107,10 @@ impl InputReader {
     pub(crate) fn feed(&mut self, mut bytes: &[u8]) {
         if self.position == 0 {
             if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-                self.end_with("invalid_json_line", "the file is in UTF-16: save it in UTF-8".to_owned());
+                self.end_with(
+                    "invalid_json_line",
+                    "The file is encoded as UTF-16. Save it as UTF-8 and upload it again.".to_owned(),
+                );
             } else if let Some(rest) = bytes.strip_prefix(b"\xef\xbb\xbf") {
                 (bytes, self.position, self.start) = (rest, 3, 3);
             }
@@ -116,7 +122,10 @@ impl InputReader {
             };
             (bytes, self.position) = (&bytes[read..], self.position + read as u64);
             if self.line.len() > self.line_max {
-                let why = format!("this request is longer than {} bytes (http.max_body_bytes)", self.line_max);
+                let why = format!(
+                    "This request exceeds the limit of {} bytes (`http.max_body_bytes`).",
+                    base::format::count(self.line_max as u64)
+                );
                 self.end_with("request_too_large", why);
             } else if is_whole {
                 self.end_line();
@@ -139,19 +148,21 @@ impl InputReader {
             }
         }
         if self.input.lines.is_empty() && self.input.problems.is_empty() {
-            self.end_with("empty_file", "there is no request in it".to_owned());
+            self.end_with("empty_file", "The batch contains no requests.".to_owned());
         }
         self.input
     }
 
-    /// Takes what belongs to the line at hand; says how much that was, and whether it is whole then.
+    /// Consumes the bytes that belong to the current line. Returns the number of bytes consumed and whether the line is
+    /// complete.
     fn of_line(&mut self, bytes: &[u8]) -> (usize, bool) {
         let end = memchr::memchr(b'\n', bytes);
         self.line.extend_from_slice(&bytes[..end.unwrap_or(bytes.len())]);
         end.map_or((bytes.len(), false), |end| (end + 1, true))
     }
 
-    /// The same in a list, whose requests are the objects at its third level.
+    /// Consumes the bytes up to the end of the next request in a list, where requests are the objects at the third
+    /// nesting level. Returns the same values as `of_line`.
     fn of_list(&mut self, bytes: &[u8]) -> (usize, bool) {
         for (at, &byte) in bytes.iter().enumerate() {
             let list = &mut self.list;
@@ -188,13 +199,20 @@ impl InputReader {
         if !line.trim_ascii().is_empty() {
             match self.check(&line) {
                 _ if self.input.lines.len() == LINES_MAX => {
-                    self.end_with("too_many_tasks", format!("a batch has {LINES_MAX} requests at the most"));
+                    self.end_with(
+                        "too_many_tasks",
+                        format!(
+                            "A batch can contain at most {} requests. Split it into smaller batches.",
+                            base::format::count(LINES_MAX as u64)
+                        ),
+                    );
                 }
                 Ok(custom_id) => {
                     self.input.lines.push(NewLine { custom_id, start: self.start, bytes: line.len() as u64 })
                 }
                 Err((code, param, message)) => {
-                    let (line, param) = (Some(self.number), param.map(str::to_owned));
+                    let line = Some(self.number);
+                    let param = param.map(str::to_owned);
                     self.input.problems.push(Problem { code: code.to_owned(), message, line, param });
                     self.is_over = self.input.problems.len() >= PROBLEMS_MAX;
                 }
@@ -209,7 +227,8 @@ impl InputReader {
         self.is_over = true;
     }
 
-    /// Gives the id of a line as JSON; or a code, the member that is wrong, and a sentence.
+    /// Validates a line and returns its `custom_id` as JSON. An error consists of a code, the invalid field and a
+    /// message.
     fn check(&mut self, line: &[u8]) -> Result<String, (&'static str, Option<&'static str>, String)> {
         #[derive(Deserialize)]
         struct Head {
@@ -218,11 +237,12 @@ impl InputReader {
             background: Option<bool>,
         }
         let member = if self.dialect == Dialect::Openai { "body" } else { "params" };
-        let missing = |name| ("missing_required_parameter", Some(name), format!("`{name}` is missing"));
+        let missing =
+            |name| ("missing_required_parameter", Some(name), format!("Missing required parameter: '{name}'."));
         let no_json =
-            |why: &str| ("invalid_json_line", None, format!("each line must be one JSON object: {}", short(why)));
+            |why: &str| ("invalid_json_line", None, format!("Each line must be a single JSON object: {}.", short(why)));
         if !line.trim_ascii_start().starts_with(b"{") {
-            return Err(no_json("this one does not begin with `{`"));
+            return Err(no_json("this line does not start with `{`"));
         }
         let written: Written<'_> = serde_json::from_slice(line).map_err(|cause| no_json(&cause.to_string()))?;
         let custom_id = written.custom_id.filter(|id| !id.is_empty()).ok_or_else(|| missing("custom_id"))?;
@@ -230,15 +250,19 @@ impl InputReader {
             return Err((
                 "invalid_custom_id",
                 Some("custom_id"),
-                format!("`custom_id` has {CUSTOM_ID_MAX} bytes at the most"),
+                format!("`custom_id` must be at most {CUSTOM_ID_MAX} bytes long."),
             ));
         }
         if written.method.is_some_and(|method| !method.eq_ignore_ascii_case("POST")) {
-            return Err(("invalid_method", Some("method"), "`method` must be POST".to_owned()));
+            return Err(("invalid_method", Some("method"), "`method` must be POST.".to_owned()));
         }
         let bare = |url: &str| url.strip_prefix("/v1").unwrap_or(url).to_owned();
         if written.url.is_some_and(|url| bare(&url) != bare(&self.endpoint)) {
-            return Err(("invalid_url", Some("url"), format!("`url` must be that of the batch, {}", self.endpoint)));
+            return Err((
+                "invalid_url",
+                Some("url"),
+                format!("`url` must match the batch's endpoint, {}.", self.endpoint),
+            ));
         }
         let body =
             written.body.map(RawValue::get).filter(|body| body.starts_with('{')).ok_or_else(|| missing(member))?;
@@ -248,7 +272,7 @@ impl InputReader {
             return Err((
                 "invalid_request",
                 Some(member),
-                "a line of a batch has neither `stream` nor `background`".to_owned(),
+                "Requests in a batch cannot use `stream` or `background`.".to_owned(),
             ));
         }
         let by_default = || Some(route(&self.endpoint)?.kind?.default_model?.to_owned());
@@ -258,7 +282,7 @@ impl InputReader {
             return Err((
                 "duplicate_custom_id",
                 Some("custom_id"),
-                format!("another request has the `custom_id` {as_json}"),
+                format!("The `custom_id` {as_json} is used more than once. Each request needs a unique ID."),
             ));
         }
         if self.input.models.is_empty() {
@@ -269,13 +293,13 @@ impl InputReader {
     }
 }
 
-const NO_LIST: &str = "the body must be a JSON object with `requests`, a list of objects, and nothing else";
+const NO_LIST: &str = "The request body must be a JSON object whose only field is `requests`, an array of objects.";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Reads a file in pieces of every length, which have to give the same.
+    /// Parses a file with every chunk size, and checks that the result is always the same.
     fn read(dialect: Dialect, file: &str) -> (Vec<&str>, Vec<(String, Option<u64>)>) {
         let by = |length: usize| {
             let mut reader = InputReader::new(dialect, "/v1/chat/completions", 200);
@@ -290,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_found_whatever_an_editor_has_put_around_them() {
+    fn lines_are_parsed_despite_characters_added_by_editors() {
         let [a, b] =
             ["a", "ü"].map(|id| format!(r#"{{"custom_id":"{id}","url":"/chat/completions","body":{{"model":"m"}}}}"#));
         let file = format!("\u{feff}{a}\r\n\n  \n{b}");
@@ -300,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn each_wrong_line_is_named_by_its_number() {
+    fn each_invalid_line_is_reported_by_number() {
         let good = r#"{"custom_id":"a","body":{"model":"m"}}"#;
         let long = format!(r#"{{"custom_id":"{}"}}"#, "x".repeat(200));
         for (line, code) in [
@@ -320,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_requests_of_a_list_are_found_and_nothing_else_passes_for_one() {
+    fn only_the_requests_of_a_list_are_parsed_as_requests() {
         let [a, b] = ["a", r#"}]\"{\\"#]
             .map(|id| format!("{{\"custom_id\": \"{id}\",\n\"params\": {{\"model\":\"m\",\"x\":[{{}}]}}}}"));
         let file = format!("{{ \"requests\" : [\n{a} , {b}] }}\n");

@@ -1,27 +1,28 @@
-//! Batches and their files (decisions 0047 and 0048).
+//! Runs batches and stores their files (decisions 0047 and 0048).
 //!
-//! A client's file is kept in `pieces`, read by `input`, and becomes a batch in `create`. Each node has a `worker` for it, which takes some lines
-//! from the database and sends each through the pipeline (`line`), or by it to a provider's batch `service`. The `tender` sees to what is
-//! done once: the estimate, the `forecast`, and the files of `results`.
+//! A client's file is stored by `pieces` and parsed by `input`, and `create` turns it into a batch. Each node runs a
+//! `worker` for the batch, which claims lines from the database. The worker sends each line through the request
+//! pipeline (`line`), which can pass it on to a provider's batch API (`service`). The `tender` handles the work that is
+//! done once per batch: the cost estimate, the `forecast` and the `results` files.
 
 mod anthropic;
-mod asked;
+mod api_request;
+mod chunk_store;
 mod content;
+mod coordinator;
 mod create;
 mod files;
 mod forecast;
 mod input;
 mod line;
 mod openai;
-mod pieces;
+mod provider_batch;
 mod results;
 mod routes;
-mod sent;
-mod service;
+mod sent_log;
 mod shared;
 mod supervisor;
 mod sweep;
-mod tender;
 mod work;
 mod worker;
 
@@ -34,25 +35,27 @@ use std::sync::Arc;
 use store::config::Config;
 use tokio_util::sync::CancellationToken;
 
-/// The batches of a node. Clones share them.
+/// The batch subsystem of a node. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Batches(Arc<Shared>);
 
 impl Batches {
-    /// Keeps files below the node's data directory, and answers other nodes about them.
+    /// Creates the subsystem, which stores files under the node's data directory and serves file requests from other
+    /// nodes.
     ///
     /// # Errors
-    /// When the bucket of the configuration cannot be used.
+    /// Returns an error if the configured bucket cannot be used.
     pub fn new(config: &Config, app: Arc<App>, group: Participant, data_dir: &Path) -> Result<Self, String> {
         Ok(Self(Arc::new(Shared::new(config, app, group, data_dir)?)))
     }
 
-    /// The routes of clients.
+    /// Returns the client routes for files and batches.
     pub fn router(&self) -> Router {
         routes::router(self.0.clone())
     }
 
-    /// Starts the batch jobs. After `stop`, the returned task completes when the running lines have finished and the others are released.
+    /// Starts the batch jobs. After `stop`, the returned task completes when the running lines have finished and the
+    /// others are released.
     pub fn start(&self, stop: CancellationToken) -> tokio::task::JoinHandle<()> {
         sweep::start(&self.0);
         supervisor::start(&self.0, stop)

@@ -1,6 +1,7 @@
-//! One line from its file through the pipeline, as often as it takes to a result. What a client would try again later waits here.
+//! Runs one batch line through the request pipeline, retrying until it has a result. If a client would retry later, the
+//! line waits here instead.
 
-use crate::service::{self, CheckedPolicy, Service, ServiceResult};
+use crate::provider_batch::{self, CheckedPolicy, Service, ServiceResult};
 use crate::work::{Outcome, Slot, Stage, tenants};
 use crate::{input, results};
 use axum::body::Body;
@@ -26,29 +27,30 @@ use store::batches::{Costs, LineResult, Totals};
 use store::identity::{Caller, PayerError};
 use tokio::time::{Instant, sleep};
 
-/// How often a provider may fail a line, at no cost, before that is its result. It waits twice as long each time.
+/// The maximum number of retries after provider failures that incur no cost. The delay doubles each time, and the last
+/// failure becomes the result.
 const FAILURES_MAX: u32 = 3;
 
-/// How long a line waits where nobody says for how long, and at the most.
+/// The default delay before a retry, if the error specifies none. `AGAIN_MAX` is the maximum delay.
 const AGAIN: Duration = Duration::from_secs(2);
 const AGAIN_MAX: Duration = Duration::from_secs(30);
 
-/// After so long without a leader, a node leaves its lines to the others for a while.
+/// The time without a leader after which a node leaves its lines to the other nodes for the duration `REST`.
 const CUT_OFF: Duration = Duration::from_secs(8);
 const REST: Duration = Duration::from_secs(3);
 
-/// What follows from one try.
+/// The action to take after an attempt.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
-    /// Its reply is the result.
+    /// Use the response as the result.
     Keep,
-    /// Another try, as often as it takes.
+    /// Retry after this delay, with no limit on the number of retries.
     Wait(Duration),
-    /// Another try, a few times.
+    /// Retry a limited number of times.
     Failed,
-    /// Another try, unless this node is cut off.
+    /// Retry unless this node is cut off from the leader.
     NoLeader,
-    /// Somebody has to do something first.
+    /// Pause the batch, because a user or operator has to intervene first.
     Pause(String),
 }
 
@@ -70,11 +72,13 @@ pub(crate) async fn run(slot: Arc<Slot>, service: Arc<Service>) {
 }
 
 async fn until_result(slot: &Arc<Slot>, service: &Arc<Service>) -> Outcome {
-    let (work, mut failures, mut leaderless) = (&slot.work, 0, None);
+    let work = &slot.work;
+    let mut failures = 0;
+    let mut leaderless = None;
     let route = input::route(&work.batch.terms.endpoint);
     loop {
         let mut context = context(slot, route.as_ref());
-        let Ok(target) = service::target_for(slot) else { return Outcome::Unanswered };
+        let Ok(target) = provider_batch::target_for(slot) else { return Outcome::Unanswered };
         let is_unanswered = Arc::new(AtomicBool::new(false));
         let line = Line {
             slot: slot.clone(),
@@ -126,7 +130,9 @@ fn context(slot: &Slot, route: Option<&Route>) -> RequestContext {
 
 async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext) -> Result<Response<Body>, Error> {
     let slot = line.slot.clone();
-    let (work, app, route) = (&slot.work, &*slot.work.shared.app, route.ok_or(Error::Internal)?);
+    let work = &slot.work;
+    let app = &*slot.work.shared.app;
+    let route = route.ok_or(Error::Internal)?;
     let mut look = Duration::from_millis(5);
     let caller = loop {
         let caller = work.caller().await?;
@@ -134,7 +140,7 @@ async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext
         if work.state().tenants.replace(tenants.clone()).is_none() {
             work.changed.notify_one();
         }
-        // What a provider has already is to hold its money, whatever that leaves.
+        // A line that is already at a provider must reserve its budget, regardless of how much capacity that leaves.
         if slot.state().remote.is_some() || app.admission.leaves_room(&tenants) {
             break caller;
         }
@@ -146,10 +152,10 @@ async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext
     line.checked = CheckedPolicy::current(app, &caller);
     if line.target.is_some() && slot.state().remote.is_none() {
         if caller.regions().is_some() {
-            service::give_up(work, "the team is restricted to regions").await;
+            provider_batch::give_up(work, "the team is restricted to specific regions").await;
         }
         // The target must be at least as recent as `line.checked`.
-        line.target = service::target_for(&slot).ok().flatten().filter(|_| caller.regions().is_none());
+        line.target = provider_batch::target_for(&slot).ok().flatten().filter(|_| caller.regions().is_none());
     }
     line.session = app.admission.session_of_batch(&caller, &work.batch).await?;
     if let Some(found) = line.target.as_ref().and_then(|_| app.pools.find(&work.batch.model)) {
@@ -188,7 +194,7 @@ fn after_error(error: &Error) -> Next {
         | Error::BatchesUnavailable { .. }
         | Error::UpstreamKey
         | Error::UpstreamWithoutCredit => Next::Pause(error.to_string()),
-        Error::BadKey => Next::Pause("its API key is suspended, revoked or expired".to_owned()),
+        Error::BadKey => Next::Pause("The batch's API key is suspended, revoked or expired.".to_owned()),
         Error::Refused(Refusal::UpgradePending | Refusal::Unavailable { .. }) => Next::NoLeader,
         Error::Refused(Refusal::QueueTimeout { .. }) => Next::Wait(Duration::ZERO),
         Error::UpstreamClosed => Next::Failed,
@@ -202,7 +208,7 @@ fn after_error(error: &Error) -> Next {
     }
 }
 
-/// One line of the worker asks again now and then; the others wait for it.
+/// Pauses the batch. One of the worker's lines retries periodically as a probe, and the other lines wait for it.
 async fn pause(slot: &Slot, why: String) {
     slot.work.pause(why);
     let held = slot.state().probe.take();
@@ -217,12 +223,14 @@ async fn pause(slot: &Slot, why: String) {
 }
 
 async fn result(slot: &Slot, context: &RequestContext, response: Response<Body>) -> Outcome {
-    let (mut status, id) = (response.status(), context.arrival.id);
+    let mut status = response.status();
+    let id = context.arrival.id;
     let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap_or_else(|_| {
         status = StatusCode::BAD_GATEWAY;
         envelope::text(&Error::UpstreamCut, context.family, id).into()
     });
-    let (booked, bytes) = (slot.state().totals, slot.line.bytes);
+    let booked = slot.state().totals;
+    let bytes = slot.line.bytes;
     let totals = match status.is_success() {
         true => Totals { answered: 1, bytes, answered_bytes: bytes, ..booked },
         false => Totals { failed: 1, bytes, cost: booked.cost, ..Totals::default() },
@@ -231,26 +239,28 @@ async fn result(slot: &Slot, context: &RequestContext, response: Response<Body>)
     Outcome::Result(Box::new(LineResult { number: slot.line.number, totals, text }))
 }
 
-/// One try of a line, as the pipeline sees it.
+/// One attempt of a line, as the request pipeline sees it.
 #[derive(Debug)]
 struct Line {
     slot: Arc<Slot>,
     service: Arc<Service>,
     session: Option<Session>,
-    /// The target whose batch service is to answer it.
+    /// The target whose batch API serves the line, if any.
     target: Option<Arc<Target>>,
     checked: CheckedPolicy,
     is_unanswered: Arc<AtomicBool>,
 }
 
 impl Line {
-    /// Sees to it that no line is called for a third time, nor by a worker that the others may have taken for dead.
+    /// Returns whether the line may be sent. This prevents a line from being sent a third time, or by a worker that
+    /// other nodes may have declared dead.
     async fn may_send(&self) -> bool {
-        let (slot, work) = (&self.slot, &self.slot.work);
+        let slot = &self.slot;
+        let work = &self.slot.work;
         if work.closing.is_cancelled() || !work.state().is_confirmed() || !slot.enter(Stage::Running) {
             return false;
         }
-        // Where the database takes longer than an admission lasts, the line is admitted again, and goes at once then.
+        // If the database write outlasts the admission, the line is admitted again and can then be sent immediately.
         let is_noted = slot.state().is_noted;
         let is_noted = is_noted || work.notes.before_call(slot.line.number).await;
         slot.state().is_noted = is_noted;
@@ -313,7 +323,7 @@ impl BatchLine for Line {
         };
         let is_served = self.target.is_some();
         let mut state = self.slot.state();
-        // Calls that failed before count in its cost alone.
+        // Earlier failed attempts count only toward the cost.
         state.totals = Totals {
             cost: state.totals.cost.saturating_add(cost),
             served: is_served.into(),

@@ -1,8 +1,8 @@
-//! `/v1/batches`. Source: `resources/batches.py` and `types/batch.py` of OpenAI's Python SDK 3.76.
+//! Implements `/v1/batches`. Source: `resources/batches.py` and `types/batch.py` in OpenAI's Python SDK 3.76.
 
-use crate::asked::{Asked, list, reply};
+use crate::api_request::{Asked, list, reply};
+use crate::chunk_store::PIECE;
 use crate::input::{self, InputReader};
-use crate::pieces::PIECE;
 use crate::shared::{SECOND_US, WINDOW_US_MAX, database_fails, now};
 use crate::{create, files};
 use axum::body::Body;
@@ -20,8 +20,8 @@ const BODY_MAX: usize = 64 << 10;
 
 #[derive(Deserialize)]
 struct Wanted {
-    input_file_id: String,
-    endpoint: String,
+    input_file_id: Option<String>,
+    endpoint: Option<String>,
     completion_window: Option<String>,
     metadata: Option<BTreeMap<String, String>>,
     output_expires_after: Option<Expiry>,
@@ -36,33 +36,45 @@ pub(crate) async fn create(asked: &Asked, body: Body) -> Result<Response<Body>, 
     let shared = &asked.shared;
     let chunks: Vec<_> =
         large(&shared.app.bodies, BODY_MAX, (&asked.head.headers, body), Arc::default())?.try_collect().await?;
-    let wanted: Wanted = serde_json::from_slice(&chunks.concat())
-        .map_err(|cause| Error::Invalid { message: short(&cause.to_string()), param: None })?;
-    let route = input::route(&wanted.endpoint).ok_or_else(|| {
-        let known = "/v1/chat/completions, /v1/responses, /v1/embeddings, or another route that takes and gives JSON";
-        Error::invalid("endpoint", format!("`endpoint` must be {known}"))
+    let wanted: Wanted = serde_json::from_slice(&chunks.concat()).map_err(|cause| Error::Invalid {
+        message: format!("The request body is invalid: {}.", short(&cause.to_string())),
+        param: None,
+    })?;
+    let missing = |name: &'static str| Error::invalid(name, format!("Missing required parameter: '{name}'."));
+    let input_file_id = wanted.input_file_id.ok_or_else(|| missing("input_file_id"))?;
+    let endpoint = wanted.endpoint.ok_or_else(|| missing("endpoint"))?;
+    let route = input::route(&endpoint).ok_or_else(|| {
+        let known =
+            "/v1/chat/completions, /v1/responses, /v1/embeddings, or another endpoint with JSON requests and responses";
+        Error::invalid("endpoint", format!("`endpoint` must be {known}."))
     })?;
     let window = wanted.completion_window.unwrap_or_else(|| "24h".to_owned());
     let window_us = humantime::parse_duration(&window).ok().and_then(|window| u64::try_from(window.as_micros()).ok());
     let window_us = window_us.filter(|us| (SECOND_US..=WINDOW_US_MAX).contains(us)).ok_or_else(|| {
-        Error::invalid("completion_window", "`completion_window` must be a time of up to 7 days, as `24h` or `30m`")
+        Error::invalid(
+            "completion_window",
+            "`completion_window` must be a duration of at most 7 days, e.g. `24h` or `30m`.",
+        )
     })?;
     let is_short = |(name, value): (&String, &String)| name.chars().count() <= 64 && value.chars().count() <= 512;
     if wanted.metadata.as_ref().is_some_and(|notes| notes.len() > 16 || !notes.iter().all(is_short)) {
         return Err(Error::invalid(
             "metadata",
-            "`metadata` has 16 texts at the most, of 512 characters under names of 64",
+            "`metadata` can have at most 16 entries, with keys of up to 64 characters and string values of up to \
+             512 characters.",
         ));
     }
     let seconds = wanted.output_expires_after.map(|expiry| expiry.seconds);
     let results_kept_us = files::kept_us(asked, "output_expires_after", seconds)?;
-    let file = files::find(asked, &wanted.input_file_id).await?;
+    let file = files::find(asked, &input_file_id).await?;
     if file.purpose != files::INPUT {
-        return Err(Error::invalid("input_file_id", "this file has the results of a batch, and no requests"));
+        return Err(Error::invalid(
+            "input_file_id",
+            "This file contains batch results, not requests. Set `input_file_id` to an uploaded input file.",
+        ));
     }
-    let mut reader = InputReader::new(Dialect::Openai, &wanted.endpoint, shared.app.bodies.bytes_max);
-    let terms =
-        Terms { endpoint: wanted.endpoint, window, metadata: wanted.metadata, results_kept_us, ..Terms::default() };
+    let mut reader = InputReader::new(Dialect::Openai, &endpoint, shared.app.bodies.bytes_max);
+    let terms = Terms { endpoint, window, metadata: wanted.metadata, results_kept_us, ..Terms::default() };
     let batch = create::begin(asked, Dialect::Openai, &route, terms, window_us).await?;
     let mut buffer = shared.app.bodies.memory.arriving(asked.caller.key_id);
     for number in 0..file.bytes.div_ceil(PIECE as u64) {
@@ -90,11 +102,14 @@ pub(crate) async fn cancel(asked: &Asked) -> Result<Response<Body>, Error> {
 }
 
 fn shown(batch: &Batch) -> Value {
-    let (terms, progress, totals, status) = (&batch.terms, &batch.progress, &batch.progress.totals, batch.status());
+    let terms = &batch.terms;
+    let progress = &batch.progress;
+    let totals = &batch.progress.totals;
+    let status = batch.status();
     let seconds = |at: Option<u64>| at.map(|at| at / SECOND_US);
     let ended_as = |this: &str| seconds(progress.ended_at.filter(|_| status == this));
     let cancelling_at = progress.ending.filter(|(why, _)| *why == Ending::Cancelled).map(|(_, at)| at);
-    // What did not run is in the file of errors.
+    // Lines that did not run are in the error file, so they count as failed.
     let failed = if progress.ended_at.is_some() { terms.lines - totals.answered } else { totals.failed };
     let errors = (!progress.problems.is_empty()).then(|| json!({ "object": "list", "data": progress.problems }));
     let usage = json!({

@@ -1,15 +1,18 @@
-//! Lines that a provider's batch service answers (decision 0048). Each has gone through the pipeline up to its call, and holds its money there,
-//! while those that came together are one batch at the provider. The database knows which, so that whoever has the lines next asks there, too.
+//! Sends lines to a provider's batch API (decision 0048).
+//!
+//! Each line passes through the request pipeline up to the upstream request, and waits there with its budget reserved.
+//! Lines that arrive together are submitted as one batch at the provider. The database records that batch for each
+//! line, so that a worker that takes over the line polls the same batch.
 
-mod forms;
+mod api_client;
 
 use crate::input;
 use crate::shared::{HOUR_US, Shared};
 use crate::work::{Slot, Stage, Work};
+use api_client::{Answers, Remote, Standing};
 use bytes::Bytes;
 use engine::App;
 use engine::routing::Target;
-use forms::{Answers, Remote, Standing};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, WeakShared};
 use http::header::CONTENT_TYPE;
@@ -25,21 +28,24 @@ use store::prices::ServiceClass;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-/// Lines of one batch that one node has at a provider.
+/// The maximum number of lines of one batch that one node has at a provider.
 pub(crate) const LINES_MAX: u64 = 2_000;
 
-/// A batch with a shorter window runs here.
+/// The minimum completion window for using a provider's batch API. The gateway runs batches with a shorter window
+/// itself.
 const WINDOW_US_MIN: u64 = 4 * HOUR_US;
 
-/// Lines go when no further one has come for so long, or after so many such times.
+/// The idle time after which the gathered lines are submitted. They are submitted after `WAITS_MAX` such intervals at
+/// the latest.
 const QUIET: Duration = Duration::from_secs(1);
 const WAITS_MAX: usize = 60;
 
-/// How often a provider is asked how far it is: soon at first.
+/// The initial interval for polling a provider's batch. The interval grows to `POLL_MAX`.
 const POLL: Duration = Duration::from_millis(500);
 const POLL_MAX: Duration = Duration::from_secs(30);
 
-/// The target whose batch service is to get the lines of a new batch, if any: the model's first, where its price has a cheaper class for that.
+/// Returns the target whose batch API should receive the lines of a new batch, if any. Only the model's first target is
+/// eligible, and only if it has a lower batch price.
 pub(crate) fn offer(shared: &Shared, caller: &Caller, batch: &Batch, tenants: &[TenantLimits]) -> Option<String> {
     let found = shared.app.pools.find(&batch.model)?;
     let target = found.pool.first();
@@ -53,25 +59,29 @@ pub(crate) fn offer(shared: &Shared, caller: &Caller, batch: &Batch, tenants: &[
         && found.pool.replicas.is_none()
         && input::route(&batch.terms.endpoint)?.kind.is_none()
         && batch.terms.expires_at - batch.created_at >= WINDOW_US_MIN
-        // Its lines would hold all requests in flight for hours; and nobody says where such a service computes.
+        // The lines would occupy all concurrency slots for hours, and the region in which a batch API runs is unknown.
         && tenants.iter().all(|limits| limits.concurrent.is_none())
         && caller.regions().is_none();
     (is_cheaper && is_possible).then(|| target.name.to_string())
 }
 
-/// Whether what a provider has not answered has to come back now, if it takes so long here at worst. The provider has half of the window at least.
+/// Returns whether unfinished lines must be recalled from the provider now, given that running them locally takes at
+/// most `here_us`. The provider gets at least half of the window.
 pub(crate) fn is_time_short(batch: &Batch, now: u64, here_us: u64) -> bool {
     let window = batch.terms.expires_at - batch.created_at;
     now + here_us.saturating_add(HOUR_US).min(window / 2) >= batch.terms.expires_at
 }
 
-/// The target that a provider's batch of this line is no more.
+/// The error for a line whose batch API target no longer exists.
 #[derive(Debug)]
 pub(crate) struct TargetGone;
 
-/// The target whose service is to answer a line; none where it runs here, as the first lines of a long batch do, for its estimate.
+/// Returns the target whose batch API should serve a line, or `None` if the gateway runs the line itself.
+///
+/// The gateway runs the first lines of a long batch itself, as the sample for the cost estimate.
 pub(crate) fn target_for(slot: &Slot) -> Result<Option<Arc<Target>>, TargetGone> {
-    let (work, is_there) = (&slot.work, slot.state().remote.is_some());
+    let work = &slot.work;
+    let is_there = slot.state().remote.is_some();
     let progress = work.progress.borrow();
     let is_sample = slot.line.number < SAMPLE_LINES && work.batch.terms.lines > SAMPLE_LINES;
     if !is_there && (is_sample || slot.line.remote.is_some() || progress.service_in_use().is_none()) {
@@ -85,11 +95,11 @@ pub(crate) fn target_for(slot: &Slot) -> Result<Option<Arc<Target>>, TargetGone>
 
 type Awaited = WeakShared<BoxFuture<'static, Arc<Answers>>>;
 
-/// What one worker has at a provider.
+/// One worker's submissions to a provider's batch API.
 #[derive(Default)]
 pub(crate) struct Service {
     gathered: Mutex<Vec<Gathered>>,
-    /// The answers of each batch there, for as long as a line waits for them.
+    /// The pending responses of each batch at the provider, kept as long as a line is waiting for them.
     awaited: Mutex<HashMap<String, Awaited>>,
 }
 
@@ -99,8 +109,8 @@ impl fmt::Debug for Service {
     }
 }
 
-/// The policy that a line was checked against. A line waits for capacity and for other lines before it is submitted, and is checked again
-/// if any of this has changed by then.
+/// The policy that a line was checked against. A line waits for capacity and for other lines before it is submitted,
+/// and is checked again if any of this has changed by then.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CheckedPolicy {
     team: Option<[u8; 16]>,
@@ -136,12 +146,13 @@ struct Gathered {
     slot: Arc<Slot>,
     path: String,
     body: Bytes,
-    /// Receives a value if policy has changed. It is dropped once the line is at the provider, or will not be.
+    /// Receives a value if the policy has changed. The sender is dropped once the line has been submitted or will not
+    /// be submitted.
     over: oneshot::Sender<()>,
 }
 
 impl Service {
-    /// Submits a line that is written for this path, unless the provider has it already, and waits for its result.
+    /// Submits a line whose body is formatted for `path`, unless the provider already has it, and waits for its result.
     pub(crate) async fn answer(
         self: &Arc<Self>,
         slot: &Arc<Slot>,
@@ -187,7 +198,8 @@ impl Service {
     }
 
     fn gather(self: &Arc<Self>, line: Gathered) {
-        let (work, mut gathered) = (line.slot.work.clone(), locked(&self.gathered));
+        let work = line.slot.work.clone();
+        let mut gathered = locked(&self.gathered);
         if gathered.is_empty() {
             tokio::spawn(self.clone().submit_all(work));
         }
@@ -207,7 +219,7 @@ impl Service {
         let (gathered, outdated): (Vec<_>, Vec<_>) =
             gathered.into_iter().partition(|line| current.as_ref() == Some(&line.checked));
         for line in outdated {
-            // A line that was given back no longer listens.
+            // A line that was released is no longer listening.
             let _ = line.over.send(());
         }
         let Some(target) = gathered.last().map(|line| line.target.clone()) else { return };
@@ -228,7 +240,7 @@ async fn submit(work: &Work, target: &Target, path: &str, lines: Vec<Gathered>) 
         Ok(id) => id,
         Err(why) => return give_up(work, &why).await,
     };
-    tracing::info!(batch = work.batch.name(), provider = %target.name, id, lines = lines.len(), "lines are at a batch service");
+    tracing::info!(batch = work.batch.name(), provider = %target.name, id, lines = lines.len(), "submitted requests to the provider's batch API");
     let numbers: Vec<u64> = bodies.iter().map(|(number, _)| *number).collect();
     while work.shared.store.note_remote(work.batch.id, &numbers, &id).await.is_err() {
         sleep(QUIET).await;
@@ -236,21 +248,28 @@ async fn submit(work: &Work, target: &Target, path: &str, lines: Vec<Gathered>) 
     lines.iter().for_each(|line| line.slot.state().remote = Some(id.clone()));
 }
 
-/// Has further lines run here.
+/// Stops using the provider's batch API, so that the gateway runs the remaining lines itself.
 pub(crate) async fn give_up(work: &Work, why: &str) {
-    tracing::warn!(batch = work.batch.name(), why, "a provider's batch service takes no lines; they run here");
-    let why = format!("it did not take the lines ({why}), so that they run here");
+    tracing::warn!(
+        batch = work.batch.name(),
+        why,
+        "the provider's batch API did not accept the requests; the gateway will run them itself"
+    );
+    let why = format!("the provider's batch API did not accept the requests ({why}), so the gateway runs them itself");
     work.progress.send_if_modified(|progress| {
         progress.service_ended.get_or_insert_with(|| why.clone());
         false
     });
-    // Where the database is away, the next lines find it out again.
+    // If the database is unavailable, later lines will detect the failure again.
     let _ = work.shared.store.change(work.batch.id, |progress| _ = progress.service_ended.get_or_insert(why)).await;
 }
 
-/// Waits for the end of a batch at a provider, and asks for that once its lines are wanted back.
+/// Polls a batch at the provider until it finishes, and cancels it if its lines are recalled or the gateway's batch is
+/// ending.
 async fn await_end(work: Arc<Work>, target: Arc<Target>, id: String) -> Arc<Answers> {
-    let (remote, mut pause, mut is_cancelled) = (Remote::of(&work, &target), POLL, false);
+    let remote = Remote::of(&work, &target);
+    let mut pause = POLL;
+    let mut is_cancelled = false;
     let mut turns = work.progress.subscribe();
     let is_wanted_back = |progress: &store::batches::Progress| progress.is_recalled || progress.ending.is_some();
     loop {
@@ -266,7 +285,7 @@ async fn await_end(work: Arc<Work>, target: Arc<Target>, id: String) -> Arc<Answ
                 return Arc::default();
             }
             Err(why) => {
-                tracing::warn!(batch = work.batch.name(), id, why, "a provider's batch service does not answer")
+                tracing::warn!(batch = work.batch.name(), id, why, "the provider's batch API is not responding")
             }
         }
         let was_wanted = is_wanted_back(&turns.borrow());
@@ -286,7 +305,7 @@ mod tests {
     use store::batches::Terms;
 
     #[test]
-    fn lines_come_back_while_they_can_still_run_here_and_never_in_the_first_half() {
+    fn lines_are_recalled_in_time_to_run_locally_but_never_in_the_first_half() {
         let batch = Batch { terms: Terms { expires_at: 24 * HOUR_US, ..Terms::default() }, ..Batch::default() };
         let back_at = |here: u64| (0..24).find(|hour| is_time_short(&batch, hour * HOUR_US, here * HOUR_US));
         assert_eq!([0, 3, 100].map(back_at), [Some(23), Some(20), Some(12)]);

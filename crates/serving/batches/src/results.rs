@@ -1,6 +1,7 @@
-//! What stands of each line in the files of results, and the writing of these files, in the order of the lines.
+//! Formats the result of each line, and writes the result files in line order.
 //!
-//! Source: developers.openai.com, guide "Batch API"; `types/messages/message_batch_result.py` of Anthropic's Python SDK.
+//! Source: the "Batch API" guide at developers.openai.com, and `types/messages/message_batch_result.py` in Anthropic's
+//! Python SDK.
 
 use crate::content::Writer;
 use crate::files;
@@ -13,9 +14,9 @@ use store::batches::{Batch, Dialect, Ending, StoredResult, Written};
 use store::usage::RequestId;
 
 const LOST: &str =
-    "A node died with this request, and another one while it was sent again. It is not sent a third time.";
+    "This request was interrupted twice by node failures and will not be retried. Submit it again in a new batch.";
 
-/// The members of a result behind its ids.
+/// Formats a response as the JSON members of a result that follow its IDs.
 pub(crate) fn of_reply(dialect: Dialect, status: u16, request: RequestId, body: &[u8]) -> Vec<u8> {
     let is_json = std::str::from_utf8(body).is_ok_and(|body| serde_json::from_str::<IgnoredAny>(body).is_ok());
     let body = match is_json {
@@ -37,17 +38,17 @@ pub(crate) fn of_reply(dialect: Dialect, status: u16, request: RequestId, body: 
     [before.as_bytes(), &body, behind.as_bytes()].concat()
 }
 
-/// JSON without its line breaks: within texts they are escaped.
+/// Removes the line breaks from JSON. This is safe because line breaks inside strings are escaped.
 pub(crate) fn in_one_line(json: &[u8]) -> Vec<u8> {
     json.iter().copied().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect()
 }
 
-/// The same of a line without a reply: it was lost, or did not run.
+/// Formats the result members for a line that has no response, because it was lost or did not run.
 fn without_reply(batch: &Batch, is_lost: bool) -> Vec<u8> {
     let why = batch.progress.ending.map(|(why, _)| why).filter(|_| !is_lost);
     let (code, message) = match why {
         None => ("request_lost", LOST),
-        Some(Ending::Cancelled) => ("batch_cancelled", "This request was not executed: its batch was cancelled."),
+        Some(Ending::Cancelled) => ("batch_cancelled", "This request was not executed because its batch was canceled."),
         Some(Ending::Expired) => {
             ("batch_expired", "This request could not be executed before the completion window expired.")
         }
@@ -68,7 +69,8 @@ fn without_reply(batch: &Batch, is_lost: bool) -> Vec<u8> {
     format!(r#""result":{result}"#).into_bytes()
 }
 
-/// A whole line, and whether it belongs in the file of errors. Anthropic has one file.
+/// Formats a complete result line, and returns whether it belongs in the error file. Anthropic's format has only one
+/// file.
 fn line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
     let StoredResult { number, custom_id, written } = result;
     let is_error = !matches!(written, Written::Answer(_)) && batch.dialect == Dialect::Openai;
@@ -85,12 +87,13 @@ fn line(batch: &Batch, result: StoredResult) -> (Vec<u8>, bool) {
     ([ids.as_bytes(), &rest, b"}\n"].concat(), is_error)
 }
 
-/// Writes the files of a batch of which no line runs any more, and ends it. Of two nodes that do so at once, one's files count.
+/// Writes the result files of a batch with no running lines, and marks the batch as finished. If two nodes do this
+/// concurrently, only one node's files are kept.
 pub(crate) async fn write(shared: &Arc<Shared>, batch: &Batch) -> jobs::Outcome {
     let (mut writers, mut next): ([Option<Writer>; 2], u64) = ([None, None], 0);
     while next < batch.terms.lines {
         let results = shared.store.results(batch.id, next).await?;
-        // Another node has ended it.
+        // Another node has finished the batch.
         let Some(last) = results.last() else { return Ok(()) };
         next = last.number + 1;
         for result in results {
@@ -111,12 +114,12 @@ pub(crate) async fn write(shared: &Arc<Shared>, batch: &Batch) -> jobs::Outcome 
         file.filename = format!("{}_{name}.jsonl", batch.name());
         file.expires_at = file.created_at + batch.terms.results_kept_us;
     }
-    // Where the outcome of the next step is unknown, they may be the batch's.
+    // Keep the files first, because they might belong to the batch if the outcome of the next step is unknown.
     let written = writers.map(|writer| writer.map(Writer::keep));
     let is_first = shared.store.end(batch.id, &written, ended_at, ended_at + shared.retention_us()).await;
     if is_first? {
         let totals = &batch.progress.totals;
-        tracing::info!(batch = batch.name(), answered = totals.answered, failed = totals.failed, "a batch has ended");
+        tracing::info!(batch = batch.name(), answered = totals.answered, failed = totals.failed, "batch finished");
     } else {
         for file in written.iter().flatten() {
             shared.store.expire_file(file.id).await?;
@@ -131,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_result_is_one_line_of_json_whatever_the_reply_was() {
+    fn every_result_is_one_json_line_for_any_response() {
         for dialect in [Dialect::Openai, Dialect::Anthropic] {
             let mut batch = Batch { dialect, ..Batch::default() };
             batch.progress.close(Ending::Expired, 1);

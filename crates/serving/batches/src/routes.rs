@@ -1,6 +1,6 @@
-//! The routes of files and batches, under the same base addresses as the other routes of their dialects.
+//! Registers the file and batch routes under the same base paths as the other routes of each API format.
 
-use crate::asked::Asked;
+use crate::api_request::Asked;
 use crate::shared::Shared;
 use crate::{anthropic, files, openai};
 use axum::Router;
@@ -64,7 +64,7 @@ async fn serve(
 ) -> Response<Body> {
     let app = shared.app.clone();
     let mut context = api::batches::context(&app, &request, family);
-    // It asks no model, so that it is none of the refusals that operators look for.
+    // These requests call no model, so exclude them from the rejections that operators investigate.
     context.is_probe = true;
     let (head, body) = request.into_parts();
     let caller = api::batches::caller(&app, &head, context.arrival.client).await;

@@ -1,41 +1,45 @@
-//! Which lines are called for. The database knows that before the call, so that a dead node's lost calls can be told from lines that only waited
-//! there. Lines that start together share a commit.
+//! Records in the database which lines are being sent upstream.
+//!
+//! A line is recorded before it is sent, so that a dead node's lost requests can be distinguished from lines that were
+//! only waiting there. Lines that start together share a commit.
 
 use store::batches::{BatchStore, Id};
 use tokio::sync::{mpsc, oneshot};
 
-/// Lines of one commit.
+/// The maximum number of lines per commit.
 const TOGETHER: usize = 512;
 
-/// A line, and who waits until it counts as sent; without anybody it does so no more.
+/// A line number and the channel that is notified once the line is recorded as sent. A note without a channel marks the
+/// line as no longer sent.
 #[derive(Debug)]
 pub(crate) struct Note(u64, Option<oneshot::Sender<()>>);
 
-/// Takes notes for [`write`].
+/// The sending side of the queue of notes for [`write`].
 #[derive(Debug)]
 pub(crate) struct Notes(pub(crate) mpsc::UnboundedSender<Note>);
 
 impl Notes {
-    /// Says whether a line may be sent: not where the database is down, or has given it to another worker.
+    /// Records a line as sent, and returns whether it may be sent. Returns `false` if the database is down or has
+    /// assigned the line to another worker.
     pub(crate) async fn before_call(&self, line: u64) -> bool {
         let (done, is_done) = oneshot::channel();
         self.0.send(Note(line, Some(done))).is_ok() && is_done.await.is_ok()
     }
 
-    /// Its call has come back, and it waits for another.
+    /// Records that a line's upstream request has completed, and that the line is waiting for a retry.
     pub(crate) fn after_call(&self, line: u64) {
-        // A worker that leaves gives all of its lines back.
+        // The queue is closed only if the worker is stopping, and a stopping worker releases all its lines.
         let _ = self.0.send(Note(line, None));
     }
 }
 
-/// Brings notes to the database, in their order.
+/// Writes notes to the database in order.
 pub(crate) async fn write(store: &BatchStore, (batch, worker): (Id, u64), mut notes: mpsc::UnboundedReceiver<Note>) {
     let mut taken = Vec::new();
     while notes.recv_many(&mut taken, TOGETHER).await > 0 {
         for alike in taken.chunk_by_mut(|one, next| one.1.is_some() == next.1.is_some()) {
             let (lines, is_sent): (Vec<u64>, bool) = (alike.iter().map(|note| note.0).collect(), alike[0].1.is_some());
-            // The worker's turns say that the database is down.
+            // Ignore errors here, because the worker's turns already report a database outage.
             let noted = store.note_sent(batch, worker, &lines, is_sent).await.unwrap_or_default();
             for done in alike.iter_mut().filter(|note| noted.contains(&note.0)).filter_map(|note| note.1.take()) {
                 let _ = done.send(());

@@ -1,6 +1,6 @@
-//! What all batches of a node have in common.
+//! The state that all batches on a node share.
 
-use crate::pieces::Pieces;
+use crate::chunk_store::Pieces;
 use engine::App;
 use engine::error::Error;
 use engine::upstream::Bucket;
@@ -16,7 +16,7 @@ pub(crate) const SECOND_US: u64 = 1_000_000;
 pub(crate) const HOUR_US: u64 = 3_600 * SECOND_US;
 pub(crate) const DAY_US: u64 = 24 * HOUR_US;
 
-/// The longest window of a batch: its session is kept so long without a request.
+/// The maximum completion window of a batch, which equals the time that an idle session is kept.
 pub(crate) const WINDOW_US_MAX: u64 = 7 * DAY_US;
 
 pub(crate) struct Shared {
@@ -25,9 +25,9 @@ pub(crate) struct Shared {
     pub(crate) store: BatchStore,
     pub(crate) pieces: Arc<Pieces>,
     pub(crate) node: u64,
-    /// Tells this life of the node from others.
+    /// A number that distinguishes this process from other runs of the same node.
     pub(crate) process: u64,
-    /// There may be a file to purge.
+    /// Signals that there might be a file to purge.
     pub(crate) sweep: Notify,
 }
 
@@ -41,41 +41,42 @@ impl Shared {
     pub(crate) fn new(config: &Config, app: Arc<App>, group: Participant, data_dir: &Path) -> Result<Self, String> {
         let node = group.identity().node_id;
         let pieces = Arc::new(Pieces::new(data_dir.join("files"), group, Bucket::of(config, &app.client)?));
-        // It is set once, at start.
+        // The value is set only once, at startup, so this cannot fail.
         let _ = app.batch_peer.set(pieces.clone());
-        let (store, process) = (BatchStore::new(app.identity.clone()), number(app.ids.next().0));
+        let store = BatchStore::new(app.identity.clone());
+        let process = number(app.ids.next().0);
         Ok(Self { app, config: config.batches.clone(), store, pieces, node, process, sweep: Notify::new() })
     }
 
-    /// A number that no other worker has.
+    /// Returns a unique worker number.
     pub(crate) fn worker_number(&self) -> u64 {
         number(self.app.ids.next().0)
     }
 
-    /// How long files and ended batches are kept at the most.
+    /// Returns the maximum retention time for files and finished batches.
     pub(crate) fn retention_us(&self) -> u64 {
         self.config.retention_days * DAY_US
     }
 }
 
-/// What of an id tells processes and their ids apart, as far as SQL's numbers go.
+/// Extracts the part of an ID that is unique across processes and IDs, truncated to fit a signed SQL integer.
 fn number(id: Id) -> u64 {
     u64::from_be_bytes(std::array::from_fn(|at| id[8 + at])) & (u64::MAX >> 1)
 }
 
-/// The time that a majority of the nodes agree on, in microseconds since 1970.
+/// Returns the time that a majority of the nodes agree on, in microseconds since the Unix epoch.
 pub(crate) fn now() -> u64 {
     base::clock::agreed_us()
 }
 
-/// What a client hears when the database fails.
+/// Logs a database error, and converts it to the error that clients receive.
 #[expect(clippy::needless_pass_by_value, reason = "stands in map_err")]
 pub(crate) fn database_fails(cause: sqlx::Error) -> Error {
-    tracing::warn!(%cause, "files and batches cannot be reached");
-    Error::BatchesUnavailable { why: "the database does not answer" }
+    tracing::warn!(%cause, "files and batches are unavailable");
+    Error::BatchesUnavailable { why: "the database is not responding" }
 }
 
-/// Runs what takes the processor for long beside the threads that serve.
+/// Runs CPU-intensive work on the blocking pool, off the threads that serve requests.
 pub(crate) async fn beside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Error::Internal)
 }

@@ -84,7 +84,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Starts workers for the batches that are next. If no slot is free, the newest batches that are no longer next give up their slots.
+    /// Starts workers for the batches that are next. If no slot is free, the newest batches that are no longer next
+    /// give up their slots.
     fn start_next(&mut self, next: Vec<Batch>) {
         let is_displaced = |id: &Id, worker: &Worker| !worker.is_ending && next.iter().all(|batch| batch.id != *id);
         let mut displaced: Vec<Id> =

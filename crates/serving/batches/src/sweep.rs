@@ -1,4 +1,4 @@
-//! Removes files and batches that have ended, and gives pieces a second place again when a node is gone.
+//! Deletes expired files and batches, and restores the second copy of each piece after a node is lost.
 
 use crate::shared::{DAY_US, Shared, WINDOW_US_MAX, now};
 use jobs::{Job, Outcome, Reporter};
@@ -9,10 +9,10 @@ use store::batches::Id;
 
 const EVERY: Duration = Duration::from_secs(15);
 
-/// In one of so many rounds, all is looked at.
+/// The number of rounds between two full sweeps.
 const THOROUGH: u64 = 240;
 
-/// Files that the database is asked about at once.
+/// The maximum number of files in one database query.
 const ASKED_MAX: usize = 512;
 
 /// Starts the cleanup job.
@@ -22,8 +22,10 @@ pub(crate) fn start(shared: &Arc<Shared>) {
 }
 
 async fn run(shared: &Shared, reporter: &Reporter) {
-    // The other nodes that answered in the round before, and those among which every piece has its second place.
-    let (mut before, mut mended) = (BTreeSet::new(), BTreeSet::new());
+    // `before` has the peers that responded in the previous round. `mended` has the peers among which every piece has a
+    // second copy.
+    let mut before = BTreeSet::new();
+    let mut mended = BTreeSet::new();
     for round in 0_u64.. {
         let is_thorough = round % THOROUGH == 0;
         let mut is_purged = false;
@@ -34,7 +36,7 @@ async fn run(shared: &Shared, reporter: &Reporter) {
         }
         if is_purged && !shared.pieces.files_here().await.is_empty() {
             let present = shared.pieces.present().await;
-            // A node that only restarts is back by the next round.
+            // Wait until the set of peers is stable, because a node that only restarts is back by the next round.
             let is_due = present == before && !present.is_empty() && (present != mended || is_thorough);
             if is_due && drop_purged(shared).await.is_ok() && shared.pieces.mend().await {
                 mended.clone_from(&present);
@@ -67,7 +69,7 @@ async fn purge(shared: &Shared, is_thorough: bool) -> Outcome {
     Ok(())
 }
 
-/// Removes what was purged while this node did not hear of it, and what is older than any file gets.
+/// Deletes local files whose purge this node missed, and files that exceed the maximum lifetime.
 async fn drop_purged(shared: &Shared) -> Outcome {
     let here = shared.pieces.files_here().await;
     let mut gone: Vec<Id> = here.iter().copied().filter(|file| made_at(file) + life_us(shared) < now()).collect();
@@ -80,12 +82,13 @@ async fn drop_purged(shared: &Shared) -> Outcome {
     Ok(())
 }
 
-/// No file is needed for longer: a batch may begin on its last day.
+/// Returns the maximum time for which any file is needed, given that a batch can start on the file's last day of
+/// retention.
 fn life_us(shared: &Shared) -> u64 {
     shared.retention_us() + WINDOW_US_MAX + DAY_US
 }
 
-/// An id begins with the wall clock's milliseconds.
+/// Returns the creation time of a file in microseconds. An ID starts with the wall-clock time in milliseconds.
 fn made_at(file: &Id) -> u64 {
     file[..6].iter().fold(0, |millis, byte| millis << 8 | u64::from(*byte)) * 1_000
 }

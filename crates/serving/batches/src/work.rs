@@ -1,7 +1,8 @@
-//! What one node has of one batch: the lines that it has taken, where each stands, and what the database is yet to be told.
+//! One node's state for one batch: the lines that it has claimed, the stage of each line, and the updates that are
+//! still to be written to the database.
 
 use crate::content::Reader;
-use crate::sent::Notes;
+use crate::sent_log::Notes;
 use crate::shared::{Shared, database_fails};
 use engine::App;
 use engine::error::Error;
@@ -17,36 +18,37 @@ use tokio::sync::{Notify, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// No line is sent later than this after a turn began that the database took: others take the worker for dead after twice as long.
+/// The time for which a worker may send lines after the start of its last successful turn. Other workers declare the
+/// worker dead after twice this time.
 pub(crate) const LEASE: Duration = Duration::from_secs(5);
 
-/// How long a line waits for capacity before it is read anew, with the limits and prices of then. Units: milliseconds.
+/// The time in milliseconds that a line waits for capacity before it is read again with the current limits and prices.
 const WAIT_MS: &str = "60000";
 
-/// Where a line stands.
+/// The processing stage of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// It waits for capacity, money or its next try.
+    /// The line is waiting for capacity, budget or its next attempt.
     Asking,
-    /// It is sent, or booked.
+    /// The line is being sent, or its usage is being recorded.
     Running,
-    /// It holds its money, and waits for others that go to a batch service with it.
+    /// The line has reserved its budget, and is waiting for other lines to be submitted to a batch API with it.
     Gathering,
-    /// It is on its way there.
+    /// The line is being submitted to the provider's batch API.
     Submitting,
-    /// It is there.
+    /// The line is at the provider's batch API.
     AtService,
-    /// It is over for this worker.
+    /// This worker is done with the line.
     Gone,
 }
 
-/// What becomes of a line here.
+/// The outcome of a line on this worker.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Result(Box<LineResult>),
-    /// Whoever takes it next goes on with it.
+    /// The line was released, and the next worker that claims it continues it.
     GivenBack,
-    /// A batch service has not answered it.
+    /// The provider's batch API returned no response for the line.
     Unanswered,
 }
 
@@ -55,19 +57,19 @@ pub(crate) struct Work {
     pub(crate) shared: Arc<Shared>,
     /// The worker's number.
     pub(crate) number: u64,
-    /// The batch as it was when the worker began.
+    /// The batch as it was when the worker started.
     pub(crate) batch: Batch,
-    /// How it stood in the latest turn.
+    /// The batch's progress as of the latest turn.
     pub(crate) progress: watch::Sender<Progress>,
     pub(crate) headers: HeaderMap,
     pub(crate) input: Reader,
     pub(crate) notes: Notes,
-    /// The worker ends; and no further line is called for, which follows from that, too.
+    /// Canceled when the worker stops. `closing` is canceled when no more lines may be sent, which `leaving` implies.
     pub(crate) leaving: CancellationToken,
     pub(crate) closing: CancellationToken,
-    /// A further line may start.
+    /// Signals that another line might be able to start.
     pub(crate) changed: Notify,
-    /// Held by the one line that asks again while the batch is paused.
+    /// The lock held by the single line that keeps retrying while the batch is paused.
     pub(crate) probe: Arc<tokio::sync::Mutex<()>>,
     key: tokio::sync::Mutex<Option<KeyHash>>,
     state: Mutex<State>,
@@ -75,20 +77,20 @@ pub(crate) struct Work {
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    /// Lines that were taken and have not started.
+    /// The lines that have been claimed but have not started.
     pub(crate) ready: VecDeque<Line>,
-    /// All that the database knows as this worker's.
+    /// All lines that the database has assigned to this worker.
     pub(crate) held: BTreeSet<u64>,
-    /// What the next turn says.
+    /// The updates for the next turn.
     pub(crate) report: Report,
-    /// How many lines stand at each stage, and how long they are together.
+    /// The number of lines in each stage. `bytes` is the total size of these lines.
     pub(crate) stages: [u64; Stage::Gone as usize],
     pub(crate) bytes: u64,
-    /// Lines that have started since the last turn.
+    /// The number of lines that have started since the last turn.
     pub(crate) started: u64,
-    /// When the last turn began that the database took.
+    /// The start time of the last turn that the database accepted.
     pub(crate) confirmed: Option<Instant>,
-    /// Until then it takes no lines: this node cannot admit any.
+    /// The time until which the worker claims no lines, because this node cannot admit any.
     pub(crate) resting: Option<Instant>,
     pub(crate) is_paused: bool,
     /// The limits of the batch's caller, once a line has looked them up.
@@ -131,11 +133,12 @@ impl Work {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        // Counts and lists: whatever stands there can be used.
+        // The state has only counters and lists, which remain usable after a panic.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who pays for the lines, as a request with the batch's key would be identified now. The key may have got another secret.
+    /// Returns the caller that pays for the lines, as if a request with the batch's API key were authenticated now. The
+    /// key may have been rotated.
     pub(crate) async fn caller(&self) -> Result<Arc<Caller>, Error> {
         let app = &self.shared.app;
         let mut key = self.key.lock().await;
@@ -163,13 +166,13 @@ impl Work {
         if caller.scopes.allows(group) { Ok(()) } else { Err(Error::RouteNotAllowed { group: group.as_str() }) }
     }
 
-    /// Says why lines do not start.
+    /// Marks the batch as paused, with the reason that its lines cannot start.
     pub(crate) fn pause(&self, why: String) {
         let mut state = self.state();
         (state.is_paused, state.report.paused) = (true, Some(Some(why)));
     }
 
-    /// Says that they do.
+    /// Clears the batch's paused state.
     pub(crate) fn resume(&self) {
         let is_told = self.progress.borrow().paused.is_some();
         let mut state = self.state();
@@ -179,7 +182,7 @@ impl Work {
     }
 }
 
-/// The limits of a caller that bind its requests for a model.
+/// Returns the caller's limits that apply to its requests for `model`.
 pub(crate) fn tenants(app: &App, caller: &Caller, model: &str) -> Tenants {
     match app.pools.find(model) {
         Some(found) => caller.tenants_for(&[model, &found.model, &found.pool.label]),
@@ -187,7 +190,7 @@ pub(crate) fn tenants(app: &App, caller: &Caller, model: &str) -> Tenants {
     }
 }
 
-/// A line that has started.
+/// The runtime state of a line that has started.
 #[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) work: Arc<Work>,
@@ -198,17 +201,17 @@ pub(crate) struct Slot {
 #[derive(Debug)]
 pub(crate) struct SlotState {
     stage: Stage,
-    /// The batch at a provider that has it.
+    /// The ID of the provider's batch that contains the line.
     pub(crate) remote: Option<String>,
-    /// The database knows that it is sent.
+    /// Whether the database has recorded the line as sent.
     pub(crate) is_noted: bool,
     pub(crate) probe: Option<OwnedMutexGuard<()>>,
-    /// What its calls were booked with.
+    /// The usage and cost that were recorded for the line's attempts.
     pub(crate) totals: store::batches::Totals,
 }
 
 impl Slot {
-    /// `state` is that of `work`.
+    /// Starts a line in the `Asking` stage. `state` must be the locked state of `work`.
     pub(crate) fn begin(work: &Arc<Work>, state: &mut State, line: Line) -> Arc<Self> {
         state.stages[Stage::Asking as usize] += 1;
         (state.bytes, state.started) = (state.bytes + line.bytes, state.started + 1);
@@ -221,7 +224,7 @@ impl Slot {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Goes on to another stage, unless it is gone.
+    /// Moves the line to `stage`. Returns `false` if the line is already `Gone`.
     pub(crate) fn enter(&self, stage: Stage) -> bool {
         self.enter_if(stage, |_| true)
     }
@@ -241,7 +244,9 @@ impl Slot {
         true
     }
 
-    /// Waits until the line is to be given back, and can be. What is sent comes to its end; what a provider has stays for as long as the worker.
+    /// Waits until the line should and can be released.
+    ///
+    /// A line that has been sent runs to completion. A line at a provider's batch API is kept until the worker stops.
     pub(crate) async fn leaves(&self) {
         self.work.closing.cancelled().await;
         loop {

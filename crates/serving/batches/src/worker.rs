@@ -1,12 +1,14 @@
-//! One node's work on one batch. It keeps a few lines waiting for capacity, so that the ledger finds one for each gap, and has a turn at the
-//! database several times a second: results go there, and further lines come.
+//! Runs one node's share of one batch.
+//!
+//! The worker keeps a few lines waiting for capacity, so that the ledger can fill every gap in the traffic. Several
+//! times per second, the worker takes a turn at the database to write results and claim more lines.
 
 use crate::forecast::Limits;
-use crate::sent::{self, Notes};
-use crate::service::{self, Service};
+use crate::provider_batch::{self, Service};
+use crate::sent_log::{self, Notes};
 use crate::shared::{Shared, now};
 use crate::work::{Slot, Stage, State, Work};
-use crate::{line, tender};
+use crate::{coordinator, line};
 use jobs::Reporter;
 use ledger::model::TenantLimits;
 use std::sync::Arc;
@@ -15,24 +17,24 @@ use store::batches::{Batch, Report, SAMPLE_LINES, Turn, Worker};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Lines that wait for capacity.
+/// The maximum number of lines that wait for capacity.
 const ASKING: u64 = 16;
 
-/// How long the lines may be together that are in memory.
+/// The maximum total size of the lines in memory.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// Between two turns with something to say, and two without.
+/// The interval between turns when there are updates. `LATEST` is the interval when there are none.
 const SOON: Duration = Duration::from_millis(100);
 const LATEST: Duration = Duration::from_millis(700);
 
-/// Works until the batch has ended, the node stops, or the others have taken it for dead.
+/// Runs the worker until the batch finishes, the node stops or other workers declare this worker dead.
 pub(crate) async fn run(shared: Arc<Shared>, batch: Batch, leaving: CancellationToken, reporter: &Reporter) {
     // After a panic, the lines that still wait for capacity must not be sent for a worker that no longer exists.
     let _leave_on_panic = leaving.clone().drop_guard();
     let (notes, noted) = tokio::sync::mpsc::unbounded_channel();
     let work = Arc::new(Work::new(shared, batch, Notes(notes), leaving));
-    let noting = sent::write(&work.shared.store, (work.batch.id, work.number), noted);
-    let beside = async { tokio::join!(start_lines(&work), noting, tender::run(&work)) };
+    let noting = sent_log::write(&work.shared.store, (work.batch.id, work.number), noted);
+    let beside = async { tokio::join!(start_lines(&work), noting, coordinator::run(&work)) };
     tokio::join!(take_turns(&work, reporter), work.leaving.run_until_cancelled(beside));
 }
 
@@ -51,18 +53,19 @@ async fn start_lines(work: &Arc<Work>) {
     }
 }
 
-/// The next line, if there is room for one.
+/// Starts the next line, if the worker's limits allow it.
 fn next(work: &Arc<Work>, running_max: u64) -> Option<Arc<Slot>> {
     let mut state = work.state();
     let bytes = state.ready.front()?.bytes;
-    // Limits of a caller refuse at once. Lines look one after another at what they leave of these.
+    // A caller's limits reject requests instead of queuing them, so lines check the remaining capacity one at a time.
     let refuses = |limits: &TenantLimits| limits.concurrent.is_some() || limits.requests.or(limits.tokens).is_some();
     let asking_max = if state.tenants.as_ref().is_none_or(|all| all.iter().any(refuses)) { 1 } else { ASKING };
-    let (asking, running) = (state.at(Stage::Asking), state.at(Stage::Running));
+    let asking = state.at(Stage::Asking);
+    let running = state.at(Stage::Running);
     let has_room = state.is_confirmed()
         && asking < asking_max
         && asking + running < running_max
-        && state.stages.iter().sum::<u64>() < running_max.max(service::LINES_MAX)
+        && state.stages.iter().sum::<u64>() < running_max.max(provider_batch::LINES_MAX)
         && (state.bytes == 0 || state.bytes + bytes <= BYTES_MAX);
     let line = state.ready.pop_front_if(|_| has_room)?;
     Some(Slot::begin(work, &mut state, line))
@@ -71,8 +74,10 @@ fn next(work: &Arc<Work>, running_max: u64) -> Option<Arc<Slot>> {
 async fn take_turns(work: &Work, reporter: &Reporter) {
     let Shared { node, process, store, .. } = &*work.shared;
     let mut joins = Some(Worker { node: *node, process: *process, beat: 0 });
-    // When the last turn was, whether it gave lines, and whether its outcome is unknown.
-    let (mut last, mut got_lines, mut is_unsure) = (Instant::now(), true, false);
+    // Track when the last turn ran, whether it returned lines and whether its outcome is unknown.
+    let mut last = Instant::now();
+    let mut got_lines = true;
+    let mut is_unsure = false;
     loop {
         if let Some(report) = report(work, got_lines, last.elapsed() >= LATEST) {
             let holds = is_unsure.then(|| work.state().held.clone());
@@ -89,9 +94,9 @@ async fn take_turns(work: &Work, reporter: &Reporter) {
                 Ok(None) => return work.leaving.cancel(),
                 Err(cause) => {
                     if !std::mem::replace(&mut is_unsure, true) {
-                        tracing::warn!(batch = work.batch.name(), %cause, "a batch waits for the database");
+                        tracing::warn!(batch = work.batch.name(), %cause, "a batch is waiting for the database to become available");
                     }
-                    // Nothing is lost with a worker that has no result to bring.
+                    // A worker without unsaved results can exit without losing anything.
                     if report.leaves && report.results.is_empty() && work.shared.app.is_draining() {
                         return;
                     }
@@ -104,7 +109,7 @@ async fn take_turns(work: &Work, reporter: &Reporter) {
     }
 }
 
-/// What the next turn says; nothing while there is no need for one.
+/// Builds the report for the next turn, or returns `None` if no turn is needed yet.
 fn report(work: &Work, got_lines: bool, is_due: bool) -> Option<Report> {
     let is_judged = work.progress.borrow().is_judged;
     let mut state = work.state();
@@ -117,7 +122,7 @@ fn report(work: &Work, got_lines: bool, is_due: bool) -> Option<Report> {
             stays
         });
     }
-    // Enough for a turn that takes three times as long as the last one.
+    // Claim enough lines for a turn that takes three times as long as the last turn.
     let wanted = if is_away { 0 } else { (ASKING + 3 * state.started).saturating_sub(state.ready.len() as u64) };
     let leaves = work.leaving.is_cancelled() && state.stages.iter().all(|count| *count == 0) && state.bytes == 0;
     let Report { results, given_back, unanswered, paused, .. } = &state.report;
@@ -152,7 +157,7 @@ fn hear(work: &Work, said: &Report, turn: Turn, began: Instant) {
     work.changed.notify_one();
 }
 
-/// Has the next turn say again what this one may not have said.
+/// Requeues the updates of a failed turn, which might not have reached the database.
 fn put_back(state: &mut State, report: Report) {
     state.report.results.extend(report.results);
     state.report.given_back.extend(report.given_back);

@@ -1,56 +1,58 @@
-//! What is wrong, as a node last saw it: since when, and logged once.
+//! Tracks a node's active issues and the time at which each started. Each issue is logged once.
 
 use ledger::model::Scope;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
-use store::written::word;
+use store::format::word;
 
-/// Something that an operator should know of.
+/// An issue that needs an operator's attention.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// What it is, without names: as in `/health` and in metrics.
+    /// The type of the issue, as shown in `/health` and in metrics. It contains no resource names.
     pub kind: String,
-    /// `critical` while requests fail for it, else `warning`.
+    /// The severity: `critical` while the issue causes requests to fail, and `warning` otherwise.
     pub severity: String,
-    /// Since when, as far as this node saw.
+    /// The time at which this node first observed the issue.
     pub since: String,
-    /// What is wrong.
+    /// The description of the problem.
     pub what: String,
-    /// Whom it hits.
+    /// The description of who is affected.
     pub hits: String,
-    /// What to do, or to type.
+    /// The recommended action or command.
     pub next: String,
-    /// What it is about, where its kind alone does not say that: a target, a scope, a node.
+    /// The affected target, scope or node, if `kind` alone does not identify it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
-    /// This node knows of it from the ledger alone, and not why.
+    /// Whether this node learned of the issue only from the ledger, without its cause.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_hearsay: bool,
-    /// Whose name stands as `{}` in the texts.
+    /// The scope whose name replaces `{}` in the text fields.
     #[serde(skip)]
     pub of: Option<Scope>,
 }
 
 impl Finding {
-    /// The worst first, and why the group is apart before that it is; then the oldest.
+    /// Returns the sort key: the most severe issues first, then the causes of a cluster partition before its symptoms,
+    /// and then the oldest issues.
     pub fn rank(&self) -> (&str, bool, &str) {
         (&self.severity, ["not_ready", "no_majority"].contains(&&*self.kind), &self.since)
     }
 }
 
-/// The findings that stand. One that was logged goes on under its kind and what it is about.
+/// The active issues. An issue that has been logged is identified by its kind and subject for as long as it lasts.
 #[derive(Debug, Default)]
 pub struct KnownFindings(Mutex<BTreeMap<(String, String), (u64, Finding)>>);
 
 impl KnownFindings {
-    /// Takes in what is wrong now, each with what it is about, and logs what began and what is over.
+    /// Replaces the active issues with `found`, which pairs each issue with its subject. Logs the issues that are new
+    /// or resolved.
     pub fn update(&self, found: Vec<(String, Finding)>, wall_us: u64) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *known);
         for (about, mut finding) in found {
             let place = (finding.kind.clone(), about);
-            // Several keys of a team find the same of it.
+            // Several API keys of a team can report the same issue about that team.
             if known.contains_key(&place) {
                 continue;
             }
@@ -63,15 +65,15 @@ impl KnownFindings {
                 },
                 |(since, _)| since,
             );
-            finding.since = store::written::moment(since);
+            finding.since = store::format::moment(since);
             known.insert(place, (since, finding));
         }
         for (kind, about) in before.into_keys() {
-            tracing::info!(finding = %kind, %about, "it is over");
+            tracing::info!(finding = %kind, %about, "issue resolved");
         }
     }
 
-    /// The worst first, then the oldest.
+    /// Returns all issues, sorted by severity and then by age, with the most severe and oldest first.
     pub fn all(&self) -> Vec<Finding> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all: Vec<&(u64, Finding)> = known.values().collect();
@@ -79,13 +81,13 @@ impl KnownFindings {
         all.into_iter().map(|(_, finding)| finding.clone()).collect()
     }
 
-    /// All, each with what it is about.
+    /// Returns all issues, each paired with its subject.
     pub fn table(&self) -> Vec<(String, Finding)> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.iter().map(|((_, about), (_, finding))| (about.clone(), finding.clone())).collect()
     }
 
-    /// Their kinds, without names.
+    /// Returns the kinds of the active issues, without resource names.
     pub fn kinds(&self) -> Vec<String> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut kinds: Vec<String> = known.keys().map(|(kind, _)| kind.clone()).collect();
@@ -99,13 +101,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_goes_on_keeps_its_beginning_and_the_worst_comes_first() {
+    fn an_ongoing_finding_keeps_its_start_time_and_the_worst_comes_first() {
         let finding = |kind: &str, severity: &str| Finding {
             kind: kind.to_owned(),
             severity: severity.to_owned(),
             ..Finding::default()
         };
-        let (slow, down) = (finding("provider_slow", "warning"), finding("database_down", "critical"));
+        let slow = finding("provider_slow", "warning");
+        let down = finding("database_down", "critical");
         let known = KnownFindings::default();
         known.update(vec![("a".to_owned(), slow.clone())], 1_000_000);
         let twice = slow.clone();

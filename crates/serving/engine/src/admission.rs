@@ -1,24 +1,25 @@
-//! The way to the ledger: asks for capacity, waits for it, gives it back. It decides nothing itself: it locks the
-//! lease holder, waits, and wakes.
+//! Request admission: reserves capacity from the ledger, waits for it and releases it.
+//!
+//! This module makes no admission decisions. It locks the lease holder, queues requests and wakes them.
 
 mod batches;
-mod left;
-mod met;
-mod pair;
-pub(crate) mod past;
+mod binding_limit;
+mod pool_and_target;
 mod providers;
+mod remaining_quota;
 mod renewal;
+pub(crate) mod restart_refunds;
 mod sessions;
 mod shares;
 pub mod start;
 pub mod waiting;
 
-pub use pair::AlternativeTargets;
+pub use pool_and_target::AlternativeTargets;
 pub use renewal::ExpiredAdmission;
 pub use sessions::Session;
 pub use start::{NodeLedger, Options, Seed, StartError};
 
-pub use crate::refusal::{LimitOwner, Refusal, Shortfall};
+pub use crate::rejection::{LimitOwner, Refusal, Shortfall};
 use base::clock;
 use ledger::entry::ReplicaId;
 use ledger::holder::{Decision, RemainingQuota, Request, Ticket, WaitOutcome};
@@ -29,67 +30,71 @@ use std::sync::Arc;
 use std::time::Duration;
 use waiting::{QueuePlace, SharedAdmission};
 
-/// A request that is to be admitted.
+/// A request for admission.
 #[derive(Clone, Debug)]
 pub struct Ask {
-    /// Label of the pool, by which the request's own is found.
+    /// The pool's name, which is used to look up the pool ID for `request`.
     pub pool: Arc<str>,
-    /// How long it may wait in the queue.
+    /// The maximum time that the request may wait in the queue.
     pub max_wait: Duration,
-    /// How long ago it first asked, where it keeps that place in the queue.
+    /// The time since the request first tried to be admitted, if it keeps its original place in the queue.
     pub waited: Duration,
-    /// What it asks for.
+    /// The capacity to reserve.
     pub request: Request,
     /// The admission that this one replaces. A renewal is never rejected by a full queue.
     pub renews: Option<ExpiredAdmission>,
 }
 
-/// How a request came through.
+/// The way in which a request was admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Path {
-    /// From this node's lease, in memory.
+    /// Admitted in memory, under this node's lease.
     Local,
-    /// Decided by the ledger at once.
+    /// Admitted by the ledger without queueing.
     Direct,
-    /// After a wait in the queue.
+    /// Admitted after waiting in the queue.
     Queued,
 }
 
-/// The right to send one request upstream. Dropping it before it was sent gives everything back; dropping it after
-/// that charges the full reservation.
+/// Permission to send one request upstream.
+///
+/// Dropping this value before the request is sent releases the whole reservation. Dropping it afterward charges the
+/// whole reservation.
 pub struct Admitted {
-    /// How it came through.
+    /// The way in which the request was admitted.
     pub path: Path,
-    /// Time spent waiting.
+    /// The time that the request waited for admission.
     pub wait: Duration,
-    /// Its place in the queue when it came to wait, from 1.
+    /// The request's position when it entered the queue, starting at 1.
     pub queue_position: Option<u32>,
-    /// Tokens left of the caller's smallest quota of tokens.
+    /// The remaining tokens in the caller's smallest token quota.
     pub quota_remaining: Option<u64>,
-    /// Nano-USD left of the caller's smallest budget.
+    /// The remaining amount of the caller's smallest budget, in nano-USD.
     pub budget_remaining: Option<u64>,
-    /// What is left of its session: money in nano-USD, and tokens.
+    /// The session's remaining budget in nano-USD, followed by its remaining tokens.
     pub session_remaining: [Option<u64>; 2],
-    /// What is reserved.
+    /// The reserved amounts.
     pub spend: Spend,
-    /// The life of this node that reserved.
+    /// The incarnation of this node that made the reservation.
     pub incarnation: Incarnation,
-    /// The reservation that tenants' holds hang on; 0 when there is none.
+    /// The reservation that the tenants' holds belong to, or 0 if there is none.
     pub reservation: u64,
-    /// The lease that its units are from.
+    /// The epoch of the lease that supplied the capacity.
     pub epoch: Epoch,
-    /// Tokens of the pool that this node has spent under that lease, with this request's.
+    /// The pool's tokens that this node has spent under that lease, including this request's tokens.
     pub spent: u64,
-    /// The quotas that it counts in.
+    /// The quotas that the request counts toward.
     pub counted: Counted,
     held: Option<(Arc<SharedAdmission>, Ticket)>,
     sent: bool,
-    /// What it takes of its target, where that has limits of its own.
+    /// The admission for the target, if the target has its own limits.
     of_target: Option<Box<Admitted>>,
 }
 
 impl Admitted {
-    /// Holds capacity of a target beside that of its pool; `waited` for both in all, where one of them had no room at first.
+    /// Combines the pool's admission with the target's admission.
+    ///
+    /// `waited` is the total wait for both. It is set if either the pool or the target had no capacity at first.
     fn beside(mut self, of_target: Self, waited: Option<Duration>) -> Self {
         self.wait = waited.unwrap_or(self.wait + of_target.wait);
         if of_target.path == Path::Queued || waited.is_some() {
@@ -100,18 +105,19 @@ impl Admitted {
         self
     }
 
-    /// The replica that it has room on.
+    /// Returns the replica on which the capacity is reserved.
     pub fn replica(&self) -> Option<ReplicaId> {
         self.held.as_ref()?.1.replica()
     }
 
-    /// Says whether the request head may be written right now (rule g); false means: ask again.
+    /// Returns whether the request head may be written now (rule g), and if so marks the request as sent. Otherwise,
+    /// the request must be admitted again.
     pub fn may_send(&mut self) -> bool {
         self.note_sent(self.is_all_in_time());
         self.sent
     }
 
-    /// Counts as sent: its request has its answer.
+    /// Marks the request as sent because it already has a response.
     pub(crate) fn note_answered(&mut self) {
         self.note_sent(true);
     }
@@ -123,7 +129,7 @@ impl Admitted {
         }
     }
 
-    /// Whether it holds still, at its pool and at its target.
+    /// Returns whether the admission is still valid for both the pool and the target.
     pub fn is_all_in_time(&self) -> bool {
         self.is_in_time() && self.of_target.as_deref().is_none_or(Self::is_in_time)
     }
@@ -132,7 +138,7 @@ impl Admitted {
         self.held.as_ref().is_none_or(|(shared, ticket)| shared.lock().holder.may_send(clock_now(), ticket))
     }
 
-    /// Ends the reservation with what the request really used.
+    /// Settles the reservation with the request's actual usage.
     pub fn settle(mut self, used: Spend) {
         if let Some((shared, ticket)) = self.held.take() {
             shared.with(|state| state.holder.settle(ticket, used));
@@ -160,38 +166,39 @@ impl fmt::Debug for Admitted {
     }
 }
 
-/// Admission on this node. Clones share it.
+/// A handle to this node's admission control. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    /// Nothing while scheduling is off: then every request passes.
+    /// The shared state, or `None` if scheduling is disabled and every request is admitted.
     shared: Option<Arc<SharedAdmission>>,
 }
 
 impl Admission {
-    /// Admission with scheduling off: limits and queues do not count.
+    /// Creates an `Admission` with scheduling disabled, which ignores limits and queues.
     pub fn off() -> Self {
         Self { shared: None }
     }
 
-    /// Whether the group uses what came with a release.
+    /// Returns whether the cluster has enabled the features of `release`.
     pub fn has_release(&self, release: u8) -> bool {
         self.shared.as_ref().is_none_or(|shared| shared.has_release(release))
     }
 
-    /// The most network time that a decision by the leader takes at the measured distance. It is zero in a cluster within one zone.
+    /// Returns the maximum network time of a decision by the leader at the measured distance. The time is zero in a
+    /// single-zone cluster.
     pub fn decision_time(&self) -> Duration {
         self.shared.as_ref().and_then(|shared| shared.round_trip()).unwrap_or_default() * 5 / 2
     }
 
-    /// Whose requests wait at this node; who has most first.
+    /// Returns the API keys that have requests queued on this node. The key with the most requests comes first.
     pub fn waiting_keys(&self) -> Vec<waiting::WaitingKey> {
         self.shared.as_ref().map(|shared| shared.waiting_keys()).unwrap_or_default()
     }
 
-    /// Waits until the request may go, or says why it may not. Dropping the future leaves the queue.
+    /// Waits until the request is admitted or rejected. Dropping the future removes the request from the queue.
     ///
     /// # Errors
-    /// See [`Refusal`].
+    /// Returns a [`Refusal`] if the request is rejected.
     pub async fn admit(&self, ask: Ask) -> Result<Admitted, Refusal> {
         let Some(shared) = &self.shared else { return Ok(passed(ask.request.spend)) };
         let (request, place) = match Self::ask_holder(shared, &ask)? {
@@ -201,7 +208,7 @@ impl Admission {
         wait(shared, ask.max_wait, &request, place).await
     }
 
-    /// Works like [`Self::admit`], but the request takes its place before the future is polled.
+    /// Works like [`Self::admit`], but queues the request before the future is polled.
     fn start_admission(shared: &Arc<SharedAdmission>, ask: Ask) -> impl Future<Output = Result<Admitted, Refusal>> {
         let asked = Self::ask_holder(shared, &ask);
         async move {
@@ -212,7 +219,9 @@ impl Admission {
         }
     }
 
-    /// Admits from memory, or takes a place in the queue. Apart from the wait, which would keep the room of all this.
+    /// Admits the request in memory or queues it.
+    ///
+    /// This function is separate from `wait` so that its local variables do not take up space in the waiting future.
     fn ask_holder(
         shared: &Arc<SharedAdmission>,
         ask: &Ask,
@@ -220,7 +229,8 @@ impl Admission {
         let release = ask.request.tenants.iter().map(TenantLimits::since_release).max().unwrap_or(1);
         if release > 1 && !shared.has_release(release) {
             tracing::error!(
-                "a limit of this key needs an upgraded group: `gateway cluster upgrade finalize` ends its upgrade"
+                "this API key has a limit that cannot be enforced until the cluster upgrade is finalized; run \
+                 `gateway cluster upgrade finalize`"
             );
             return Err(Refusal::UpgradePending);
         }
@@ -253,12 +263,12 @@ impl Admission {
     }
 }
 
-/// This machine's boot clock, as the ledger takes it.
+/// Returns this machine's boot clock reading as the ledger's time type.
 pub fn clock_now() -> ledger::time::Boot {
     ledger::time::Boot(clock::boot_us())
 }
 
-/// Waits in the queue. Leaving early, in whatever way, gives the place up.
+/// Waits in the queue for a decision. Any early exit gives up the request's place in the queue.
 async fn wait(
     shared: &Arc<SharedAdmission>,
     max_wait: Duration,

@@ -1,27 +1,27 @@
-//! Everything that a request needs of its node, put together once at start and shared by all requests.
+//! The node-wide state that requests need. It is assembled once at startup and shared by all requests.
 
+use crate::active_findings::KnownFindings;
 use crate::admission::Admission;
-use crate::answer_store::Answers;
 use crate::attempts::{Retries, RoutingPolicy};
-use crate::board::Board;
 use crate::body::BodyLimits;
-use crate::caches::Caches;
+use crate::cache_settings::Caches;
 use crate::circuits::Circuits;
 use crate::decisions::Decisions;
-use crate::doubles::Doubles;
-use crate::known_findings::KnownFindings;
+use crate::duplicate_instances::Doubles;
+use crate::encrypted_conversations::SealedConversations;
+use crate::limit_status::Board;
 use crate::marketplace::Marketplace;
 use crate::metrics::Metrics;
 use crate::overload::Overload;
 use crate::priority::{Priorities, TimedPriorities};
-use crate::refused_requests::RefusedRequests;
+use crate::rejected_requests::RefusedRequests;
 use crate::replicas::Replicas;
+use crate::response_store::Answers;
 use crate::routing::{BadPool, Pools};
 use crate::running_calls::RunningCalls;
 use crate::screening::Firewall;
 use crate::screening::counts::{CountShipper, Counts};
 use crate::screening::services::Services;
-use crate::sealed_conversations::SealedConversations;
 use crate::traces::Traces;
 use crate::upstream::{Client, HeldBack};
 use crate::webhook::Webhook;
@@ -40,135 +40,136 @@ use store::prices::Prices;
 use store::usage::{Journal, RequestIds};
 use tokio::time::Instant;
 
-/// What an [`App`] is made of.
+/// The components from which an [`App`] is built.
 pub struct Parts {
-    /// The node that answers.
+    /// The ID of this node.
     pub node: NodeId,
-    /// Asks the ledger for capacity.
+    /// The admission control, which reserves capacity from the ledger.
     pub admission: Admission,
-    /// Who may call.
+    /// The service that authenticates callers.
     pub identity: Identity,
-    /// Where use is written down.
+    /// The journal in which usage is recorded.
     pub journal: Journal,
-    /// What the ledger's side shows.
+    /// The read-only view of the ledger.
     pub board: Arc<dyn Board>,
-    /// What tokens cost.
+    /// The token prices.
     pub prices: Arc<dyn Prices>,
-    /// Which targets are called.
+    /// The circuit breakers of the targets.
     pub circuits: Circuits,
-    /// Answers under idempotency keys.
+    /// The responses stored under idempotency keys.
     pub answers: Answers,
-    /// The folder in which files of requests wait.
+    /// The directory for temporarily storing uploaded files.
     pub uploads: PathBuf,
-    /// What is bought and sold.
+    /// The marketplace for buying and selling capacity.
     pub marketplace: Marketplace,
     /// Metrics, with one histogram for each of `scheduling.priority_levels`.
     pub metrics: Arc<Metrics>,
-    /// What of this cluster is there twice.
+    /// The detected duplicates of this cluster or its nodes.
     pub doubles: Doubles,
-    /// Who is told what people should know.
+    /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
 }
 
-/// The gateway cannot be put together.
+/// An error that prevents the gateway from being assembled.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A pool cannot be served.
     #[error(transparent)]
     Pool(#[from] BadPool),
-    /// The client of upstreams cannot be made.
-    #[error("the client of upstreams cannot be made: {0}")]
+    /// The HTTP client for providers cannot be created.
+    #[error("cannot create the HTTP client for providers: {0}")]
     Client(String),
-    /// A metric cannot be made.
+    /// A metric cannot be created.
     #[error(transparent)]
     Metric(#[from] prometheus::Error),
-    /// The system gives no randomness.
-    #[error("the system gives no randomness: {0}")]
+    /// The operating system cannot provide random bytes.
+    #[error("cannot get random bytes from the operating system: {0}")]
     Random(std::io::Error),
 }
 
-/// Takes up the models of the group.
+/// A callback that loads the cluster's current models.
 pub type AskForModels = Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// One node's gateway.
+/// The gateway state of one node.
 pub struct App {
-    /// The id of the node, as headers have it.
+    /// The node's ID as a header value.
     pub node: HeaderValue,
     pub admission: Admission,
     pub answers: Answers,
-    /// Who gets stored answers.
+    /// The response cache settings of API keys and teams.
     pub caches: Arc<Caches>,
-    /// Keys, and who may call.
+    /// The service that looks up API keys and authenticates callers.
     pub identity: Identity,
-    /// Where use is written down.
+    /// The journal in which usage is recorded.
     pub journal: Journal,
-    /// What the ledger's side shows.
+    /// The read-only view of the ledger.
     pub board: Arc<dyn Board>,
     pub metrics: Arc<Metrics>,
-    /// What of this cluster is there twice.
+    /// The detected duplicates of this cluster or its nodes.
     pub doubles: Doubles,
-    /// Who is told what people should know.
+    /// The webhook that receives alerts.
     pub webhook: Option<Webhook>,
-    /// Models, and the targets that serve them.
+    /// The models and the targets that serve them.
     pub pools: Pools,
-    /// The replicas of those that have any.
+    /// The replicas of the models that have any.
     pub replicas: Replicas,
     pub prices: Arc<dyn Prices>,
-    /// Calls providers.
+    /// The HTTP client for providers.
     pub client: Client,
-    /// Headers of clients that no provider gets.
+    /// The client headers that are never forwarded to a provider.
     pub held_back: HeldBack,
-    /// What is bought and sold.
+    /// The marketplace for buying and selling capacity.
     pub marketplace: Marketplace,
     pub responses: SealedConversations,
     pub responses_config: config::Responses,
     pub tool_loops: config::ToolLoops,
-    /// Reservations under budgets.
+    /// The settings for budget reservations.
     pub budgets: store::config::Budgets,
-    /// Which targets may be called, and how often.
+    /// The policy that controls which targets are called and how often a request is retried.
     pub routing_policy: RoutingPolicy,
     pub ids: RequestIds,
     pub priorities: Priorities,
-    /// Priorities that rules by time set.
+    /// The priorities that schedules set.
     pub timed_priorities: TimedPriorities,
     pub queue_wait: Duration,
     pub queue_wait_max: Duration,
     pub bodies: BodyLimits,
     /// Sheds load when the node is short of CPU.
     pub overload: Overload,
-    /// The rules of the firewall that are in force.
+    /// The active guardrail rules.
     pub firewall: Arc<Firewall>,
     pub firewall_counts: Arc<Counts>,
     pub firewall_services: Arc<Services>,
     pub traces: Traces,
-    /// Requests that were refused lately.
+    /// The recently rejected requests.
     pub refused: RefusedRequests,
     /// Counts of unsent requests, for usage reports.
     pub rejections: store::usage::Rejections,
-    /// What was decided of requests, on its way to the journal.
+    /// The writer that records admission decisions in the journal.
     pub decisions: Decisions,
-    /// Calls that run.
+    /// The upstream requests that are in flight.
     pub running: RunningCalls,
-    /// What is wrong.
+    /// The node's active issues.
     pub findings: KnownFindings,
-    /// What somebody should look at that is no fault of a part.
+    /// Notices that need an operator's attention but are not component failures, by kind.
     notices: RwLock<BTreeMap<&'static str, Vec<String>>>,
-    /// Takes up models that the group has and this node does not.
+    /// The callback that loads models that the cluster has but this node does not have yet.
     late_models: OnceLock<AskForModels>,
-    /// Answers other nodes about files and batches; set once, at start.
+    /// The handler for other nodes' requests about files and batches. It is set once at startup.
     pub batch_peer: OnceLock<Arc<dyn raft::Settings>>,
-    /// When this process began.
+    /// The time at which this process started.
     pub began: Instant,
     draining: AtomicBool,
 }
 
 impl App {
-    /// Puts the gateway together.
+    /// Assembles the gateway.
     ///
     /// # Errors
-    /// See [`StartError`].
+    /// Returns a [`StartError`] if a component cannot be created.
     pub fn new(config: &Config, parts: Parts) -> Result<Arc<Self>, StartError> {
-        let (pools, firewall) = (Pools::new(config)?, Arc::<Firewall>::default());
+        let pools = Pools::new(config)?;
+        let firewall = Arc::<Firewall>::default();
         pools.all().iter().for_each(|pool| dialects::tokens::warm_up(pool.tokenizer));
         let jobs = parts.identity.jobs().clone();
         let client = Client::new(&config.upstream, config.provider.marketplace.networks(), jobs.clone());
@@ -228,7 +229,8 @@ impl App {
         self.identity.jobs()
     }
 
-    /// Starts renewing the tokens of all cloud targets, including those added later, so that no request has to wait for a token.
+    /// Starts renewing the tokens of all cloud targets, including those added later, so that no request has to wait for
+    /// a token.
     pub fn renew_tokens(self: &Arc<Self>) {
         self.jobs().supervise(Job::new("cloud-targets"), self.clone(), |app, reporter| {
             Box::pin(async move {
@@ -248,12 +250,13 @@ impl App {
         });
     }
 
-    /// Whether decisions are written down at this moment of the boot clock. Builds before the third release do not read a journal with them.
+    /// Returns whether admission decisions are recorded at the boot clock time `now_us`. Builds before the third
+    /// release cannot read a journal that contains decisions.
     pub fn writes_decisions(&self, now_us: u64) -> bool {
         self.decisions.are_written(now_us) && self.admission.has_release(3)
     }
 
-    /// Sends the traces that wait, for a collector that answers.
+    /// Sends the pending traces, if the collector responds.
     pub async fn flush_traces(&self) {
         self.traces.flush().await;
     }
@@ -264,35 +267,35 @@ impl App {
         CountShipper::new(self.firewall_counts.clone(), database, self.ids.next().0).start(self.jobs());
     }
 
-    /// Sets what is asked before a model counts as unknown.
+    /// Sets the callback that runs before a model is reported as unknown.
     pub fn ask_for_models(&self, ask: AskForModels) {
-        // It is set once, at start.
+        // The callback is set only once, at startup.
         let _ = self.late_models.set(ask);
     }
 
-    /// Takes up what the group has of models: this node may not have heard of the newest.
+    /// Loads the cluster's current models, because this node might not have the newest yet.
     pub async fn catch_up_models(&self) {
         if let Some(ask) = self.late_models.get() {
             ask().await;
         }
     }
 
-    /// What somebody should look at, by the kind of finding; a sentence each.
+    /// Returns the messages of the notices that need an operator's attention, by kind.
     pub fn notices(&self) -> BTreeMap<&'static str, Vec<String>> {
         self.notices.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Notes all of one kind.
+    /// Replaces all notices of one kind.
     pub fn set_notices(&self, kind: &'static str, sentences: Vec<String>) {
         self.notices.write().unwrap_or_else(PoisonError::into_inner).insert(kind, sentences);
     }
 
-    /// Says that the node is stopping: readiness turns red, running requests go on.
+    /// Marks the node as shutting down. The readiness check fails, and running requests continue.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Release);
     }
 
-    /// Whether the node is stopping.
+    /// Returns whether the node is shutting down.
     pub fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Acquire)
     }

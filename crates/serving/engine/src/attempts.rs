@@ -1,8 +1,10 @@
-//! Where a request may go, and where next when a target failed before the first byte of its answer: to other targets of the
-//! pool, then to the models that stand behind it. Chooses only; calling is the pipeline's.
+//! Chooses the target for each attempt of a request.
+//!
+//! If a target fails before the first byte of its response, the request goes to the pool's other targets and then to
+//! the fallback models. This module only chooses targets. The pipeline sends the requests.
 
+mod affinity;
 mod choice;
-mod home;
 mod regions;
 mod repeats;
 mod replicas;
@@ -24,7 +26,7 @@ use std::time::Duration;
 use store::config::{self, WorkMode};
 use tokio::time::Instant;
 
-/// How retries are made, over all pools.
+/// The retry settings for all pools.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retries {
     max: u32,
@@ -43,16 +45,17 @@ impl Retries {
         }
     }
 
-    /// The wait before a target is called again for the n-th time: a random part of a span that doubles.
+    /// Returns the delay before a retry on the same target: a random fraction of an interval that doubles with each
+    /// retry.
     fn backoff(&self, again: u32) -> Duration {
         let span = self.backoff.saturating_mul(1 << again.min(16)).min(self.backoff_max);
-        // Without randomness all would come back at once, which is no reason not to come back.
+        // Without random bytes, all requests retry at the same time, which is better than not retrying.
         let part = getrandom::u32().unwrap_or(u32::MAX);
         span.mul_f64(f64::from(part) / f64::from(u32::MAX))
     }
 }
 
-/// What decides where requests may go, over all pools.
+/// The routing settings and state for all pools.
 #[derive(Clone, Debug)]
 pub struct RoutingPolicy {
     pub(crate) retries: Retries,
@@ -60,31 +63,32 @@ pub struct RoutingPolicy {
     pub mode: WorkMode,
 }
 
-/// What a request needs of a target.
+/// A request's requirements for a target.
 #[derive(Clone, Copy, Debug)]
 pub struct Needs {
     pub wire: Wire,
     pub tokens: u64,
-    /// For how long it may wait here while a provider is at its limits; none where it waits there.
+    /// The time that the request may queue in the gateway while a provider is at its rate limit, or `None` if the
+    /// request waits at the provider.
     pub waits_here: Option<Duration>,
-    /// Why it may go to no supplier of the marketplace, if it may not.
+    /// The reason why the request must not go to a marketplace supplier, if there is one.
     pub bars_suppliers: Option<&'static str>,
 }
 
-/// A target to be called.
+/// The target that was chosen for an attempt.
 #[derive(Clone, Debug)]
 pub struct ChosenTarget {
     pub target: Arc<Target>,
     number: usize,
-    /// What to wait for before capacity is asked for.
+    /// The delay before capacity is requested.
     pub wait: Duration,
-    /// Its model has several.
+    /// Whether the model has other targets.
     has_others: bool,
-    /// The right to try it, where it has fallen silent.
+    /// Permission to test the target, if it has become unresponsive.
     pub trial: Option<Arc<Trial>>,
 }
 
-/// The chosen target and those beside it, for a request that needs room at one of them.
+/// The chosen target and its alternatives, for a request that needs capacity at any one of them.
 pub struct Targets<'a> {
     pub admission: &'a Admission,
     pub attempts: &'a mut Attempts,
@@ -106,7 +110,8 @@ impl AlternativeTargets for Targets<'_> {
 }
 
 impl ChosenTarget {
-    /// The pool of the ledger that holds the target's own limits, or its provider's, beside those of the model.
+    /// Returns the ledger pool for the target's own limits or its provider's limits, which apply in addition to the
+    /// model's limits.
     pub fn own_pool(&self, admission: &Admission) -> Option<Arc<str>> {
         let Target { own_pool, provider_pool, .. } = &*self.target;
         let of_provider = || self.has_others && admission.knows(provider_pool);
@@ -114,60 +119,61 @@ impl ChosenTarget {
     }
 }
 
-/// What the client gets when nothing is left to try.
+/// The failure that the client receives when no attempts remain.
 #[derive(Debug)]
 pub struct FinalFailure {
     pub response: Result<Response<Bytes>, Error>,
-    /// How the request ended, if an upstream was called.
+    /// The outcome of the request, if it was sent upstream.
     pub ended: Option<RequestEnd>,
 }
 
-/// What one request has tried so far.
+/// The attempts that one request has made so far.
 #[derive(Debug, Default)]
 pub struct Attempts {
-    /// Numbers the upstream calls, over all pools.
+    /// The number of upstream requests, across all pools.
     pub calls: u8,
     pub repeats: Repeats,
     pub replicas: ReplicaAttempts,
-    /// Models that are left to fall back on.
+    /// The remaining fallback models.
     fallback: std::vec::IntoIter<Arc<str>>,
-    /// The conversation that it belongs to.
+    /// The conversation that the request belongs to.
     pub conversation: Option<Conversation>,
-    /// Whether its answer is streamed.
+    /// Whether the response is streamed.
     pub streamed: bool,
-    /// Whose seals that one bears, if it is known.
+    /// The account that signed the conversation's reasoning blocks, if known.
     seals: Option<Seals>,
-    /// The regions that it may not leave.
+    /// The regions that the request is restricted to.
     bound: Option<Box<regions::Bound>>,
-    /// The one target that may serve it, whatever its pool has.
+    /// The only target that may serve the request, regardless of the pool's targets.
     only: Option<Arc<Target>>,
-    /// Its turn among the targets of the pool at hand.
+    /// The request's position in the current pool's target rotation.
     turn: Option<usize>,
-    /// Targets of the pool at hand that were called, and those that cannot take this request.
+    /// The current pool's targets that were already called. `unfit` lists the targets that cannot serve this request.
     called: Vec<usize>,
     unfit: Vec<usize>,
-    /// Suppliers that were called.
+    /// The marketplace suppliers that were already called.
     suppliers: Vec<Arc<str>>,
     retries: u32,
     again: u32,
-    /// How often a provider refused it for its limits, and which target did so last, if that was the last failure.
+    /// The number of times that a provider rate limited the request. `refused_by` is the target that did so, if the
+    /// most recent failure was a rate limit.
     refused: u8,
     refused_by: Option<usize>,
     deadline: Option<Instant>,
     failed: Option<Box<FinalFailure>>,
-    /// Why a target that was not called could not be.
+    /// The reason why a skipped target could not be called.
     barred: Option<Error>,
-    /// The probe of a target whose circuit is open, once it was granted.
+    /// The granted probe for a target whose circuit breaker is open.
     probe: Option<(Arc<str>, Probe)>,
 }
 
 impl Attempts {
-    /// Begins with a pool.
+    /// Starts routing a request at `pool`.
     pub fn new(pool: &Pool) -> Self {
         Self { fallback: pool.fallback.clone().into_iter(), ..Self::default() }
     }
 
-    /// Of a request that goes to this target or nowhere.
+    /// Starts routing a request that can only go to `target`.
     pub fn only(target: Arc<Target>) -> Self {
         Self { only: Some(target), ..Self::default() }
     }
@@ -178,7 +184,7 @@ impl Attempts {
         *self = Self { calls, repeats, conversation, streamed, deadline, failed, ..Self::new(pool) };
     }
 
-    /// When the request has to be over, counted from its first call.
+    /// Returns the request's deadline, which is measured from its first attempt.
     pub fn deadline(&mut self, request_max: Duration) -> Instant {
         *self.deadline.get_or_insert_with(|| Instant::now() + request_max)
     }
@@ -187,10 +193,11 @@ impl Attempts {
         self.probe.as_ref().is_some_and(|(probed, probe)| **probed == *target && probe.may_go())
     }
 
-    /// Lets the request through to its target, now that it has capacity: as the one probe, where the circuit is open.
+    /// Checks the target's circuit breaker after the request has been admitted. If the circuit is open, the request can
+    /// proceed only as the probe.
     ///
     /// # Errors
-    /// [`Error::CircuitOpen`] when it opened meanwhile, or another request probes.
+    /// Returns [`Error::CircuitOpen`] if the circuit has opened in the meantime or another request holds the probe.
     pub async fn pass(
         &mut self,
         chosen: &ChosenTarget,
@@ -213,7 +220,7 @@ impl Attempts {
         }
     }
 
-    /// A target answers: the conversation goes on there.
+    /// Records that a target responded, so that the conversation continues on that target.
     pub fn answered(&self, pool: &Pool, chosen: &ChosenTarget) {
         if let Some(conversation) = self.conversation {
             pool.sticky_targets.note(conversation.answered.unwrap_or(conversation.begun), chosen.number);
@@ -223,18 +230,19 @@ impl Attempts {
         }
     }
 
-    /// Whether a target refuses the seals on the thoughts of the conversation: they are of another account there.
+    /// Returns whether `target` would reject the signatures of the conversation's reasoning blocks because they come
+    /// from another provider account.
     pub fn has_seals_foreign_to(&self, target: &Target) -> bool {
         let account = target.account.as_ref();
         self.seals.as_ref().zip(account).is_some_and(|(seals, account)| seals.are_foreign_to(account))
     }
 
-    /// The request did not get to the wire: its probe is kept for the next try.
+    /// Keeps the probe of an unsent request for the next attempt.
     pub fn keep(&mut self, chosen: &ChosenTarget, probe: Option<Probe>) {
         self.probe = probe.map(|probe| (chosen.target.name.clone(), probe));
     }
 
-    /// A call of the target failed in a way that another call may mend.
+    /// Records a failed attempt that can be retried.
     pub fn failed(&mut self, chosen: &ChosenTarget, failed: FinalFailure) {
         self.replicas.failed.extend(self.replicas.at.take().map(|replica| replica.id));
         if self.has_called() {
@@ -242,7 +250,7 @@ impl Attempts {
             self.again += u32::from(self.called.contains(&chosen.number));
         }
         match chosen.target.supplier {
-            // The marketplace has others.
+            // Exclude only this supplier, because the marketplace has others.
             Some(_) => self.suppliers.push(chosen.target.name.clone()),
             None => self.called.push(chosen.number),
         }
@@ -259,18 +267,18 @@ impl Attempts {
         !self.called.is_empty() || !self.suppliers.is_empty()
     }
 
-    /// Whether a supplier was called.
+    /// Returns whether `supplier` was already called.
     pub fn has_tried(&self, supplier: &str) -> bool {
         self.suppliers.iter().any(|tried| **tried == *supplier)
     }
 
-    /// The target cannot take this request, for this reason.
+    /// Records that the chosen target cannot serve this request, and the reason.
     pub fn unfit(&mut self, chosen: &ChosenTarget, error: Error) {
         self.unfit.push(chosen.number);
         bar(&mut self.barred, error);
     }
 
-    /// The next model to fall back on.
+    /// Advances to the next fallback model and returns its name.
     pub fn fall_back(&mut self) -> Option<Arc<str>> {
         let model = self.fallback.next()?;
         self.called.clear();
@@ -281,12 +289,12 @@ impl Attempts {
         Some(model)
     }
 
-    /// Whether the request may go elsewhere than to one target.
+    /// Returns whether the request has more than one target or has a fallback model.
     fn has_choice(&self, pool: &Pool) -> bool {
         pool.targets.len() > 1 || !self.fallback.as_slice().is_empty()
     }
 
-    /// Whether another target can serve the request now, should this one not answer.
+    /// Returns whether another target can serve the request now if the chosen target does not respond.
     pub fn has_spare(&self, pool: &Pool, circuits: &Circuits, chosen: &ChosenTarget) -> bool {
         let now = Instant::now();
         let is_well = |target: &Target| {
@@ -299,29 +307,34 @@ impl Attempts {
             || others.any(|(number, target)| !self.called.contains(&number) && is_well(target))
     }
 
-    /// Whether another call may mend a failure of this one.
+    /// Returns whether a failed attempt could be retried.
     pub fn has_others(&self, pool: &Pool, routing_policy: &RoutingPolicy) -> bool {
         self.has_choice(pool) || pool.replicas.is_some() || routing_policy.retries.same_target_max > 0
     }
 
-    /// Whether anything failed yet.
+    /// Returns whether any attempt has failed.
     pub fn has_failed(&self) -> bool {
         self.failed.is_some()
     }
 
-    /// Capacity was refused. A failure that came before says more.
+    /// Returns the failure for a request that was denied capacity. An earlier upstream failure takes precedence because
+    /// it is more informative.
     pub fn refused(&mut self, error: Error) -> FinalFailure {
         self.failed.take().map_or(FinalFailure { response: Err(error), ended: None }, |failed| *failed)
     }
 
-    /// Nothing is left to try. What the last upstream said comes first, then why none could be called.
+    /// Returns the failure for a request that has no attempts left. The last upstream failure takes precedence over the
+    /// reason why no target could be called.
     pub fn give_up(&mut self, otherwise: Error) -> FinalFailure {
         let barred = || FinalFailure { response: Err(self.barred.take().unwrap_or(otherwise)), ended: None };
         self.failed.take().map_or_else(barred, |failed| *failed)
     }
 }
 
-/// Keeps the reason that ends soonest; one that does not end by itself gives way, and so does a target that never was for this request.
+/// Keeps the reason with the shortest retry delay in `barred`.
+///
+/// A reason without a retry delay has lower precedence. A target outside the request's regions is always replaced as
+/// the reason.
 fn bar(barred: &mut Option<Error>, error: Error) {
     let after = |error: &Error| error.retry_after().unwrap_or(Duration::MAX);
     if barred.as_ref().is_none_or(|known| after(&error) < after(known) || matches!(known, Error::OutsideRegions { .. }))
@@ -358,7 +371,7 @@ mod tests {
         FinalFailure { response: Err(Error::UpstreamCut), ended: Some(RequestEnd::Cut) }
     }
 
-    /// The targets that a request which always fails is sent to.
+    /// Returns the targets that are tried for a request that always fails.
     fn targets(pool: &Pool, routing_policy: &RoutingPolicy) -> Vec<usize> {
         let mut attempts = Attempts::new(pool);
         let mut called = Vec::new();
@@ -370,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn other_targets_come_first_and_the_same_again_only_where_that_is_wanted() {
+    fn other_targets_are_tried_first_and_the_same_target_only_if_configured() {
         assert_eq!(targets(&pool(1), &routing_policy(0)), [0]);
         assert_eq!(targets(&pool(1), &routing_policy(2)), [0, 0, 0]);
         assert_eq!(targets(&pool(4), &routing_policy(2)), [0, 1, 2], "two retries and no more");
@@ -378,8 +391,9 @@ mod tests {
     }
 
     #[test]
-    fn a_conversation_goes_on_where_it_was_while_that_may_be_called() {
-        let (pool, routing_policy) = (pool(3), routing_policy(0));
+    fn a_conversation_stays_on_its_target_while_that_is_available() {
+        let pool = pool(3);
+        let routing_policy = routing_policy(0);
         let serve = |begun: u64, answered: Option<u64>| {
             let mut attempts = Attempts::new(&pool);
             attempts.conversation = Some(Conversation { begun, answered });
@@ -388,7 +402,7 @@ mod tests {
             (attempts, chosen)
         };
         let served = |begun: u64, answered: Option<u64>| serve(begun, answered).1.number;
-        // Two that begin alike are shared out, and stay where they are from then on.
+        // Two conversations with the same prefix go to different targets, and then stay there.
         let first = served(7, None);
         assert_eq!(served(7, Some(71)), first);
         let second = served(7, None);
@@ -404,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conversation_stays_at_its_account_and_takes_no_seals_to_another() {
+    fn a_conversation_stays_on_its_account_and_sends_no_signatures_to_another() {
         let target = |(name, account): (&str, &str)| config::Target {
             name: name.into(),
             account: account.into(),
@@ -412,12 +426,14 @@ mod tests {
             ..config::Target::default()
         };
         let targets = [("a", "one"), ("b", "other"), ("c", ""), ("d", "one")].map(target);
-        let (own, behind) = (targets.to_vec(), targets[1..2].to_vec());
+        let own = targets.to_vec();
+        let behind = targets[1..2].to_vec();
         let mut config = config::Config::default();
         let pool = |targets| config::Pool { targets, ..config::Pool::default() };
         config.provider.local.pools.extend([("m".into(), pool(own)), ("behind".into(), pool(behind))]);
         let pools = Pools::new(&config).unwrap();
-        let (pool, behind) = (pools.find("m").unwrap().pool, pools.find("behind").unwrap().pool);
+        let pool = pools.find("m").unwrap().pool;
+        let behind = pools.find("behind").unwrap().pool;
         let routing_policy = routing_policy(0);
         let mut first = Attempts::new(&pool);
         first.conversation = Some(Conversation { begun: 5, answered: None });
@@ -440,14 +456,15 @@ mod tests {
     }
 
     #[test]
-    fn retries_are_a_part_of_the_requests() {
-        let (pool, routing_policy) = (pool(2), routing_policy(0));
+    fn retries_are_limited_to_a_share_of_requests() {
+        let pool = pool(2);
+        let routing_policy = routing_policy(0);
         let calls: usize = (0..200).map(|_| targets(&pool, &routing_policy).len()).sum();
         assert_eq!(calls, 200 + 10 + 39, "ten saved up, and a fifth of all but the first, which came while full");
     }
 
     #[test]
-    fn a_wait_is_a_random_part_of_a_span_that_doubles_up_to_a_bound() {
+    fn backoff_is_jittered_and_doubles_up_to_a_limit() {
         let retries = routing_policy(1).retries;
         for (again, most) in [(0, 100), (1, 200), (4, 1_600), (5, 2_000), (90, 2_000)] {
             let waits: Vec<Duration> = (0..50).map(|_| retries.backoff(again)).collect();
@@ -457,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_is_the_last_failure_else_the_reason_that_ends_soonest() {
+    fn the_last_failure_is_reported_or_else_the_reason_that_ends_soonest() {
         let pool = pool(1);
         let mut attempts = Attempts::new(&pool);
         let chosen = attempts.choose(&pool, &routing_policy(0), NEEDS).unwrap();

@@ -1,4 +1,5 @@
-//! What the pipeline knows of a request that is a line of a batch. It goes the way of any other; the crate `batches` stands behind this trait.
+//! The pipeline's interface to a batch line. A line takes the same path as any other request, and the `batches` crate
+//! implements the trait.
 
 use crate::admission::Session;
 use crate::error::Error;
@@ -12,39 +13,40 @@ use std::sync::Arc;
 use store::identity::Caller;
 use store::prices::Price;
 
-/// How the names of what nodes ask each other about files and batches begin.
+/// The name prefix of the requests that nodes send each other about files and batches.
 pub const ASKED: &str = "batches/";
 
-/// A line of a batch on its way through the pipeline.
+/// A batch line that is passing through the pipeline.
 pub trait BatchLine: Debug + Send + Sync {
-    /// The session of its batch; none while scheduling is off.
+    /// Returns the batch's session, or `None` if scheduling is disabled.
     fn session(&self) -> Option<Session>;
 
     /// Looks up the batch's caller again.
     ///
     /// # Errors
-    /// The batch's API key can no longer use this endpoint, or cannot be checked.
+    /// Returns an error if the batch's API key can no longer use this endpoint or cannot be checked.
     fn caller(&self) -> BoxFuture<'_, Result<Arc<Caller>, Error>>;
 
-    /// The target whose batch service is to answer it, instead of a call.
+    /// Returns the target whose batch service handles the line instead of a direct upstream request.
     fn service(&self) -> Option<&Arc<Target>>;
 
-    /// It has capacity, and is written for this path of its target. Gives the answer of the batch service, once that is there; nothing where
-    /// it is to be sent now.
+    /// Runs after the line has been admitted and its body has been encoded for the target's `path`.
+    ///
+    /// Returns the batch service's response once it is available, or `None` if the line should be sent now.
     ///
     /// # Errors
-    /// It must not be sent, or has no answer there.
+    /// Returns an error if the line must not be sent or the batch service has no response for it.
     fn before_call<'a>(
         &'a self,
         path: &'a str,
         body: &'a dialects::Pieces,
     ) -> BoxFuture<'a, Result<Option<Response<Bytes>>, Error>>;
 
-    /// A call of it was booked.
+    /// Reports that the usage of one of the line's upstream requests has been recorded.
     fn booked(&self, booking: &Booking<'_>);
 }
 
-/// What a call used and cost.
+/// The usage and cost of an upstream request.
 #[derive(Debug)]
 pub struct Booking<'a> {
     pub usage: &'a Usage,

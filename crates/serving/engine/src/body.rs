@@ -1,15 +1,15 @@
-//! Reads a client's body: bounded in size, time and memory; a large one that came in one piece is not copied.
+//! Reads request bodies within size, time and memory limits. A large body that arrives in one chunk is not copied.
 
-mod machine;
+mod audio_duration;
+mod drain;
+mod memory_budget;
+mod memory_limit;
 mod parsing;
-mod recording;
-mod rest;
-mod room;
 mod upload;
 
+pub use drain::WatchedBody;
+pub use memory_budget::{ArrivingMemory, BodyMemory, HeldMemory};
 pub use parsing::{ParsingCost, ParsingMemory, reserve_for_parsing};
-pub use rest::WatchedBody;
-pub use room::{ArrivingMemory, BodyMemory, HeldMemory};
 pub use upload::{Upload, broken_form, collect_any, large};
 
 use crate::error::Error;
@@ -20,25 +20,25 @@ use http::HeaderMap;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use room::SMALL_MAX;
+use memory_budget::SMALL_MAX;
 use std::path::PathBuf;
 use std::time::Duration;
 use store::config;
 use tokio::time::Instant;
 
-/// A body without a stated length takes room in steps of this.
+/// The increment in which memory is reserved for a body without a `Content-Length`.
 const STEP: usize = 1 << 20;
 
-/// Whoever sends more than this goes on, however long it takes. Units: bytes a second.
+/// The minimum transfer rate, in bytes per second. A client that sends faster than this can take as long as it needs.
 const SLOWEST: u64 = 16 << 10;
 
-/// What all bodies together, and each of them, may take.
+/// The limits on request bodies, individually and in total.
 pub struct BodyLimits {
     pub bytes_max: usize,
-    /// The longest silence.
+    /// The maximum time without receiving any data.
     time_max: Duration,
     pub memory: BodyMemory,
-    /// The same for forms with files, which wait in this folder.
+    /// The maximum size of a form with files. The files count toward `disk` and are stored in `folder`.
     upload_bytes_max: usize,
     disk: BodyMemory,
     folder: PathBuf,
@@ -46,12 +46,13 @@ pub struct BodyLimits {
 
 impl BodyLimits {
     pub(crate) fn new(config: &config::Http, folder: PathBuf) -> Self {
-        let (memory, disk) = (BodyMemory::new(config.max_bodies_mb), BodyMemory::new(config.max_uploads_mb));
+        let memory = BodyMemory::new(config.max_bodies_mb);
+        let disk = BodyMemory::new(config.max_uploads_mb);
         Self {
             upload_bytes_max: config.max_upload_bytes.min(disk.largest()),
             disk,
             folder,
-            // What never fits is refused for good, not for a while.
+            // A body that can never fit gets a permanent rejection instead of a temporary one.
             bytes_max: config.max_body_bytes.min(memory.largest()),
             time_max: Duration::from_millis(config.body_read_timeout_ms),
             memory,
@@ -59,11 +60,12 @@ impl BodyLimits {
     }
 }
 
-/// Reads the body to its end.
+/// Reads the whole request body.
 ///
 /// # Errors
-/// [`Error::BodyTooLarge`] as soon as that is known, [`Error::NoMemory`], [`Error::BodyTimeout`], [`Error::BodyBroken`],
-/// [`Error::Invalid`] for a packed one.
+/// Returns [`Error::BodyTooLarge`] as soon as the body is known to exceed the limit, and [`Error::Invalid`] if the body
+/// is compressed. Returns [`Error::NoMemory`], [`Error::BodyTimeout`] or [`Error::BodyBroken`] if the body does not fit
+/// in memory, arrives too slowly or is interrupted.
 pub async fn collect(
     limits: &BodyLimits,
     headers: &HeaderMap,
@@ -92,20 +94,23 @@ fn refuse_packed(headers: &HeaderMap) -> Result<(), Error> {
         let name = String::from_utf8_lossy(encoding.as_bytes());
         return Err(Error::invalid(
             "Content-Encoding",
-            format!("a body packed with `{name}` is not read: send it as it is"),
+            format!("Content-Encoding \"{name}\" is not supported. Send the request body uncompressed."),
         ));
     }
     Ok(())
 }
 
 async fn read(mut body: Body, stated: Option<usize>, limits: &BodyLimits, key: [u8; 16]) -> Result<Bytes, Error> {
-    let (began, limit) = (Instant::now(), limits.bytes_max);
-    // A client that says how much it sends is refused at once where there is no room.
+    let began = Instant::now();
+    let limit = limits.bytes_max;
+    // If the client declares the length, reject the request immediately when there is not enough memory.
     let (mut held, mut room): (Option<HeldMemory>, usize) = match stated {
         Some(length) if length > SMALL_MAX => (Some(limits.memory.take(key, length)?), length),
         _ => (None, SMALL_MAX),
     };
-    let (mut first, mut all, mut came) = (Bytes::new(), Vec::<u8>::new(), 0);
+    let mut first = Bytes::new();
+    let mut all = Vec::<u8>::new();
+    let mut came = 0;
     while !body.is_end_stream() {
         let until = patience(began, limits.time_max, came as u64);
         let frame = tokio::time::timeout_at(until, body.frame()).await.map_err(|_| Error::BodyTimeout)?;
@@ -134,7 +139,7 @@ async fn read(mut body: Body, stated: Option<usize>, limits: &BodyLimits, key: [
         all.extend_from_slice(&data);
     }
     if all.is_empty() && came <= SMALL_MAX {
-        // It is copied out of its connection's read buffer, which a request that waits would keep.
+        // Copy the bytes so that a queued request does not keep the connection's read buffer alive.
         return Ok(Bytes::copy_from_slice(&first));
     }
     all.shrink_to_fit();
@@ -145,8 +150,9 @@ async fn read(mut body: Body, stated: Option<usize>, limits: &BodyLimits, key: [
     })
 }
 
-/// Until when the next bytes of a body have to come, of which so many have: no silence is longer than `time_max`, and no trickle goes
-/// on for ever.
+/// Returns the deadline for the next chunk of a body, after `came` bytes have arrived.
+///
+/// The deadline limits each pause to `time_max` and prevents a slow trickle from continuing indefinitely.
 fn patience(began: Instant, time_max: Duration, came: u64) -> Instant {
     let by_rate = began + time_max + Duration::from_millis(came.saturating_mul(1_000) / SLOWEST);
     by_rate.min(Instant::now() + time_max)

@@ -1,5 +1,7 @@
-//! Which keys and teams have an answer cache, as this node last read it. Terms that are older than a few seconds are not believed, so that no
-//! node gives an answer of a cache that was cleared; while nobody asks, nothing is read.
+//! This node's copy of the response cache settings of API keys and teams.
+//!
+//! Settings expire after a few seconds, so that no node serves a response from a cache that has been cleared. The
+//! settings are not reloaded while there are no requests.
 
 use crate::routing::Target;
 use ledger::model::Scope;
@@ -8,47 +10,47 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
-use store::cache_terms::CacheTerms;
+use store::cache_settings::CacheTerms;
 use store::identity::{Caller, Identity};
 use tokio::time::Instant;
 
-/// How long what was read is believed.
+/// The time for which loaded settings remain valid.
 pub const BELIEVED: Duration = Duration::from_secs(5);
 
-/// After so long a request has it read again, beside itself. Units: microseconds.
+/// The interval after which a request triggers a reload in the background, in microseconds.
 const READ_AGAIN_US: u64 = 3_000_000;
 
 /// The timeout for reading the cache settings. The measured distance to the database is added.
 const READ_WITHIN: Duration = Duration::from_secs(1);
 
-/// The caches of all keys and teams.
+/// The response cache settings of all API keys and teams.
 pub struct Caches {
     identity: Identity,
     known: RwLock<Known>,
-    /// When a request last had them read, by the boot clock.
+    /// The boot clock time at which a request last triggered a reload.
     asked_us: AtomicU64,
     outcomes: IntCounterVec,
-    /// What usage rows name in the place of a provider.
+    /// The placeholder target that usage records show instead of a provider.
     pub target: Arc<Target>,
 }
 
 #[derive(Default)]
 struct Known {
     by_id: HashMap<[u8; 16], Arc<CacheTerms>>,
-    /// When that read began.
+    /// The time at which the read of these settings started.
     read_at: Option<Instant>,
 }
 
 impl Caches {
     pub(crate) fn new(identity: Identity, registry: &Registry) -> prometheus::Result<Arc<Self>> {
-        let help = "requests of keys and teams that have an answer cache, by what it did for them";
+        let help = "Requests with response caching enabled, by cache outcome.";
         let outcomes = IntCounterVec::new(Opts::new("tokligence_answer_cache_total", help), &["outcome"])?;
         registry.register(Box::new(outcomes.clone()))?;
         let target = Arc::new(Target::of_cache());
         Ok(Arc::new(Self { identity, known: RwLock::default(), asked_us: AtomicU64::new(0), outcomes, target }))
     }
 
-    /// Reads the database now; whether it answered.
+    /// Reloads the settings from the database. Returns whether the read succeeded.
     pub async fn read(&self) -> bool {
         let read_at = Some(Instant::now());
         let within = self.identity.allow_for_distance(READ_WITHIN);
@@ -61,9 +63,10 @@ impl Caches {
         true
     }
 
-    /// Whether a caller had a cache when that was last read. Never waits.
+    /// Returns whether the caller had a cache when the settings were last loaded. This function never waits.
     pub fn may_have(self: &Arc<Self>, caller: &Caller) -> bool {
-        let (now_us, asked_us) = (base::clock::boot_us(), self.asked_us.load(Ordering::Relaxed));
+        let now_us = base::clock::boot_us();
+        let asked_us = self.asked_us.load(Ordering::Relaxed);
         let is_first =
             || self.asked_us.compare_exchange(asked_us, now_us, Ordering::Relaxed, Ordering::Relaxed).is_ok();
         if now_us >= asked_us + READ_AGAIN_US && is_first() && !self.identity.database_is_down() {
@@ -73,7 +76,8 @@ impl Caches {
         self.known(caller).0.is_some()
     }
 
-    /// The cache of a caller's key, else of its team; none while that cannot be known.
+    /// Returns the cache settings of the caller's API key, or else of its team. Returns `None` if the current settings
+    /// cannot be determined.
     pub async fn of(&self, caller: &Caller) -> Option<Arc<CacheTerms>> {
         match self.known(caller) {
             (terms, true) => terms,
@@ -82,7 +86,7 @@ impl Caches {
         }
     }
 
-    /// With whether it is still believed.
+    /// Returns the caller's loaded cache settings and whether they are still valid.
     fn known(&self, caller: &Caller) -> (Option<Arc<CacheTerms>>, bool) {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         let Some(terms) = known.by_id.get(&caller.key_id).or_else(|| known.by_id.get(caller.team.as_ref()?)) else {
@@ -91,12 +95,12 @@ impl Caches {
         (Some(terms.clone()), known.read_at.is_some_and(|read_at| read_at.elapsed() < BELIEVED))
     }
 
-    /// Who has one.
+    /// Returns the API keys and teams that have a cache.
     pub fn scopes(&self) -> Vec<Scope> {
         self.known.read().unwrap_or_else(PoisonError::into_inner).by_id.values().map(|terms| terms.scope).collect()
     }
 
-    /// Counts what became of a request.
+    /// Counts the cache outcome of a request.
     pub fn count(&self, outcome: &str) {
         self.outcomes.with_label_values(&[outcome]).inc();
     }

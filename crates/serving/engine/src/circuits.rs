@@ -1,5 +1,7 @@
-//! The circuits of upstream targets, as this node sees them and reports to them. What opens and closes one, and who may probe,
-//! is decided in the ledger; a node calls no target whose circuit its own copy shows as open.
+//! This node's view of the targets' circuit breakers, and the reporting of request outcomes to them.
+//!
+//! The ledger decides when a circuit opens or closes and which request may probe. A node does not call a target whose
+//! circuit is open in its own copy of the ledger.
 
 use crate::routing::CallEnd;
 use base::clock;
@@ -14,38 +16,42 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// A probe goes out so soon after it was asked for, or not at all: the ledger counts its life from the grant. The grant is one
-/// decision by the leader, under 400 ms at the largest supported distance between nodes (150 ms).
+/// The maximum time between requesting a probe and sending it.
+///
+/// The ledger measures a probe's lifetime from the grant. The grant takes one decision by the leader, which is under
+/// 400 ms at the largest supported distance between nodes (150 ms).
 const SENT_WITHIN_US: u64 = 2_000_000;
 
-/// What the ledger allows a probe beside the longest request: the way out, the close, and clocks that drift.
+/// The time that the ledger allows a probe in addition to the maximum request duration. It covers sending the request,
+/// closing the connection and clock drift.
 const MARGIN: Duration = Duration::from_secs(5);
 
-/// How long a refusal asks to wait where the end is not known: a probe is out, or an operator opened the circuit.
+/// The retry delay when it is unknown how long a circuit will stay open, because a probe is in flight or an operator
+/// opened the circuit.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// How long the reporter waits after a proposal that came to nothing.
+/// The delay before the reporter retries a failed proposal.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Whether a target may be called.
+/// The state of a target's circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CircuitStatus {
-    /// Yes.
+    /// The target can be called.
     Closed,
-    /// As a probe, if one is granted.
+    /// The target can be called only with a granted probe.
     ProbeDue,
-    /// Not before so long.
+    /// The target cannot be called for at least this long.
     Open(Duration),
 }
 
-/// The circuits of all targets. Clones share them.
+/// The circuit breakers of all targets. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Circuits {
-    /// Nothing where there is no ledger to ask: then every target may be called.
+    /// The shared state, or `None` if there is no ledger and every target can be called.
     shared: Option<Arc<CircuitReporter>>,
 }
 
-/// Gives this process's incarnation, once the ledger knows it.
+/// A callback that returns this process's incarnation once the ledger has registered it.
 type Life = Box<dyn Fn() -> Option<Incarnation> + Send + Sync>;
 
 struct CircuitReporter {
@@ -53,13 +59,13 @@ struct CircuitReporter {
     node: NodeId,
     life: Life,
     limits: CircuitLimits,
-    /// The version of the ledger's circuits, raised in the moment in which an entry is applied.
+    /// The version of the ledger's circuits. It increases as soon as a log entry is applied.
     version: Arc<AtomicU64>,
-    /// A version at which all circuits were at rest.
+    /// A version at which the ledger had no circuit state for any target.
     quiet: AtomicU64,
     pending: Mutex<PendingReports>,
     wake: Notify,
-    /// Targets that a probe is being asked for.
+    /// The targets for which a probe is currently being requested.
     asking: Mutex<BTreeSet<Arc<str>>>,
     next_probe: AtomicU64,
 }
@@ -70,14 +76,14 @@ impl fmt::Debug for CircuitReporter {
     }
 }
 
-/// What the ledger has not got yet.
+/// The results that have not been reported to the ledger yet.
 #[derive(Debug, Default)]
 struct PendingReports {
     calls: BTreeMap<Arc<str>, CallResults>,
     probes: Vec<(Arc<str>, ProbeId, CallResults)>,
 }
 
-/// How calls went: an answer first, then so many failures in a row.
+/// A summary of request outcomes: an optional response, followed by a number of consecutive failures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct CallResults {
     answered: bool,
@@ -93,7 +99,8 @@ impl CallResults {
         }
     }
 
-    /// What went so first and then `later`. Enough failures to open the circuit are reported, whatever came after them.
+    /// Combines these results with `later` results. Failures that are sufficient to open the circuit are kept,
+    /// regardless of what followed them.
     fn then(self, later: Self, opens: u32) -> Self {
         if later.answered && self.failures < opens {
             return later;
@@ -103,22 +110,23 @@ impl CallResults {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What is kept there stays right when a thread panics beside it.
+    // The protected data stays valid if a thread panics while holding the lock.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Circuits {
-    /// The way to the ledger that has them; none where there is none.
+    /// Returns the handle to the ledger that stores the circuits, or `None` if there is no ledger.
     pub fn leader(&self) -> Option<&Leader> {
         self.shared.as_ref().map(|shared| &shared.leader)
     }
 
-    /// Without a ledger: no circuit ever opens.
+    /// Creates disabled circuit breakers, which have no ledger and never open.
     pub fn off() -> Self {
         Self { shared: None }
     }
 
-    /// The circuits in the ledger. Failures are reported from now on; with `limits.failures` of 0 none ever is.
+    /// Connects to the circuits in the ledger and starts reporting failures. If `limits.failures` is 0, no failures are
+    /// reported.
     pub fn start(leader: Leader, node: NodeId, life: Life, limits: CircuitLimits) -> Self {
         let version = leader.group().with_machine(raft::Replica::circuits_version);
         let shared = Arc::new(CircuitReporter {
@@ -133,7 +141,7 @@ impl Circuits {
             asking: Mutex::default(),
             next_probe: AtomicU64::new(1),
         });
-        // Reports only fail while the cluster has no leader, which has its own finding.
+        // Reports fail only while the cluster has no leader, which is reported as a separate issue.
         let job = jobs::Job::new("circuit-reports").reported_elsewhere();
         shared
             .leader
@@ -143,7 +151,7 @@ impl Circuits {
         Self { shared: Some(shared) }
     }
 
-    /// The targets whose circuits are open, or that a probe tries.
+    /// Returns the targets whose circuits are open or being probed.
     pub fn open(&self) -> BTreeSet<Arc<str>> {
         let Some(shared) = self.shared.as_ref().filter(|shared| !shared.is_quiet()) else { return BTreeSet::new() };
         shared.leader.with_state(|state| {
@@ -152,7 +160,7 @@ impl Circuits {
         })
     }
 
-    /// Whether a target may be called now.
+    /// Returns the current state of a target's circuit.
     pub fn status(&self, target: &str) -> CircuitStatus {
         let Some(shared) = self.shared.as_ref().filter(|shared| !shared.is_quiet()) else {
             return CircuitStatus::Closed;
@@ -174,13 +182,15 @@ impl Circuits {
         })
     }
 
-    /// Asks for the probe of a target whose circuit is open; none when another request has it, on whatever node.
+    /// Requests the probe for a target whose circuit is open. Returns `None` if another request on any node holds the
+    /// probe.
     pub(crate) async fn ask(&self, target: &Arc<str>, request_max: Duration) -> Option<Probe> {
         let shared = self.shared.as_ref()?;
         let _asking = Asking::begin(shared, target)?;
         let number = shared.next_probe.fetch_add(1, Ordering::Relaxed);
         let id = ProbeId { node: shared.node, incarnation: (shared.life)()?, number };
-        // From here on its end is reported, however this goes on: whether it was granted may stay unknown.
+        // From here on, the end of the probe is always reported, because it might remain unknown whether the probe was
+        // granted.
         let mut probe = Probe {
             shared: shared.clone(),
             target: target.clone(),
@@ -193,7 +203,7 @@ impl Circuits {
         let asked = tokio::time::timeout(Duration::from_micros(SENT_WITHIN_US), shared.leader.propose(vec![op])).await;
         match asked {
             Ok(Ok(outcomes)) if outcomes.first() == Some(&Outcome::Done) => {
-                tracing::info!(circuit = %target, "this node probes the target");
+                tracing::info!(circuit = %target, "probing a target whose circuit breaker is open");
                 Some(probe)
             }
             Ok(Ok(_)) => {
@@ -204,7 +214,7 @@ impl Circuits {
         }
     }
 
-    /// Takes note of how a call ended, and reports it at once where it matters.
+    /// Records the outcome of an upstream request, and reports it immediately if it affects the circuit.
     pub fn note(&self, target: &Arc<str>, end: CallEnd, probe: Option<Probe>) {
         if let Some(mut probe) = probe {
             probe.went = Some(CallResults::of(end));
@@ -227,18 +237,19 @@ impl Circuits {
 }
 
 impl CircuitReporter {
-    /// Whether all circuits are at rest, as far as one number shows.
+    /// Returns whether the version number alone shows that no target has any circuit state.
     fn is_quiet(&self) -> bool {
         self.version.load(Ordering::Acquire) == self.quiet.load(Ordering::Acquire)
     }
 
-    /// Whether an answer of the target is news.
+    /// Returns whether the target has pending or recorded results, in which case a successful response must be
+    /// reported.
     fn counts_failures_of(&self, target: &str) -> bool {
         let pending = lock(&self.pending).calls.contains_key(target);
         pending || !self.is_quiet() && self.leader.with_state(|state| state.circuit(target).is_some())
     }
 
-    /// Tells the ledger, as long as the process lives. While one report is on its way the next gather.
+    /// Sends reports to the ledger for as long as the process runs. New results accumulate while a report is in flight.
     async fn report(&self, reporter: &jobs::Reporter) {
         loop {
             loop {
@@ -253,7 +264,8 @@ impl CircuitReporter {
                     Ok(_) => continue,
                     Err(Unproposed::Stopped(_)) => return,
                     Err(Unproposed::NotLeader { .. }) => self.keep(pending),
-                    // Calls that may have been counted are not counted twice; a probe ends once.
+                    // Drop the request results, which might already have been counted. Probe results are safe to resend
+                    // because a probe ends only once.
                     Err(Unproposed::Indeterminate) => self.keep(PendingReports { calls: BTreeMap::new(), ..pending }),
                 }
                 tokio::time::sleep(AGAIN).await;
@@ -284,7 +296,7 @@ impl PendingReports {
     }
 }
 
-/// One request of this node asks for a target's probe at a time.
+/// A guard that lets only one request on this node at a time request a target's probe.
 struct Asking<'a> {
     shared: &'a CircuitReporter,
     target: &'a Arc<str>,
@@ -293,7 +305,8 @@ struct Asking<'a> {
 impl<'a> Asking<'a> {
     fn begin(shared: &'a CircuitReporter, target: &'a Arc<str>) -> Option<Self> {
         let is_first = lock(&shared.asking).insert(target.clone());
-        // Made only then, and without the lock: its end is the end of the first one's asking, and takes the lock again.
+        // Create the guard only for the first request, and outside the lock. Dropping a guard removes the first
+        // request's entry and takes the lock again.
         is_first.then(|| Self { shared, target })
     }
 }
@@ -304,19 +317,20 @@ impl Drop for Asking<'_> {
     }
 }
 
-/// The right to try a target whose circuit is open, once. Dropping it reports to the ledger how that went: nothing, unless a call
-/// of it has ended.
+/// Permission to send one request to a target whose circuit is open.
+///
+/// Dropping the probe reports its outcome to the ledger. The outcome is empty unless the request has finished.
 pub struct Probe {
     shared: Arc<CircuitReporter>,
     target: Arc<str>,
     id: ProbeId,
     asked_us: u64,
-    /// Nothing when the ledger knows already.
+    /// The outcome to report, or `None` if the ledger needs no report.
     went: Option<CallResults>,
 }
 
 impl Probe {
-    /// Whether it may still go out.
+    /// Returns whether the probe can still be sent.
     pub(crate) fn may_go(&self) -> bool {
         clock::boot_us() < self.asked_us + SENT_WITHIN_US
     }
@@ -341,7 +355,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_that_open_a_circuit_are_told_whatever_came_after_them() {
+    fn failures_that_open_a_circuit_are_reported_despite_later_results() {
         let answered = CallResults { answered: true, failures: 0 };
         let failed = |failures| CallResults { answered: false, failures };
         assert_eq!(failed(2).then(answered, 3), answered);

@@ -1,4 +1,7 @@
-//! Who this machine is at Google, Azure and AWS: finds that as the clouds' own libraries do, and keeps a token of it fresh. Calls no model.
+//! This machine's identity at Google Cloud, Azure and AWS.
+//!
+//! Credentials are discovered in the same way as in the cloud providers' own libraries, and their tokens are renewed
+//! automatically. This module does not call any model.
 
 mod aws;
 mod azure;
@@ -18,24 +21,25 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use store::config::{self, Auth, CloudVariables};
 
-/// What decides which token is asked for. Targets that are alike in it share one.
+/// The parameters that determine which token is requested. Targets with equal parameters share a token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Wanted {
     auth: Auth,
-    /// Whom the machine acts as; empty: itself.
+    /// The role to assume, or empty to use the machine's own identity.
     role: String,
-    /// The scope at Azure; at AWS the region whose token service is asked.
+    /// The scope for Azure, or the region of the token service for AWS.
     within: String,
     /// Whether the credentials are for S3, which must never receive a Bedrock API key.
     is_for_s3: bool,
 }
 
-/// The identities of all targets.
+/// The cloud identities of all targets.
 #[derive(Debug, Default)]
 pub(crate) struct CloudIdentities(Mutex<HashMap<Wanted, Weak<CloudIdentity>>>);
 
 impl CloudIdentities {
-    /// That of a target, which lives as long as any target has it; none where it has a key.
+    /// Returns a target's cloud identity, or `None` if the target uses an API key. The identity lives as long as any
+    /// target uses it.
     pub(crate) fn of(&self, target: &config::Target, config: &config::Config) -> Option<Arc<CloudIdentity>> {
         if !target.uses_identity() {
             return None;
@@ -56,7 +60,7 @@ impl CloudIdentities {
     }
 }
 
-/// This machine itself at a cloud, for what is no target.
+/// Returns this machine's own cloud identity, for services that are not targets.
 pub(crate) fn machine(auth: Auth, within: &str, variables: &CloudVariables) -> Arc<CloudIdentity> {
     let wanted = Wanted { auth, role: String::new(), within: within.to_owned(), is_for_s3: false };
     Arc::new(CloudIdentity::new(wanted, variables.clone()))
@@ -68,10 +72,10 @@ pub(crate) fn machine_for_s3(region: &str, variables: &CloudVariables) -> Arc<Cl
     Arc::new(CloudIdentity::new(wanted, variables.clone()))
 }
 
-/// Asks for a token.
+/// Fetches a token.
 ///
 /// # Errors
-/// Who did not give it, in their own words, without any secret.
+/// Returns an error with the name and message of the service that failed. The error contains no secrets.
 async fn fetch(client: &TokenClient, variables: &CloudVariables, wanted: &Wanted) -> Result<Token, String> {
     let Wanted { auth, role, within, is_for_s3 } = wanted;
     let role = Some(role.as_str()).filter(|role| !role.is_empty());
@@ -80,6 +84,6 @@ async fn fetch(client: &TokenClient, variables: &CloudVariables, wanted: &Wanted
         Auth::Azure => azure::token(client, variables, role, within).await,
         Auth::Aws if *is_for_s3 => aws::Chain { client, variables, region: within }.signing_keys(role).await,
         Auth::Aws => aws::Chain { client, variables, region: within }.for_bedrock(role).await,
-        Auth::Key => Err("a target with a key has no identity".to_owned()),
+        Auth::Key => Err("a target that uses an API key has no cloud identity".to_owned()),
     }
 }

@@ -1,6 +1,9 @@
-//! A thread for each core, with a runtime of its own. A connection of HTTP/1.1 stays on one of them, and so do its calls to upstreams without
-//! TLS: what belongs to a request does not go from core to core, which cost a tenth of its processor time. One of HTTP/2 may carry the
-//! requests of many, and is served by all threads of the node's runtime, as is everything that asks no model.
+//! Runs one thread per CPU core, each with its own runtime.
+//!
+//! An HTTP/1.1 connection stays on one of these threads, together with its upstream requests that do not use TLS. This
+//! avoids moving a request's data between cores, which costs a tenth of the request's CPU time. An HTTP/2 connection
+//! can carry the requests of many clients, so it is served by all threads of the node's main runtime. The main runtime
+//! also serves everything that does not call a model.
 
 use std::cell::Cell;
 use std::io;
@@ -15,46 +18,53 @@ use tokio_util::sync::CancellationToken;
 /// The maximum time that shutdown waits for blocking work, such as a hung disk. No network is involved.
 const END_WAIT: Duration = Duration::from_secs(1);
 
-/// A busy core runs a task that another thread woke after this many of its own. With tokio's default of 31, new connections and
-/// responses on shared upstream connections would wait behind all other work.
+/// A busy core runs a task that another thread woke after this many of its own.
+///
+/// With tokio's default of 31, new connections and responses on shared upstream connections would wait behind all other
+/// work.
 const REMOTE_TASK_EVERY: u32 = 2;
 
 thread_local! {
     static HERE: Cell<usize> = const { Cell::new(0) };
 }
 
-/// How many there are, as long as the process lives: what the system grants may change.
+/// Returns the number of core threads. The number is fixed for the life of the process, although the parallelism that
+/// the system grants can change.
 pub(crate) fn number() -> usize {
     static NUMBER: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, usize::from));
     *NUMBER
 }
 
-/// Which of them this is, counted from 1; 0 is any other thread.
+/// Returns the number of the current core thread, starting at 1, or 0 on any other thread.
 pub fn here() -> usize {
     HERE.get()
 }
 
-/// The threads. They end when this is dropped, and break off what they serve. That has to come last: connections to databases may be theirs.
+/// The per-core threads. Dropping this value stops them and aborts their work.
+///
+/// It must be dropped last, because the threads might own database connections.
 #[derive(Debug)]
 pub struct CoreThreads {
     cores: Cores,
     stop: CancellationToken,
-    /// Says nothing, and is closed when the last one has ended.
+    /// A channel that carries no messages and closes when the last thread has exited.
     ended: Receiver<()>,
 }
 
 impl CoreThreads {
-    /// Starts them.
+    /// Starts the threads.
     ///
     /// # Errors
-    /// When the system gives no threads.
+    /// Returns an error if the operating system cannot create a thread.
     pub fn start() -> io::Result<Self> {
-        let (stop, (running, ended)) = (CancellationToken::new(), mpsc::channel());
+        let stop = CancellationToken::new();
+        let (running, ended) = mpsc::channel();
         let start = |number: usize| {
             let runtime =
                 Builder::new_current_thread().enable_all().global_queue_interval(REMOTE_TASK_EVERY).build()?;
             let core = Core { runtime: runtime.handle().clone(), connections: AtomicUsize::new(0) };
-            let (stopped, running) = (stop.clone(), running.clone());
+            let stopped = stop.clone();
+            let running = running.clone();
             std::thread::Builder::new().name("gatewayd-core".to_owned()).spawn(move || {
                 let _running = running;
                 HERE.set(number);
@@ -67,7 +77,7 @@ impl CoreThreads {
         Ok(Self { cores: Cores(cores), stop, ended })
     }
 
-    /// Where connections may stay.
+    /// Returns the cores to which connections can be assigned.
     pub fn cores(&self) -> Cores {
         self.cores.clone()
     }
@@ -80,7 +90,7 @@ impl Drop for CoreThreads {
     }
 }
 
-/// Where connections may stay; nowhere, by default. Clones are the same.
+/// The cores to which connections can be assigned. The default is empty, and clones share the same cores.
 #[derive(Clone, Debug, Default)]
 pub struct Cores(Arc<[Core]>);
 
@@ -91,7 +101,7 @@ struct Core {
 }
 
 impl Cores {
-    /// A place on the core that has the fewest connections.
+    /// Assigns a connection to the core that has the fewest connections.
     pub fn place(&self) -> Option<Place> {
         let load = |at: &usize| self.0[*at].connections.load(Ordering::Relaxed);
         let at = (0..self.0.len()).min_by_key(load)?;
@@ -100,7 +110,7 @@ impl Cores {
     }
 }
 
-/// The place of a connection, until it is dropped.
+/// A connection's assignment to a core, which is released on drop.
 #[derive(Debug)]
 pub struct Place {
     cores: Cores,
@@ -125,7 +135,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn connections_are_shared_out_and_end_with_the_threads() {
+    fn connections_are_distributed_and_end_with_the_threads() {
         let threads = CoreThreads::start().unwrap();
         let cores = threads.cores();
         let mut places: Vec<Place> = (0..3 * number()).filter_map(|_| cores.place()).collect();

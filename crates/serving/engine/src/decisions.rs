@@ -1,9 +1,12 @@
-//! Writes down what was decided of requests for which nobody was called; that of a call goes with its end. Nothing here refuses a request:
-//! a flood of refusals is only counted, and without room on the disk nothing is written.
+//! Records admission decisions for requests that were never sent upstream. The decision for an upstream request is
+//! recorded with its outcome.
+//!
+//! Recording never causes a request to be rejected. A flood of rejections is only counted, and nothing is written when
+//! the disk is nearly full.
 
 use crate::envelope;
 use crate::error::{Error, short};
-use crate::refusal::Refusal;
+use crate::rejection::Refusal;
 use crate::request_context::RequestContext;
 use base::clock::{boot_us, wall_us};
 use std::collections::HashMap;
@@ -16,16 +19,20 @@ use store::usage::decisions::{self, Decision, End, Facts, Head, LAST, LimitMet, 
 
 const SECOND_US: u64 = 1_000_000;
 
-/// Refusals of a second that are written one by one: equal ones, those without a known key, and all together.
+/// The maximum number of identical rejections per second that are recorded individually.
+///
+/// `UNKNOWN_MAX` applies instead to rejections without a known API key, and `ALL_MAX` limits the total.
 const EQUAL_MAX: u64 = 1_000;
 const UNKNOWN_MAX: u64 = 100;
 const ALL_MAX: u64 = 3_000;
 
-/// With less room on the disk, or more that waits for the database, usage rows alone are written: those decide whether a request is served.
+/// The minimum free disk space for recording decisions. `WAITING_MAX` is the maximum backlog for the database.
+///
+/// Beyond these limits, only usage records are written, because a request cannot be served without its usage record.
 const ROOM_MIN: u64 = 512 << 20;
 const WAITING_MAX: u64 = 1 << 30;
 
-/// The way of decisions to the journal. Clones share it.
+/// The writer that records decisions in the journal. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Decisions(Arc<Inner>);
 
@@ -34,36 +41,38 @@ struct Inner {
     journal: Journal,
     is_wanted: bool,
     has_room: AtomicBool,
-    /// When the room is looked at again, by the boot clock.
+    /// The boot clock time of the next disk space check.
     look_us: AtomicU64,
     flood: Mutex<Flood>,
 }
 
-/// What equal refusals have in common, as far as no client can make up any number of them.
+/// The key that identifies identical rejections. It contains only values of which a client cannot invent an unlimited
+/// number.
 type Alike = (Who, &'static str, Option<Arc<str>>, Option<Box<LimitMet>>);
 
-/// The refusals of the present second.
+/// The rejections in the current second.
 #[derive(Debug, Default)]
 struct Flood {
     second: u64,
     all: u64,
     written: HashMap<Alike, u64>,
-    /// The first of those that are only counted, with how many came behind it.
+    /// The first rejection of each group that is only counted, with the number of rejections that followed it.
     counted: HashMap<Alike, Decision>,
 }
 
 impl Decisions {
     pub(crate) fn new(journal: Journal, is_wanted: bool) -> Self {
-        let (has_room, look_us) = (AtomicBool::new(true), AtomicU64::new(0));
+        let has_room = AtomicBool::new(true);
+        let look_us = AtomicU64::new(0);
         Self(Arc::new(Inner { journal, is_wanted, has_room, look_us, flood: Mutex::default() }))
     }
 
-    /// Whether the configuration wants them.
+    /// Returns whether the configuration enables the recording of decisions.
     pub fn are_wanted(&self) -> bool {
         self.0.is_wanted
     }
 
-    /// Whether they are written at this moment of the boot clock.
+    /// Returns whether decisions are recorded at the boot clock time `now_us`.
     pub(crate) fn are_written(&self, now_us: u64) -> bool {
         let Inner { journal, is_wanted, has_room, look_us, .. } = &*self.0;
         if *is_wanted && now_us >= look_us.load(Ordering::Relaxed) {
@@ -71,24 +80,27 @@ impl Decisions {
             let is_there =
                 journal.disk().is_none_or(|(room, _)| room >= ROOM_MIN) && journal.waiting_bytes() <= WAITING_MAX;
             if has_room.swap(is_there, Ordering::Relaxed) && !is_there {
-                tracing::warn!("decisions are not written down: the disk is nearly full, or the database far behind");
+                tracing::warn!(
+                    "paused recording admission decisions because the disk is nearly full or the database is \
+                     far behind"
+                );
             }
         }
         *is_wanted && has_room.load(Ordering::Relaxed)
     }
 
-    /// A client has left while its request waited.
+    /// Records that a client disconnected while its request was queued.
     pub fn left(&self, decision: Decision) {
         self.refuse(Decision { call: LAST, ..decision }, "left");
     }
 
-    /// A request is answered with an error of ours.
+    /// Records that the gateway responded to a request with its own error.
     pub fn refused(&self, context: &RequestContext, error: &Error) {
         let mut decision = context.decision.as_deref().cloned().unwrap_or_else(|| before_admission(context, error));
         let (status, reason) = envelope::status_and_reason(error);
         let refusal = decisions::Refusal { status, reason: reason.into(), sentence: sentence(error).into() };
         decision.head.refusal = Some(Box::new(refusal));
-        // It may have waited for a limit, and was refused for something else.
+        // The request might have waited for a limit and then been rejected for another reason.
         decision.head.limit.take_if(|_| !matches!(error, Error::Refused(_)));
         let known = if let End::Refused(known) = decision.facts.end { known } else { Refused::default() };
         let retry_ms = error.retry_after().map_or(0, |after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
@@ -112,7 +124,7 @@ impl Decisions {
         }
     }
 
-    /// Writes what was only counted so far.
+    /// Writes the rejections that have only been counted so far.
     pub fn write_counted(&self) {
         let counted = std::mem::take(&mut self.lock().counted);
         counted.into_values().for_each(|decision| self.write(decision));
@@ -120,18 +132,18 @@ impl Decisions {
 
     fn write(&self, decision: Decision) {
         if let Err(cause) = self.0.journal.decided(decision) {
-            tracing::debug!(%cause, "a decision is not written down");
+            tracing::debug!(%cause, "failed to record an admission decision");
         }
     }
 
     fn lock(&self) -> MutexGuard<'_, Flood> {
-        // Counts stay right when a thread panics beside them.
+        // The counts stay valid if a thread panics while holding the lock.
         self.0.flood.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Flood {
-    /// Gives a refusal back that is to be written by itself, and counts any other.
+    /// Returns the decision if it should be recorded individually. Otherwise, counts it and returns `None`.
     fn take(&mut self, second: u64, decision: Decision, reason: &'static str) -> Option<Decision> {
         if self.second != second {
             (self.second, self.all) = (second, 0);
@@ -140,7 +152,8 @@ impl Flood {
         let Head { who, terms, limit, .. } = &decision.head;
         let alike = (*who, reason, terms.pool.clone(), limit.clone());
         let written = self.written.entry(alike.clone()).or_default();
-        // Whoever is refused now and then is not drowned by the flood of another.
+        // The first rejection of each group is always recorded, so one caller's flood cannot hide another caller's
+        // occasional rejections.
         let most = if who.key.is_some() { EQUAL_MAX } else { UNKNOWN_MAX };
         let is_refusal = matches!(decision.facts.end, End::Refused(_));
         if !is_refusal || *written == 0 || *written < most && self.all < ALL_MAX {
@@ -158,12 +171,12 @@ impl Flood {
     }
 }
 
-/// Whose request it is.
+/// Returns the API key, user and team of a caller.
 pub fn who(caller: &Caller) -> Who {
     Who { key: Some(caller.key_id), user: caller.user, team: caller.team }
 }
 
-/// What is known of a request that asked no limit, or whose call has a decision of its own.
+/// Builds the decision for a request that never reached admission, or whose upstream request has a separate decision.
 fn before_admission(context: &RequestContext, error: &Error) -> Decision {
     let model = match error {
         Error::UnknownModel { model } | Error::ModelNotAllowed { model } => Some(short(model).into()),
@@ -179,19 +192,23 @@ fn before_admission(context: &RequestContext, error: &Error) -> Decision {
     }
 }
 
-/// What an error says, without what it quotes of a request's body, and without its times.
+/// Returns an error's message without any content from the request body and without retry delays.
 fn sentence(error: &Error) -> String {
     let said = match error {
-        Error::Invalid { param: Some(param), .. } => return format!("`{}` is not as it must be", short(param)),
-        Error::Invalid { param: None, .. } => "the request is not understood",
-        Error::Rule { .. } => "a rule on requests does not let it pass",
-        Error::Refused(Refusal::SessionEnded { .. }) => "its session has ended",
+        Error::Invalid { param: Some(param), .. } => return format!("`{}` is invalid", short(param)),
+        Error::Invalid { param: None, .. } => "the request is invalid",
+        Error::Rule { .. } => "a guardrail or request policy blocked the request",
+        Error::Refused(Refusal::SessionEnded { .. }) => "the request's session has ended",
         Error::Refused(Refusal::QueueFull { .. }) => "the queue was full",
-        Error::Refused(Refusal::QueueTimeout { .. }) => "it waited as long as it may",
-        Error::Refused(Refusal::NeverFits { .. }) => "it is larger than the limit ever lets pass",
-        Error::Refused(Refusal::Held { .. }) => "requests that ran held the rest",
-        Error::Refused(Refusal::Tenant { .. }) => "too little was left",
-        other => return other.to_string().split("; try again").next().unwrap_or_default().to_owned(),
+        Error::Refused(Refusal::QueueTimeout { .. }) => "the request timed out in the queue",
+        Error::Refused(Refusal::NeverFits { .. }) => "the request is larger than the limit allows",
+        Error::Refused(Refusal::Held { .. }) => "the remaining quota was reserved by requests in progress",
+        Error::Refused(Refusal::Tenant { .. }) => "the limit was reached",
+        other => {
+            let message = other.to_string();
+            let cause = message.split(" Try again").next().unwrap_or_default();
+            return cause.trim_end_matches('.').to_owned();
+        }
     };
     said.to_owned()
 }
@@ -207,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_counted_and_drowns_nobody_else() {
+    fn a_rejection_flood_is_counted_and_does_not_hide_other_callers() {
         let mut flood = Flood::default();
         let mut written = |second, key, times: u64| {
             (0..times).filter(|&at| flood.take(second, refusal(key, at), "any").is_some()).count() as u64
@@ -222,11 +239,11 @@ mod tests {
     }
 
     #[test]
-    fn a_sentence_quotes_no_body_and_is_the_same_for_equal_refusals() {
+    fn a_message_quotes_no_body_and_is_the_same_for_equal_rejections() {
         let invalid = Error::invalid("messages[0].role", "unknown variant `my secret`");
-        assert_eq!(sentence(&invalid), "`messages[0].role` is not as it must be");
+        assert_eq!(sentence(&invalid), "`messages[0].role` is invalid");
         assert!(!sentence(&Error::Rule { code: "tool_loop", problem: "my secret".to_owned() }).contains("secret"));
         let open = Error::CircuitOpen { retry_after: Duration::from_millis(1_234) };
-        assert_eq!(sentence(&open), "the upstream has failed and is not called");
+        assert_eq!(sentence(&open), "This model is unavailable after repeated provider errors (circuit breaker open)");
     }
 }

@@ -1,22 +1,24 @@
-//! Whether something of this cluster is there twice: another cluster on its database, or a second process that is one of its nodes. Each would
-//! admit the whole of every limit.
+//! Tracks duplicates of this cluster: another cluster on the same database, or a second process that runs as one of its
+//! nodes.
+//!
+//! Each duplicate would admit the full amount of every limit.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What is there twice, by kind, with what is known of it. Clones share it.
+/// The detected duplicates by kind, each with a description. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Doubles(Arc<Mutex<BTreeMap<&'static str, String>>>);
 
 impl Doubles {
-    /// Another cluster lives on the same database.
+    /// Another cluster uses the same database.
     pub const TWO_CLUSTERS: &'static str = "two_clusters";
-    /// Two processes are one node.
+    /// Two processes are running as the same node.
     pub const NODE_TWICE: &'static str = "node_twice";
-    /// The data of this node was last used elsewhere.
+    /// This node's data was last used somewhere else.
     pub const COPIED_DATA: &'static str = "copied_data";
 
-    /// Notes what is so now, or that it is over.
+    /// Sets the description for a kind of duplicate, or clears it if `what` is `None`.
     pub fn set(&self, kind: &'static str, what: Option<String>) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match what {
@@ -25,7 +27,7 @@ impl Doubles {
         }
     }
 
-    /// All that is so now.
+    /// Returns all current duplicates.
     pub fn all(&self) -> Vec<(&'static str, String)> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.iter().map(|(kind, what)| (*kind, what.clone())).collect()

@@ -1,17 +1,18 @@
-//! Responses that are kept, sealed where models are not to read all that they say.
+//! Stores responses, and encrypts them if they can contain content that is hidden from models.
 
 use crate::screening::Firewall;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::sync::Arc;
 use store::conversations::{Conversations, StoredResponse};
+use store::encryption;
 use store::identity::Identity;
-use store::seal;
 
-/// How a text begins that is sealed with the key of the configuration; the firewall's own begins with `sealed:1:`.
+/// The prefix of a text that is encrypted with the configured key. Texts encrypted with the guardrail key start with
+/// `sealed:1:`.
 const MARK: &str = "sealed:2:";
 
-/// Where responses are kept, and what seals them.
+/// A store for responses that encrypts and decrypts them transparently.
 #[derive(Clone, Debug)]
 pub struct SealedConversations {
     conversations: Conversations,
@@ -30,11 +31,12 @@ impl SealedConversations {
         before: &[String],
         most: u64,
     ) -> Result<bool, sqlx::Error> {
-        let sealed = |text: &str| match seal::is_on() {
-            true => [MARK, &STANDARD.encode(seal::sealed(&response.id, text.as_bytes()))].concat(),
+        let sealed = |text: &str| match encryption::is_on() {
+            true => [MARK, &STANDARD.encode(encryption::sealed(&response.id, text.as_bytes()))].concat(),
             false => self.firewall.sealed(&response.id, text),
         };
-        let (input, text) = (sealed(&response.input), sealed(&response.response));
+        let input = sealed(&response.input);
+        let text = sealed(&response.response);
         let sealed = StoredResponse { input, response: text, ..response.clone() };
         self.conversations.keep(key_id, &sealed, before, most).await
     }
@@ -58,16 +60,19 @@ impl SealedConversations {
                 Some(sealed) => STANDARD
                     .decode(sealed)
                     .ok()
-                    .and_then(|sealed| String::from_utf8(seal::opened(&response.id, sealed).ok()?).ok()),
+                    .and_then(|sealed| String::from_utf8(encryption::opened(&response.id, sealed).ok()?).ok()),
                 None => self.firewall.opened(&response.id, text),
             };
             opened.ok_or_else(|| {
                 sqlx::Error::Decode(
-                    "it is sealed, and this node does not have the key: `seal.key` is the same on all".into(),
+                    "the record is encrypted with a key that this node does not have; `seal.key` must be the same \
+                     on all nodes"
+                        .into(),
                 )
             })
         };
-        let (input, text) = (opened(response.input)?, opened(response.response)?);
+        let input = opened(response.input)?;
+        let text = opened(response.response)?;
         Ok(StoredResponse { input, response: text, id: response.id, previous: response.previous })
     }
 }

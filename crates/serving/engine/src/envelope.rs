@@ -1,10 +1,10 @@
-//! The one place where an error becomes HTTP, in the words of the caller's dialect.
+//! Converts errors into HTTP responses in the caller's API format. This is the only module that does so.
 
-use crate::error::{Error, is_quota};
-use crate::refusal::Refusal;
+use crate::error::{Error, Subject, is_quota};
+use crate::rejection::Refusal;
 use axum::body::{Body, Bytes};
 use dialects::chat::Failure;
-use dialects::{Family, FullContext, refusal};
+use dialects::{Family, FullContext, error_body};
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, UPGRADE};
 use http::{Response, StatusCode};
 use ledger::model::Dimension;
@@ -17,24 +17,29 @@ use store::usage::RequestId;
 const RETRY_AFTER_MS: HeaderName = HeaderName::from_static("retry-after-ms");
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 
-/// What an error is, in OpenAI's words, from which the other dialects' follow.
+/// The classification of an error in OpenAI's terms, from which the other API formats are derived.
 struct Shape {
     status: StatusCode,
     kind: &'static str,
     code: Option<&'static str>,
     param: Option<Cow<'static, str>>,
-    /// Trying again is of no use.
+    /// Whether retrying is pointless.
     is_final: bool,
 }
 
-/// Makes the reply to a request that failed.
+/// Builds the response to a failed request.
 pub fn respond(error: &Error, family: Family, id: RequestId) -> Response<Body> {
-    respond_as(error, &shape(error), family, id)
+    respond_about(error, &Subject::default(), family, id)
 }
 
-fn respond_as(error: &Error, shape: &Shape, family: Family, id: RequestId) -> Response<Body> {
-    let mut response = Response::new(Body::from(body(error, shape, family, id).to_string()));
-    let status = refusal::status(shape.status.as_u16(), family);
+/// Like [`respond`], with a message that names the request's key, model and limits.
+pub fn respond_about(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) -> Response<Body> {
+    respond_as(error, subject, &shape(error), family, id)
+}
+
+fn respond_as(error: &Error, subject: &Subject<'_>, shape: &Shape, family: Family, id: RequestId) -> Response<Body> {
+    let mut response = Response::new(Body::from(body(error, subject, shape, family, id).to_string()));
+    let status = error_body::status(shape.status.as_u16(), family);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(shape.status);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -46,90 +51,92 @@ fn respond_as(error: &Error, shape: &Shape, family: Family, id: RequestId) -> Re
         headers.insert(SHOULD_RETRY, HeaderValue::from_static("false"));
     }
     if *error == Error::NoWebSocket {
-        // What is spoken here instead: RFC 9110, 15.5.22.
+        // A 426 response must specify the protocol to use instead (RFC 9110, 15.5.22).
         headers.insert(UPGRADE, HeaderValue::from_static("HTTP/1.1"));
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     }
     response
 }
 
-/// The reply for Codex, where something is spent. It shows a sentence of its own for `insufficient_quota`, and tries a 402 five more times; at this
-/// type it stops, and shows the header. Source: Codex 0.177.3, in `tests/agents/spent.py`.
-pub fn spent_for_codex(error: &Error, id: RequestId) -> Option<Response<Body>> {
+/// Builds the response for Codex when a budget or quota is exhausted.
+///
+/// Codex shows its own message for `insufficient_quota`, and retries a 402 five times. With the `usage_limit_reached`
+/// type, it stops and shows the message in the header. Source: Codex 0.177.3, in `tests/agents/spent.py`.
+pub fn spent_for_codex(error: &Error, subject: &Subject<'_>, id: RequestId) -> Option<Response<Body>> {
     let spent = Some(shape(error)).filter(|shape| shape.is_final)?;
     let shape = Shape { status: StatusCode::TOO_MANY_REQUESTS, kind: "usage_limit_reached", ..spent };
-    let mut sentence = message(error, Family::Openai, id).replace(|c: char| !c.is_ascii() || c.is_ascii_control(), "?");
-    sentence.get_mut(..1)?.make_ascii_uppercase();
-    let mut response = respond_as(error, &shape, Family::Openai, id);
+    let sentence =
+        message(error, subject, Family::Openai, id).replace(|c: char| !c.is_ascii() || c.is_ascii_control(), "?");
+    let mut response = respond_as(error, subject, &shape, Family::Openai, id);
     response.headers_mut().insert("x-codex-promo-message", sentence.trim_end_matches('.').parse().ok()?);
     Some(response)
 }
 
-/// The status of an error, and the code by which programs know it.
+/// Returns an error's HTTP status and machine-readable code.
 pub(crate) fn status_and_reason(error: &Error) -> (u16, &'static str) {
     let shape = shape(error);
     (shape.status.as_u16(), shape.code.unwrap_or(shape.kind))
 }
 
-/// The text of a reply.
+/// Returns the body of an error response.
 pub fn text(error: &Error, family: Family, id: RequestId) -> String {
-    body(error, &shape(error), family, id).to_string()
+    body(error, &Subject::default(), &shape(error), family, id).to_string()
 }
 
-/// The event that ends a stream which broke in the middle.
+/// Returns the error event that ends an interrupted stream.
 pub fn event(error: &Error, family: Family, id: RequestId) -> String {
     as_event(&text(error, family, id), family)
 }
 
-/// An error as an event of a WebSocket.
+/// Returns an error as a WebSocket event.
 pub fn socket_event(error: &Error, id: RequestId) -> String {
     let shape = shape(error);
-    let error = body(error, &shape, Family::Openai, id)["error"].take();
+    let error = body(error, &Subject::default(), &shape, Family::Openai, id)["error"].take();
     json!({"type": "error", "status": shape.status.as_u16(), "error": error}).to_string()
 }
 
-/// The same of a reply that refuses, with the headers that say when to come again.
+/// Converts an error response into a WebSocket event, including headers such as `Retry-After`.
 pub async fn as_socket_event(reply: Response<Body>) -> Value {
     let (head, body) = reply.into_parts();
     let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
     let status = if head.status.is_success() { StatusCode::BAD_GATEWAY } else { head.status }.as_u16();
     let own = serde_json::from_slice::<Value>(&body).ok().and_then(|mut said| said.get_mut("error").map(Value::take));
     let error = own.filter(Value::is_object).unwrap_or_else(|| {
-        refusal::body(&dialects::failure(Family::Openai, status, &body), Family::Openai, "")["error"].take()
+        error_body::body(&dialects::failure(Family::Openai, status, &body), Family::Openai, "")["error"].take()
     });
     let headers = head.headers.iter().filter(|(name, _)| *name != CONTENT_TYPE);
     let headers: Value = headers.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?))).collect();
     json!({"type": "error", "status": status, "error": error, "headers": headers})
 }
 
-/// The text of an upstream's error in another dialect.
+/// Returns the body of an upstream error, translated to another API format.
 pub fn failure_text(failure: &Failure, family: Family, id: RequestId) -> String {
-    refusal::body(failure, family, &id.to_string()).to_string()
+    error_body::body(failure, family, &id.to_string()).to_string()
 }
 
-/// An error as the event that ends a stream.
+/// Formats an error body as the event that ends a stream.
 pub fn as_event(error: &str, family: Family) -> String {
     format!("{}data: {error}\n\n", family.vendor().error_event)
 }
 
-/// An error of ours as an upstream would send it, in OpenAI's words.
+/// Converts a gateway error into the form of an upstream error, with OpenAI's error code.
 pub fn failure(error: &Error) -> Failure {
     let shape = shape(error);
     let code = shape.code.unwrap_or(shape.kind).to_owned();
     Failure { status: shape.status.as_u16(), message: error.to_string(), code: Some(code), ..Failure::default() }
 }
 
-/// An upstream's error with OpenAI's word for it.
+/// Returns an upstream error with its code replaced by the OpenAI equivalent.
 pub fn in_openai_words(failure: &Failure, id: RequestId) -> Failure {
-    let body = refusal::body(failure, Family::Openai, &id.to_string());
+    let body = error_body::body(failure, Family::Openai, &id.to_string());
     let code = [&body["error"]["code"], &body["error"]["type"]].into_iter().find_map(Value::as_str);
     Failure { code: code.map(str::to_owned), ..failure.clone() }
 }
 
-/// Makes the reply that has an upstream's refusal in the words of another dialect.
+/// Builds the response for an upstream error, translated to another API format.
 pub fn respond_failure(failure: &Failure, family: Family, id: RequestId) -> Response<Bytes> {
-    let mut response = Response::new(Bytes::from(refusal::body(failure, family, &id.to_string()).to_string()));
-    let status = refusal::status(failure.status, family);
+    let mut response = Response::new(Bytes::from(error_body::body(failure, family, &id.to_string()).to_string()));
+    let status = error_body::status(failure.status, family);
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     if let Some(seconds) = failure.retry_after_s {
@@ -138,7 +145,7 @@ pub fn respond_failure(failure: &Failure, family: Family, id: RequestId) -> Resp
     response
 }
 
-/// So many whole units, rounded up, at least 1.
+/// Returns `span` as a number of whole units, rounded up and at least 1.
 fn whole(span: Duration, unit: Duration) -> u64 {
     let units = span.as_micros().div_ceil(unit.as_micros()).max(1);
     u64::try_from(units).unwrap_or(u64::MAX)
@@ -166,7 +173,7 @@ fn shape(error: &Error) -> Shape {
         Error::NoPrice { .. } => (StatusCode::BAD_REQUEST, invalid, Some("model_without_price")),
         Error::NoSuchKind { .. } => (StatusCode::BAD_REQUEST, invalid, Some("kind_not_supported")),
         Error::NotScreened => (StatusCode::BAD_REQUEST, invalid, Some("firewall_blocked")),
-        // OpenAI's, at which Codex connects anew. Source: `codex-api/src/endpoint/responses_websocket.rs`.
+        // This is OpenAI's code, which makes Codex reconnect. Source: `codex-api/src/endpoint/responses_websocket.rs`.
         Error::SocketEnds => (StatusCode::BAD_REQUEST, invalid, Some("websocket_connection_limit_reached")),
         Error::UnknownPrevious { .. } => (StatusCode::BAD_REQUEST, invalid, Some("previous_response_not_found")),
         Error::UnknownResponse { .. } | Error::UnknownObject { .. } => {
@@ -249,12 +256,12 @@ fn refused(refusal: &Refusal) -> (StatusCode, &'static str, Option<&'static str>
         }
         Refusal::QueueFull { dimension, .. }
         | Refusal::QueueTimeout { dimension, .. }
-        // Others hold the rest for a moment.
+        // Other requests have temporarily reserved the remaining quota.
         | Refusal::Held { dimension, .. }
         | Refusal::Tenant { dimension, .. } => {
             (StatusCode::TOO_MANY_REQUESTS, kind(dimension), Some("rate_limit_exceeded"))
         }
-        // Clients try again after 429, whatever else is said; this answer is the last one.
+        // Clients retry a 429 regardless of its content, but this rejection is final.
         Refusal::SessionEnded { .. } => {
             (StatusCode::PAYMENT_REQUIRED, "insufficient_quota", Some("session_budget_spent"))
         }
@@ -263,55 +270,56 @@ fn refused(refusal: &Refusal) -> (StatusCode, &'static str, Option<&'static str>
     }
 }
 
-fn body(error: &Error, shape: &Shape, family: Family, id: RequestId) -> Value {
-    let words = refusal::Words {
+fn body(error: &Error, subject: &Subject<'_>, shape: &Shape, family: Family, id: RequestId) -> Value {
+    let words = error_body::Words {
         status: shape.status.as_u16(),
-        message: &message(error, family, id),
+        message: &message(error, subject, family, id),
         kind: shape.kind,
         param: shape.param.as_deref(),
         code: shape.code,
-        details: details(error, shape),
+        details: details(error, subject, shape),
     };
-    refusal::written(&words, family, &id.to_string())
+    error_body::written(&words, family, &id.to_string())
 }
 
-/// What is said. Agents make room by themselves when a conversation has become too long, if they read that in their vendor's words.
-fn message(error: &Error, family: Family, id: RequestId) -> String {
+/// Returns the error message. Context length errors use the provider's wording, because agents match it to shorten the
+/// conversation automatically.
+fn message(error: &Error, subject: &Subject<'_>, family: Family, id: RequestId) -> String {
     let words = match *error {
         Error::ContextLength { most, prompt, output, .. } => {
             FullContext { prompt: Some(prompt), output: Some(output), most: Some(most) }.in_words_of(family)
         }
-        // SDKs and chat servers show nothing but the sentence, and `gateway why` needs the id.
-        Error::Refused(_) => Some(format!("{error} (request {id})")),
+        // SDKs and chat servers show only the message, and `gateway why` needs the request ID.
+        Error::Refused(_) => Some(format!("{} (request {id})", error.describe(subject))),
         _ => None,
     };
-    words.unwrap_or_else(|| error.to_string())
+    words.unwrap_or_else(|| error.describe(subject))
 }
 
-/// In how long to try again, as Google says it.
-fn details(error: &Error, shape: &Shape) -> Value {
+/// Returns the retry delay as error details in Google's format.
+fn details(error: &Error, subject: &Subject<'_>, shape: &Shape) -> Value {
     let Some(after) = error.retry_after() else { return json!([]) };
     let delay = format!("{}s", whole(after, Duration::from_secs(1)));
     let retry = json!({"@type": "type.googleapis.com/google.rpc.RetryInfo", "retryDelay": delay});
     if shape.status != StatusCode::TOO_MANY_REQUESTS {
         return json!([retry]);
     }
-    let violation = json!({"subject": shape.code, "description": error.to_string()});
+    let violation = json!({"subject": shape.code, "description": error.describe(subject)});
     json!([{"@type": "type.googleapis.com/google.rpc.QuotaFailure", "violations": [violation]}, retry])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::refusal::LimitOwner;
+    use crate::rejection::LimitOwner;
     use ledger::model::{QuotaWindow, Scope, ScopeKind};
 
     fn written(error: &Error, family: Family) -> Value {
-        body(error, &shape(error), family, RequestId([0; 16]))
+        body(error, &Subject::default(), &shape(error), family, RequestId([0; 16]))
     }
 
     #[test]
-    fn a_refusal_carries_the_true_time_rounded_up() {
+    fn a_rejection_carries_the_actual_retry_delay_rounded_up() {
         let retry_after = Duration::from_micros(1_200_300);
         let error = Error::Refused(Refusal::QueueFull { dimension: Dimension::Concurrent, retry_after });
         let response = respond(&error, Family::Openai, RequestId([0; 16]));
@@ -323,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queues_refusal_names_what_is_short() {
+    fn a_queue_rejection_names_the_exhausted_limit() {
         let short =
             [(Dimension::Tokens, "tokens"), (Dimension::Requests, "requests"), (Dimension::Concurrent, "requests")];
         for (dimension, kind) in short {
@@ -337,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exhausted_day_says_not_to_retry() {
+    fn an_exhausted_daily_quota_tells_clients_not_to_retry() {
         let scope = Scope { kind: ScopeKind::Key, id: [0; 16] };
         let retry_after = Duration::from_secs(7_000);
         let error = Error::Refused(Refusal::Tenant {
@@ -354,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_that_running_requests_hold_says_to_come_back_soon() {
+    fn a_daily_quota_reserved_by_running_requests_suggests_a_quick_retry() {
         let scope = Scope { kind: ScopeKind::Team, id: [0; 16] };
         let dimension = Dimension::Quota(QuotaWindow::Day.money());
         let error = Error::Refused(Refusal::Held { scope, dimension, retry_after: Duration::from_secs(1) });
@@ -365,22 +373,54 @@ mod tests {
         assert_eq!(told["code"], "rate_limit_exceeded");
         assert_eq!(
             told["message"],
-            "what is left of the budget of your team is held by requests that run; try again in 1.000 s \
-             (request req_00000000000000000000000000000000)"
+            "The remaining budget of your team is reserved for requests in progress. Try again in 1 s. (request \
+             req_00000000000000000000000000000000)"
         );
     }
 
     #[test]
-    fn a_request_that_never_fits_names_the_setting_that_would_take_it() {
+    fn an_oversized_request_error_names_the_setting_that_would_admit_it() {
         let error =
             Error::Refused(Refusal::NeverFits { dimension: Dimension::Tokens, most: 30_000, of: LimitOwner::Model });
         assert_eq!(shape(&error).code, Some("request_exceeds_limit"));
         let message = error.to_string();
-        assert!(message.contains("30000") && message.contains("`max_tokens_per_min`"), "{message}");
-        // No setting of a key helps while it cannot be looked up.
+        assert!(message.contains("30,000") && message.contains("`max_tokens_per_min`"), "{message}");
+        // No API key setting helps while the key cannot be looked up.
         let error = Refusal::NeverFits { dimension: Dimension::Tokens, most: 100, of: LimitOwner::UncheckedKeys };
         let message = Error::Refused(error).to_string();
-        assert!(message.contains("cannot look keys up") && !message.contains('`'), "{message}");
+        assert!(message.contains("cannot verify API keys") && !message.contains('`'), "{message}");
+    }
+
+    #[test]
+    fn messages_keep_the_phrases_that_clients_match() {
+        let assert_has = |error: &Error, family: Family, phrase: &str| {
+            let body = written(error, family);
+            assert!(body["error"]["message"].as_str().unwrap().contains(phrase), "{body}");
+        };
+        let too_long = |prompt: u64| Error::ContextLength { most: 8_000, needed: prompt + 500, prompt, output: 500 };
+        // Codex matches the code, and LiteLLM matches OpenAI's wording.
+        assert_eq!(written(&too_long(9_000), Family::Openai)["error"]["code"], "context_length_exceeded");
+        assert_has(&too_long(9_000), Family::Openai, "This model's maximum context length is 8000 tokens");
+        // Claude Code compacts the conversation after the first phrase, and lowers `max_tokens` after the second.
+        assert_has(&too_long(9_000), Family::Anthropic, "prompt is too long: 9000 tokens > 8000 maximum");
+        assert_has(&too_long(7_900), Family::Anthropic, "`max_tokens` exceed context limit: 7900 + 500 > 8000");
+        // Clients of the Gemini API match Google's wording.
+        assert_has(&too_long(9_000), Family::Gemini, "exceeds the maximum number of tokens allowed (8000)");
+
+        let rejected = |dimension: Dimension, millis: u64| {
+            let scope = Scope { kind: ScopeKind::Key, id: [0; 16] };
+            let retry_after = Duration::from_millis(millis);
+            Error::Refused(Refusal::Tenant { scope, dimension, retry_after, most: Some(10), shortfall: None })
+        };
+        for family in Family::ALL {
+            // Applications built on the OpenAI and Gemini SDKs match this phrase to stop retrying.
+            let quota = rejected(Dimension::Quota(QuotaWindow::Day.tokens()), 1_000);
+            assert_has(&quota, family, "You exceeded your current quota");
+            // Codex reads the delay from "try again in" (in any case), followed by a number and `s` or `ms`.
+            for (millis, delay) in [(350, "350 ms"), (1_200, "1.2 s"), (300_000, "300 s")] {
+                assert_has(&rejected(Dimension::Requests, millis), family, &format!("Try again in {delay}."));
+            }
+        }
     }
 
     #[test]
@@ -388,7 +428,7 @@ mod tests {
         let error = Error::UnknownModel { model: "x".into() };
         assert_eq!(
             written(&error, Family::Openai),
-            json!({"error": {"message": "the model `x` does not exist", "type": "invalid_request_error",
+            json!({"error": {"message": "Model \"x\" does not exist. Call `GET /v1/models` to list the available models.", "type": "invalid_request_error",
                 "param": "model", "code": "model_not_found"}})
         );
         assert_eq!(written(&error, Family::Anthropic)["error"]["type"], "not_found_error");

@@ -1,208 +1,237 @@
-//! Everything that can go wrong with a request, named by what the caller does next. Becomes HTTP in `envelope.rs` only.
+//! The errors that a request can fail with, named for what the caller does next. Only `envelope.rs` converts them to
+//! HTTP.
 
-use crate::refusal::{FREE_TIER, LimitOwner, Refusal, Shortfall};
-use base::clock::wall_us;
-use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind};
+pub mod catalog;
+mod limits;
+
+pub use limits::Subject;
+pub(crate) use limits::{allowance, amount};
+
+use crate::rejection::Refusal;
+use ledger::model::Dimension;
+use limits::{rejection, retry_in};
 use std::borrow::Cow;
 use std::time::Duration;
-use store::identity::{Amount, Dollars};
-use store::written::moment;
 
-/// Characters of a client's own text that a message repeats.
+/// The maximum number of characters of client input that an error message quotes.
 const SHOWN_CHARS_MAX: usize = 200;
 
-/// Why a request gets no answer of an upstream.
+/// The reason why a request does not get an upstream response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The request is not understood; the client mends it.
+    /// The request is invalid, and the client must fix it.
     #[error("{message}")]
     Invalid {
-        /// What is wrong.
+        /// The description of the problem.
         message: String,
-        /// The field that is wrong.
+        /// The invalid field.
         param: Option<Cow<'static, str>>,
     },
-    /// Prompt and output together are longer than the model's context.
+    /// The input and output tokens together exceed the model's context length.
     #[error(
-        "this model's maximum context length is {most} tokens, the request needs {needed} ({prompt} in the messages, {output} for the output)"
+        "This model's maximum context length is {most} tokens. However, you requested {needed} tokens ({prompt} in \
+         the messages, {output} in the completion). Shorten the messages or lower the output token limit."
     )]
     ContextLength {
-        /// What the model takes.
+        /// The model's maximum context length.
         most: u64,
-        /// What the request needs in all.
+        /// The total number of tokens that the request needs.
         needed: u64,
-        /// Of that, the prompt.
+        /// The input tokens in `needed`.
         prompt: u64,
-        /// Of that, the output.
+        /// The output tokens in `needed`.
         output: u64,
     },
-    /// No credential came with the request.
-    #[error("no API key was given: send it as `Authorization: Bearer KEY`")]
+    /// The request has no credentials.
+    #[error("No API key was provided. Send your key in the `Authorization: Bearer KEY` header.")]
     NoKey,
-    /// The credential is unknown, revoked or expired; one message for all, so that a guesser learns nothing.
-    #[error("incorrect API key provided")]
+    /// The API key is unknown, revoked or expired. All cases share one message so that guessing keys reveals nothing.
+    #[error("Incorrect API key provided. Check that the key is complete and has not expired or been revoked.")]
     BadKey,
-    /// A token of the company's sign-in is not believed. What is wrong with it is no secret of this gateway.
-    #[error("the token is refused: {why}")]
+    /// An SSO token was rejected. The reason is not a secret of the gateway, so the message includes it.
+    #[error("The access token was rejected: {why}.")]
     BadToken {
-        /// What is wrong with it.
+        /// The reason why the token was rejected.
         why: &'static str,
     },
-    /// The request is not served for the person or the team that it names.
+    /// The request cannot be served for the user or team that it specifies.
     #[error(transparent)]
     Payer(#[from] store::identity::PayerError),
-    /// The key may not use this model.
-    #[error("this API key may not use the model `{}`", short(model))]
+    /// The API key is not allowed to use this model.
+    #[error(
+        "This API key is not allowed to use model \"{}\". Call `GET /v1/models` to list the models that you can use.",
+        short(model)
+    )]
     ModelNotAllowed {
-        /// The model that was asked for.
+        /// The requested model.
         model: String,
     },
-    /// No target of the model computes in the regions of the key's team.
-    #[error("your team is bound to {regions}, and this model is not served there: ask for another one")]
+    /// None of the model's targets runs in a region that the API key's team allows.
+    #[error(
+        "Your team is restricted to specific regions ({regions}), and this model is not available there. Use \
+         another model."
+    )]
     OutsideRegions {
-        /// Those of the team.
+        /// The team's allowed regions.
         regions: String,
     },
-    /// The key may not use these routes.
-    #[error("this API key has no scope for `{group}`")]
+    /// The API key is not allowed to use this group of routes.
+    #[error(
+        "This API key does not have the `{group}` scope, which this endpoint requires. Ask an administrator to add it."
+    )]
     RouteNotAllowed {
         /// The group of routes.
         group: &'static str,
     },
     /// The client's address is not on the key's IP allow-lists.
     #[error(
-        "This API key cannot be used from {address}. Connect from an allowed network, or ask an admin to change `allowed_ips`."
+        "This API key cannot be used from {address}. Connect from an allowed network, or ask an administrator to \
+         change `allowed_ips`."
     )]
     AddressNotAllowed {
         /// The client's address, behind trusted proxies.
         address: String,
     },
     /// No pool serves this model.
-    #[error("the model `{}` does not exist", short(model))]
+    #[error("Model \"{}\" does not exist. Call `GET /v1/models` to list the available models.", short(model))]
     UnknownModel {
-        /// The model that was asked for.
+        /// The requested model.
         model: String,
     },
-    /// A budget holds, and nobody has said what this costs.
+    /// A budget applies to the request, but the model has no price for it.
     #[error(
-        "the model `{}` has no price for {kind}, so that a budget cannot count it: whoever runs the gateway sets one with `gateway price set {} {options}`, or with `--free` if it costs nothing",
+        "Model \"{}\" has no price for {kind}, so the request cannot be charged to your budget. Ask an \
+         administrator to set a price, e.g. with `gateway model price set {} {options}`, or with `--free` if the \
+         model costs nothing.",
         short(model),
-        store::written::word(&short(model))
+        store::format::word(&short(model))
     )]
     NoPrice {
-        /// The model that was asked for.
+        /// The requested model.
         model: String,
-        /// The kind of call.
+        /// The endpoint type.
         kind: &'static str,
-        /// What sets such a price.
+        /// The CLI options that set the missing price.
         options: &'static str,
     },
-    /// No target of the model has this kind of call.
+    /// None of the model's targets supports this endpoint type.
     #[error(
-        "the provider of the model `{}` has no {kind}: ask a model at a server that speaks as OpenAI does",
+        "The provider of model \"{}\" does not support {kind}. Use a model with an OpenAI-compatible provider.",
         short(model)
     )]
     NoSuchKind {
-        /// The model that was asked for.
+        /// The requested model.
         model: String,
-        /// The kind of call.
+        /// The endpoint type.
         kind: &'static str,
     },
-    /// A filter outside is to look at answers, and cannot at those of a conversation by voice.
-    #[error("firewall_blocked: a filter outside has to look at your answers, and cannot at a conversation by voice")]
+    /// An external guardrail must check responses, but it cannot check a voice conversation.
+    #[error(
+        "firewall_blocked: An external guardrail must check your responses, but it cannot check Realtime \
+         sessions. Use an HTTP endpoint instead."
+    )]
     NotScreened,
-    /// A WebSocket ends between two answers: its node stops, or it is an hour old.
-    #[error("this connection ends: open a new one, and send the request there")]
+    /// A WebSocket connection is closing between two responses, because its node is shutting down or the connection is
+    /// an hour old.
+    #[error("This WebSocket connection is closing. Open a new connection and send the request again.")]
     SocketEnds,
-    /// The files of a form cannot be put on the disk.
-    #[error("this node cannot take files at the moment: its disk is full or broken")]
+    /// The uploaded files cannot be written to disk.
+    #[error("This gateway node cannot accept file uploads because its disk is full or failing. Try again later.")]
     UploadUnwritten,
-    /// The response that a request goes on from is not kept, or not whole.
-    #[error("previous response with id '{}' not found", short(id))]
+    /// The previous response that the request continues from is not stored or is incomplete.
+    #[error("Previous response with id '{}' not found.", short(id))]
     UnknownPrevious {
-        /// The id that was named.
+        /// The requested response ID.
         id: String,
     },
-    /// The key has no such response.
-    #[error("response with id '{}' not found", short(id))]
+    /// The API key has no response with this ID.
+    #[error("Response with id '{}' not found.", short(id))]
     UnknownResponse {
-        /// The id that was named.
+        /// The requested response ID.
         id: String,
     },
     /// The caller has no such file or batch.
-    #[error("no {what} with id '{}' was found", short(id))]
+    #[error("No {what} with ID \"{}\" was found.", short(id))]
     UnknownObject {
-        /// What was looked for.
+        /// The type of the requested object.
         what: &'static str,
-        /// The id that was named.
+        /// The requested object ID.
         id: String,
     },
-    /// Files and batches cannot be reached.
-    #[error("files and batches cannot be reached at the moment: {why}")]
+    /// Files and batches are unavailable.
+    #[error("Files and batches are temporarily unavailable: {why}.")]
     BatchesUnavailable {
-        /// Which part fails.
+        /// The component that is failing.
         why: &'static str,
     },
-    /// Another request had the same idempotency key.
-    #[error("this Idempotency-Key was used for another request")]
+    /// A different request has used the same idempotency key.
+    #[error("This Idempotency-Key was already used for a different request. Use a new key for each distinct request.")]
     KeyReused,
-    /// A request had this idempotency key, and its answer is not to be had.
+    /// An earlier request used this idempotency key, and its response is unavailable.
     #[error(
-        "what became of the request with this Idempotency-Key is unknown: its node cannot be reached, or did not keep the answer"
+        "The outcome of the original request with this Idempotency-Key is unknown, because the node that handled it \
+         is unreachable or did not store the response. To run the request again, use a new Idempotency-Key."
     )]
     OutcomeUnknown,
-    /// Who answers under an idempotency key cannot be decided.
-    #[error("an Idempotency-Key cannot be checked at the moment")]
+    /// The cluster cannot decide which request owns an idempotency key.
+    #[error("The gateway cannot check the Idempotency-Key right now. Try again in 1 s.")]
     KeysUndecided,
-    /// Responses that are kept cannot be reached.
-    #[error("responses that are kept cannot be reached at the moment")]
+    /// Stored responses are unavailable.
+    #[error("Stored responses are temporarily unavailable. Try again in 1 s.")]
     ResponsesUnavailable,
-    /// The group has rules for its firewall that this node does not know yet, or a filter that they ask does not answer.
-    #[error("the firewall cannot check this at the moment; try again")]
+    /// This node has not loaded the cluster's guardrail rules yet, or an external guardrail that the rules use is not
+    /// responding.
+    #[error("Guardrails are temporarily unavailable, so the content could not be checked. Try again later.")]
     RulesUnavailable,
-    /// A rule on requests refuses it.
+    /// A guardrail or request policy blocked the request.
     #[error("{problem}")]
     Rule {
-        /// The code by which programs know the rule.
+        /// The rule's machine-readable error code.
         code: &'static str,
-        /// What is wrong, for the caller.
+        /// The error message for the caller.
         problem: String,
     },
-    /// No such route.
-    #[error("unknown request URL: {} {}", short(method), short(path))]
+    /// The route does not exist.
+    #[error("Unknown request URL: {} {}. Check the path and your client's base URL.", short(method), short(path))]
     UnknownRoute {
         /// The request's method.
         method: String,
         /// The request's path.
         path: String,
     },
-    /// The route exists, for other methods.
-    #[error("the method {} is not allowed here", short(method))]
+    /// The route does not support this HTTP method.
+    #[error("This endpoint does not support the {} method.", short(method))]
     MethodNotAllowed {
         /// The request's method.
         method: String,
     },
-    /// There is no WebSocket here.
-    #[error("there is no WebSocket at this address: send the request with POST")]
+    /// The route does not support WebSocket connections.
+    #[error("This endpoint does not support WebSocket connections. Send the request with HTTP POST.")]
     NoWebSocket,
-    /// The headers are over a limit.
-    #[error("the request's headers are too large: at most {bytes} bytes in all, and {count} of them")]
+    /// The request headers exceed a limit.
+    #[error(
+        "The request headers are too large. Send at most {count} headers with a total size of at most {} bytes.",
+        base::format::count(*bytes as u64)
+    )]
     HeadersTooLarge {
-        /// The limit on all of them together, in bytes.
+        /// The maximum total size of the headers, in bytes.
         bytes: usize,
-        /// The limit on their number.
+        /// The maximum number of headers.
         count: usize,
     },
-    /// The body is over the limit.
-    #[error("the request body is larger than {limit} bytes")]
+    /// The request body exceeds the size limit.
+    #[error(
+        "The request body exceeds the limit of {} bytes. Send a smaller request.",
+        base::format::count(*limit as u64)
+    )]
     BodyTooLarge {
         /// The limit, in bytes.
         limit: usize,
     },
     /// The request and its parsed form exceed the share of the memory budget that one key can use.
     #[error(
-        "This request needs about {} MiB of memory to process, but one API key can use at most {} MiB. Split the request, or ask an admin to \
-         raise `http.max_bodies_mb`.",
+        "This request needs about {} MiB of memory to process, but one API key can use at most {} MiB. Split the \
+         request, or ask an administrator to raise `http.max_bodies_mb`.",
         needed.div_ceil(1 << 20),
         limit >> 20
     )]
@@ -212,64 +241,75 @@ pub enum Error {
         /// The limit, in bytes.
         limit: usize,
     },
-    /// Requests that wait or run have taken the memory that bodies may have.
-    #[error("{} at the moment; try again in {:.3} s", no_memory(*is_of_key), retry_after.as_secs_f64())]
+    /// Queued and running requests have exhausted the memory budget for bodies.
+    #[error("{} {}", no_memory(*is_of_key), retry_in(*retry_after))]
     NoMemory {
-        /// Whether those of this key alone have.
+        /// Whether only this API key's share of the budget is exhausted.
         is_of_key: bool,
-        /// When there may be room.
+        /// The time until memory might be available.
         retry_after: Duration,
     },
     /// The client did not send its body in time.
-    #[error("the request body did not arrive in time")]
+    #[error("The gateway timed out while waiting for the request body. Check your connection and try again.")]
     BodyTimeout,
-    /// The client's body broke off.
-    #[error("the request body broke off")]
+    /// The request body was interrupted.
+    #[error("The connection was interrupted before the full request body arrived. Send the request again.")]
     BodyBroken,
-    /// Admission said no.
-    #[error("{}", refusal(.0))]
+    /// Admission control rejected the request.
+    #[error("{}", rejection(.0, &Subject::default()))]
     Refused(Refusal),
-    /// The key stores cannot be reached and no layer knows the key.
-    #[error("the key cannot be checked at the moment: no store of keys answers")]
+    /// The key stores are unreachable, and no cache layer has the API key.
+    #[error("The gateway cannot verify your API key because the key store is unavailable. Try again in 1 s.")]
     KeysUnavailable,
-    /// This node's own books cannot be written; nothing was sent upstream.
-    #[error("this node cannot record usage at the moment: its disk is full or broken")]
+    /// This node's usage journal cannot be written. Nothing was sent upstream.
+    #[error("This gateway node cannot record usage because its disk is full or failing. Try again later.")]
     JournalUnavailable,
-    /// The node is stopping.
-    #[error("this node is shutting down")]
+    /// The node is shutting down.
+    #[error("This gateway node is shutting down. Try again in 1 s.")]
     Draining,
-    /// The upstream says that its own limit is used up; it was not called.
-    #[error("the upstream is at its own rate limit; try again in {:.3} s", retry_after.as_secs_f64())]
+    /// The provider has reported that its rate limit is exhausted. The request was not sent.
+    #[error("The provider's rate limit for this model has been reached. {}", retry_in(*retry_after))]
     UpstreamBusy {
-        /// When it may take the request.
+        /// The time until the provider might accept the request.
         retry_after: Duration,
     },
-    /// The provider's account has nothing left to pay with; it was not called.
-    #[error("the provider's account has nothing left to pay with; whoever runs the gateway has to top it up")]
+    /// The provider account is out of credit. The request was not sent.
+    #[error("The provider account for this model is out of credit. Ask an administrator to add credit to the account.")]
     UpstreamWithoutCredit,
-    /// The upstream has failed too often lately; it was not called.
-    #[error("the upstream has failed and is not called; try again in {:.3} s", retry_after.as_secs_f64())]
+    /// The target's circuit breaker is open after repeated failures. The request was not sent.
+    #[error(
+        "This model is unavailable after repeated provider errors (circuit breaker open). {}",
+        retry_in(*retry_after)
+    )]
     CircuitOpen {
-        /// When it may be called again.
+        /// The time until the target can be called again.
         retry_after: Duration,
     },
-    /// The process may open no more files, and a connection is one.
-    #[error("this node has no room for another connection at the moment")]
+    /// The process has reached its limit on open file descriptors, so it cannot open a connection.
+    #[error("This gateway node has reached its limit on open connections. Try again in 1 s.")]
     NoRoom,
-    /// The upstream does not take the gateway's own key. The client's was right.
-    #[error("the provider of this model refuses the gateway's key; whoever runs the gateway has to change it")]
+    /// The provider rejected the gateway's credentials. The client's API key was valid.
+    #[error(
+        "The provider rejected the gateway's credentials for this model. Your own API key is valid. Ask an \
+         administrator to update the provider API key."
+    )]
     UpstreamKey,
-    /// The cloud of the upstream gives the gateway no token; it was not called.
-    #[error("the gateway has no token for the cloud of this model; `gateway doctor` tells whoever runs it why")]
+    /// The target's cloud provider did not issue an access token to the gateway. The request was not sent.
+    #[error(
+        "The gateway could not get a cloud access token for this model. Ask an administrator to run `gateway \
+         doctor` to find the cause."
+    )]
     UpstreamToken,
-    /// Nothing says in which project of Google the upstream is; it was not called.
-    #[error("the gateway knows no project at Google for this model; whoever runs it has to set `project`")]
+    /// The target's Google Cloud project cannot be determined. The request was not sent.
+    #[error(
+        "No Google Cloud project is configured for this model. Ask an administrator to set `project` on the target."
+    )]
     UpstreamProject,
-    /// No connection to the upstream, or it broke before an answer.
-    #[error("the upstream cannot be reached")]
+    /// The connection to the provider failed, or was lost before a response arrived.
+    #[error("The gateway could not connect to the provider of this model. Try again later.")]
     UpstreamUnreachable,
-    /// The upstream did not answer in time; whether it worked on the request is unknown.
-    #[error("the upstream did not answer in time")]
+    /// The upstream request timed out. It is unknown whether the provider processed it.
+    #[error("The request to the provider of this model timed out. Try again later.")]
     UpstreamTimeout,
     /// The node was too slow to send the request within its admission, several times in a row.
     #[error("This gateway node is overloaded and could not send the request in time. Try again in 1 s.")]
@@ -277,35 +317,38 @@ pub enum Error {
     /// The node was short of CPU, and rejected the request without reading its body.
     #[error("This gateway node is overloaded and did not process the request. Try again in 1 s.")]
     Shed,
-    /// The upstream had just closed the connection that the call took.
-    #[error("the upstream closed the connection")]
+    /// The provider had just closed the connection that the request used.
+    #[error("The provider of this model closed the connection before responding. Try again.")]
     UpstreamClosed,
-    /// The upstream broke the call off.
-    #[error("the upstream's answer broke off")]
+    /// The provider interrupted the response.
+    #[error("The provider's response was interrupted before it was complete. Try again.")]
     UpstreamCut,
-    /// The upstream's answer cannot be used.
-    #[error("the upstream's answer {0}")]
+    /// The provider's response is unusable.
+    #[error("The provider's response {0}. Try again, and contact an administrator if the problem persists.")]
     UpstreamBroken(&'static str),
-    /// Nobody on the marketplace can serve this, or this caller.
-    #[error("no supplier on the marketplace serves this: {why}")]
+    /// No marketplace supplier can serve this request or this caller.
+    #[error("No marketplace supplier can serve this request: {why}.")]
     NoSupplier {
-        /// Why not.
+        /// The reason why no supplier is available.
         why: String,
     },
-    /// A buyer's pass, or its signature under the request, is not good here.
-    #[error("{why}")]
+    /// A buyer's pass or request signature is not valid for this gateway.
+    #[error("The marketplace pass was rejected: {}.", why.trim_end_matches('.'))]
     BadPass {
-        /// Why not.
+        /// The reason why the pass was rejected.
         why: String,
     },
-    /// What a buyer's pass pays for is used up.
-    #[error("this pass is spent: discover again")]
+    /// A buyer's pass has reached its spending limit.
+    #[error("This marketplace pass has reached its spending limit. Run supplier discovery again to get a new pass.")]
     PassSpent,
-    /// A buyer's answer ended, since one of the gateway's own requests needs its place.
-    #[error("the supplier needs this capacity itself; try another one")]
+    /// A buyer's response was cut off because one of the gateway's own requests needs the capacity.
+    #[error("The marketplace supplier reclaimed this capacity for its own requests. Try again with another supplier.")]
     TakenBack,
-    /// A bug of the gateway.
-    #[error("the gateway failed; the request id finds the cause in its log")]
+    /// The gateway has hit an internal bug.
+    #[error(
+        "The gateway encountered an internal error. Try again, and give the request ID to an administrator if \
+         the problem persists."
+    )]
     Internal,
 }
 
@@ -318,12 +361,37 @@ impl From<dialects::Error> for Error {
 }
 
 impl Error {
-    /// A request that is not understood because of one field.
+    /// Creates an error for a request with an invalid field.
     pub fn invalid(param: impl Into<Cow<'static, str>>, message: impl Into<String>) -> Self {
         Self::Invalid { message: message.into(), param: Some(param.into()) }
     }
 
-    /// When a new try may succeed, as far as anyone knows.
+    /// Returns the message for the client, with the names and limits that `subject` adds.
+    pub(crate) fn describe(&self, subject: &Subject<'_>) -> String {
+        match self {
+            Self::Refused(refusal) => rejection(refusal, subject),
+            Self::OutsideRegions { .. }
+            | Self::UpstreamBusy { .. }
+            | Self::UpstreamWithoutCredit
+            | Self::CircuitOpen { .. }
+            | Self::UpstreamKey
+            | Self::UpstreamToken
+            | Self::UpstreamProject
+            | Self::UpstreamUnreachable
+            | Self::UpstreamTimeout
+            | Self::UpstreamClosed => {
+                let model = subject.model();
+                let text = self.to_string();
+                match text.strip_prefix("This model") {
+                    Some(rest) => format!("{}{rest}", capitalized(&model)),
+                    None => text.replacen("this model", &model, 1),
+                }
+            }
+            _ => self.to_string(),
+        }
+    }
+
+    /// Returns the time until a retry might succeed, if known.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Refused(
@@ -359,7 +427,8 @@ impl From<Refusal> for Error {
     }
 }
 
-/// What a client sent, as far as a message repeats it: the beginning, and of a key in the wrong place only what names it.
+/// Truncates client input for use in an error message. An API key that was sent in the wrong place is cut to its
+/// identifying prefix.
 pub fn short(text: &str) -> String {
     let long = text.char_indices().nth(SHOWN_CHARS_MAX).map(|(end, _)| end);
     let key = text.find("tok_").map(|at| at + 12).filter(|&end| end < text.len() && text.is_char_boundary(end));
@@ -369,196 +438,23 @@ pub fn short(text: &str) -> String {
     }
 }
 
+/// Makes the first letter of `text` upper case.
+pub(crate) fn capitalized(text: &str) -> String {
+    let mut text = text.to_owned();
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
 fn no_memory(is_of_key: bool) -> &'static str {
     match is_of_key {
-        true => "this API key has as many large requests waiting or running as this node takes of one",
-        false => "this node has as many large requests waiting or running as it takes",
+        true => "This API key has too many large requests queued or in progress.",
+        false => "This gateway node has too many large requests queued or in progress.",
     }
 }
 
-fn refusal(refusal: &Refusal) -> String {
-    let seconds = |after: &Duration| after.as_secs_f64();
-    match refusal {
-        Refusal::QueueFull { retry_after, .. } => {
-            format!("the model is at capacity and its queue is full; try again in {:.3} s", seconds(retry_after))
-        }
-        Refusal::QueueTimeout { retry_after, .. } => {
-            format!("the model stayed at capacity; try again in {:.3} s", seconds(retry_after))
-        }
-        Refusal::Held { scope, .. } if scope.is_named_person() => {
-            "Answers that are still being written hold the rest of your allowance. Try again when they have ended."
-                .to_owned()
-        }
-        Refusal::Held { scope, dimension, retry_after } => {
-            let of = match dimension {
-                Dimension::Quota(kind) if kind.is_money() => "budget".into(),
-                other => dimension_name(*other),
-            };
-            let (whose, after) = (whose(*scope), seconds(retry_after));
-            format!("what is left of the {of} of {whose} is held by requests that run; try again in {after:.3} s")
-        }
-        Refusal::SessionEnded { name, why } => format!("the session {} has ended: {why}", short(name)),
-        Refusal::Tenant { dimension: Dimension::Quota(kind), scope, retry_after, most, shortfall } => {
-            spent_quota(*scope, *kind, *retry_after, *most, *shortfall)
-        }
-        Refusal::Tenant { retry_after, scope, .. } if scope.is_named_person() => {
-            format!("You are asking faster than your allowance lets you. Try again in {} s.", retry_after.as_secs() + 1)
-        }
-        Refusal::Tenant { dimension, retry_after, scope, .. } => {
-            let (name, whose) = (dimension_name(*dimension), whose(*scope));
-            format!("rate limit reached on {name} of {whose}; try again in {:.3} s", seconds(retry_after))
-        }
-        Refusal::NeverFits { dimension, most, .. } if is_quota(*dimension) => {
-            let is_money = matches!(dimension, Dimension::Quota(kind) if kind.is_money());
-            let most = if is_money { Dollars(*most).to_string() } else { most.to_string() };
-            format!("the request needs more than your quota of {most} {}", dimension_name(*dimension))
-        }
-        Refusal::NeverFits { most, of: LimitOwner::UncheckedKeys, .. } => {
-            format!("the request is too large: while the gateway cannot look keys up, one takes {most} tokens at most")
-        }
-        Refusal::NeverFits { dimension, most, of } => {
-            let (of, is_of_caller) = match of {
-                LimitOwner::Caller(scope) => (whose(*scope), true),
-                _ => ("this model", false),
-            };
-            let larger = larger_limit(*dimension, is_of_caller);
-            let (unit, fix) = match dimension {
-                Dimension::Tokens => ("tokens", "Shorten the prompt or lower `max_tokens`"),
-                Dimension::InputTokens => ("input tokens", "Shorten the prompt"),
-                Dimension::OutputTokens => ("output tokens", "Lower `max_tokens`"),
-                _ => return format!("The limit of {of} allows no requests. Ask an administrator to raise {larger}."),
-            };
-            format!(
-                "The request is too large for the rate limit of {of}, which allows at most {most} {unit} in one request. \
-                 {fix}, or ask an administrator to raise {larger}."
-            )
-        }
-        Refusal::UpgradePending => {
-            "This API key has a limit that the cluster cannot enforce until its upgrade is finalized. Ask an administrator to run `gateway cluster upgrade finalize`.".to_owned()
-        }
-        Refusal::Unavailable { .. } => {
-            "This gateway node cannot check limits right now because it is starting or has no contact with the cluster leader. Try again in 1 s.".to_owned()
-        }
-    }
-}
-
-/// Says of which quota too little is left, and what helps.
-fn spent_quota(
-    scope: Scope,
-    kind: QuotaKind,
-    anew_in: Duration,
-    most: Option<u64>,
-    shortfall: Option<Shortfall>,
-) -> String {
-    let name = dimension_name(Dimension::Quota(kind));
-    let amount = |amount: u64| match kind.is_money() {
-        true => Amount(i64::try_from(amount).unwrap_or(i64::MAX)).to_string().trim_end_matches(".00").to_owned(),
-        false => amount.to_string(),
-    };
-    let which = match most {
-        // As `$20 per month`, or `200000 tokens per day`.
-        Some(most) if kind.is_money() => format!("{}{}", amount(most), name.trim_start_matches("US dollars")),
-        Some(most) => format!("{most} {name}"),
-        None => name.into_owned(),
-    };
-    let anew = match kind.window() {
-        QuotaWindow::Total => String::new(),
-        _ => format!(". It begins anew at {} UTC", minute(anew_in)),
-    };
-    // No waiting helps a request that needs more than all of it.
-    let too_large = shortfall.filter(|of| most.is_some_and(|most| of.needed > most)).map(|of| amount(of.needed));
-    let rest = shortfall.filter(|of| of.left > 0).map(|of| (amount(of.left), amount(of.needed)));
-    // A chat server shows it as it is, to somebody who knows of no gateway.
-    if scope.is_named_person() {
-        const MORE: &str = "For more, ask whoever runs this service.";
-        return match (too_large, rest) {
-            (Some(needed), _) => {
-                format!(
-                    "This conversation needs {needed}, more than your whole allowance of {which}. Begin a shorter one, or choose another model. {MORE}"
-                )
-            }
-            (_, Some((left, needed))) => {
-                format!(
-                    "You have {left} left of your allowance of {which}, and this conversation needs {needed}{anew}. {MORE}"
-                )
-            }
-            _ => format!("You have reached your allowance of {which}{anew}. {MORE}"),
-        };
-    }
-    // Clients know a spent quota by OpenAI's first words.
-    let begin = format!("you exceeded your current quota of {which}: it is that of {}", whose(scope));
-    match (too_large, rest) {
-        (Some(needed), _) => {
-            format!("{begin}. This request alone needs {needed}: make it shorter, or have the quota raised")
-        }
-        (_, Some((left, needed))) => format!("{begin}. This request needs {needed}, and only {left} is left{anew}"),
-        _ => format!("{begin}{anew}"),
-    }
-}
-
-/// The setting that lets larger requests pass, of a model or of a key, a user or a team.
-fn larger_limit(dimension: Dimension, is_of_caller: bool) -> &'static str {
-    match (dimension, is_of_caller) {
-        (Dimension::Tokens, false) => "`max_tokens_per_min` or `burst_tokens`",
-        (Dimension::Tokens, true) => "`tpm` or `burst_tokens`",
-        (Dimension::InputTokens, false) => "`max_input_tokens_per_min`",
-        (Dimension::InputTokens, true) => "`input_tpm`",
-        (Dimension::OutputTokens, false) => "`max_output_tokens_per_min`",
-        (Dimension::OutputTokens, true) => "`output_tpm`",
-        (Dimension::Requests, _) => "`burst_requests`",
-        (Dimension::Concurrent, false) => "`max_concurrent`",
-        (Dimension::Concurrent, true) => "`concurrency`",
-        (Dimension::Quota(_), _) => "quota",
-    }
-}
-
-/// The minute in which a time is over: windows of quotas begin with one.
-fn minute(after: Duration) -> String {
-    const MINUTE_US: u64 = 60_000_000;
-    let at = wall_us().saturating_add(u64::try_from(after.as_micros()).unwrap_or(u64::MAX));
-    let at = at.saturating_add(MINUTE_US / 2) / MINUTE_US * MINUTE_US;
-    moment(at).get(..16).unwrap_or_default().replace('T', " ")
-}
-
-/// Whose limit it is, as its client knows them.
-fn whose(scope: Scope) -> &'static str {
-    match scope.kind {
-        _ if scope == FREE_TIER => "all requests to the marketplace (provider.marketplace.free_tier_limit)",
-        ScopeKind::Key if scope.is_of_models() => "this API key for this model",
-        ScopeKind::User if scope.is_of_models() => "your user for this model",
-        ScopeKind::Team if scope.is_of_models() => "your team for this model",
-        ScopeKind::Key => "this API key",
-        ScopeKind::User => "your user",
-        ScopeKind::Team => "your team",
-        ScopeKind::Session => "this session",
-    }
-}
-
-/// Whether a limit is a quota: once it is used up, no retry helps before its window ends.
+/// Returns whether a limit is a quota. Once a quota is exhausted, retries fail until its window resets.
 pub(crate) fn is_quota(dimension: Dimension) -> bool {
     matches!(dimension, Dimension::Quota(_))
-}
-
-fn dimension_name(dimension: Dimension) -> Cow<'static, str> {
-    let quota = match dimension {
-        Dimension::Requests => return "requests".into(),
-        Dimension::Tokens => return "tokens".into(),
-        Dimension::Concurrent => return "concurrent requests".into(),
-        Dimension::InputTokens => return "tokens of prompts".into(),
-        Dimension::OutputTokens => return "tokens of answers".into(),
-        Dimension::Quota(kind) => kind,
-    };
-    let unit = match quota.unit() {
-        QuotaUnit::Tokens => "tokens",
-        QuotaUnit::Money => "US dollars",
-        QuotaUnit::Requests => "requests",
-    };
-    let window = match quota.window() {
-        QuotaWindow::Hour => "per hour",
-        QuotaWindow::Day => "per day",
-        QuotaWindow::Week => "per week",
-        QuotaWindow::Month => "per month",
-        QuotaWindow::Total => "in all",
-    };
-    format!("{unit} {window}").into()
 }

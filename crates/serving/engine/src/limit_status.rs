@@ -1,112 +1,116 @@
-//! What the ledger's side shows to the HTTP side: rates for headers, capacity for metrics and the list of models,
-//! readiness. Never asked for a decision; that is admission's.
+//! A read-only view of the ledger for the HTTP layer.
+//!
+//! It provides rate limits for response headers, capacity for metrics and the model list, and readiness. It is never
+//! used for admission decisions.
 
 use futures_util::future::BoxFuture;
 use ledger::model::{ByRate, DegradedMode, PoolLimits, Tenants};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Requests that wait for one pool at a node.
+/// The requests that are queued for one pool on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queue {
     /// The pool's name.
     pub pool: Arc<str>,
-    /// How many.
+    /// The number of queued requests.
     pub requests: u64,
-    /// How long the first of them has waited.
+    /// The time that the oldest request has waited.
     pub longest: Duration,
 }
 
-/// Shows the state of limits. All methods answer from memory, at once.
+/// A view of the state of the limits. All methods that return data read from memory and return immediately.
 pub trait Board: Send + Sync {
-    /// The rates that bind a caller at a pool, the tightest of each kind.
+    /// Returns the tightest rate limit of each kind that applies to a caller in a pool.
     fn rates(&self, _pool: &str, _tenants: &Tenants) -> Rates {
         Rates::default()
     }
 
-    /// Asks the other nodes what they use, so that [`Self::pools`] knows it.
+    /// Fetches the other nodes' usage so that [`Self::pools`] includes it.
     fn refresh(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
     }
 
-    /// The pools and what is used of them.
+    /// Returns the pools and their usage.
     fn pools(&self) -> Vec<PoolGauge> {
         Vec::new()
     }
 
-    /// The limits of one pool.
+    /// Returns the limits of one pool.
     fn limits(&self, pool: &str) -> Option<PoolLimits> {
         self.pools().into_iter().find(|known| known.pool == pool).map(|known| known.limits)
     }
 
-    /// Requests that wait, by priority, over all pools of this node.
+    /// Returns the number of queued requests per priority, across all pools on this node.
     fn waiting(&self) -> Vec<u64> {
         Vec::new()
     }
 
-    /// Requests that wait at this node, by pool; the longest queue first.
+    /// Returns this node's queue for each pool, longest first.
     fn queues(&self) -> Vec<Queue> {
         Vec::new()
     }
 
-    /// Grants that only aging made possible, so far.
+    /// Returns the total number of grants that were possible only because of aging.
     fn starvation_prevented(&self) -> u64 {
         0
     }
 
-    /// The longest that a request waited, known to the leader, up to a grant to a less urgent one of its pool; zero where this
-    /// node never led.
+    /// Returns the longest time that a request known to the leader had waited when a lower-priority request in its pool
+    /// got a grant. Returns zero if this node has never been the leader.
     fn inversion_max(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// How old the node's lease is: the time since the last message to the leader that renewed it was sent. An idle node
-    /// lets its lease lapse.
+    /// Returns the time since the node sent the last message that renewed its lease. An idle node lets its lease
+    /// expire.
     fn lease_age(&self) -> Option<Duration> {
         None
     }
 
-    /// How the node goes on with its pools, one for each; empty while it has contact with a majority.
+    /// Returns the degraded mode of each pool. The list is empty while the node can reach a majority.
     fn modes(&self) -> Vec<DegradedMode> {
         Vec::new()
     }
 
-    /// The name of the mode that a pool is in, while the node has no contact with a majority.
+    /// Returns the name of a pool's degraded mode while the node cannot reach a majority.
     fn degraded(&self, _pool: &str) -> Option<&'static str> {
         None
     }
 
-    /// Requests served from this node's own shares, and without any limit, so far.
+    /// Returns the total numbers of requests that were served from this node's own shares and without any limit, in
+    /// that order.
     fn served_without_lease(&self) -> (u64, u64) {
         (0, 0)
     }
 
-    /// Whether a majority of the group counts this node in.
+    /// Returns whether a majority of the cluster has confirmed this node as a member.
     fn is_confirmed(&self) -> bool {
         true
     }
 
-    /// What an operator should see to, though the node serves: kinds, without names.
+    /// Returns the kinds of problems that need an operator's attention although the node is serving. They contain no
+    /// resource names.
     fn warnings(&self) -> Vec<&'static str> {
         Vec::new()
     }
 
-    /// How long this process stood still the last time, and how long ago that ended.
+    /// Returns the duration of this process's last stall and the time since the stall ended.
     fn last_stall(&self) -> Option<(Duration, Duration)> {
         None
     }
 
-    /// The nodes that are too far away for the configured election timeouts, with the round-trip time to each.
+    /// Returns the nodes that are too far away for the configured election timeouts, with the round-trip time to each.
     fn nodes_too_far(&self) -> Vec<(u64, Duration)> {
         Vec::new()
     }
 
-    /// Whether ledgers of the group differ, and no majority says whose is right.
+    /// Returns whether the nodes' ledgers differ and no majority establishes which is correct.
     fn ledgers_differ(&self) -> bool {
         false
     }
 
-    /// Whether requests can be admitted, and how well.
+    /// Returns whether the node can admit requests, and in which mode.
     fn health(&self) -> Health {
         Health::Ready
     }
@@ -121,52 +125,52 @@ pub fn mode_name(mode: DegradedMode) -> &'static str {
     }
 }
 
-/// A board that knows of no limits.
+/// A [`Board`] that reports no limits.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Blank;
 
 impl Board for Blank {}
 
-/// The rates that bind a caller.
+/// The rate limits that apply to a caller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rates {
-    /// Requests over time.
+    /// The request rate limit.
     pub requests: Option<RateGauge>,
-    /// Tokens over time.
+    /// The token rate limit.
     pub tokens: Option<RateGauge>,
 }
 
-/// One rate and what is left of it.
+/// A rate limit and its remaining capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateGauge {
-    /// The most that can be had at once.
+    /// The burst capacity.
     pub limit: u64,
-    /// What can be had now.
+    /// The capacity that is currently available.
     pub remaining: u64,
-    /// When all of it can be had again.
+    /// The time until the full capacity is available again.
     pub reset: Duration,
 }
 
-/// A pool, its limits and its use.
+/// The limits and usage of a pool.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PoolGauge {
-    /// Its label.
+    /// The pool's name.
     pub pool: String,
-    /// Its limits, as the ledger has them.
+    /// The pool's limits, as stored in the ledger.
     pub limits: PoolLimits,
-    /// Units of each rate's burst that are taken, over all nodes.
+    /// The used part of each rate limit's burst, across all nodes.
     pub used: ByRate<u64>,
-    /// Requests in flight, over all nodes.
+    /// The number of requests in flight across all nodes.
     pub in_flight: u64,
 }
 
-/// Whether requests can be admitted.
+/// A node's ability to admit requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// Yes.
+    /// The node admits requests normally.
     Ready,
-    /// Yes, in the degraded mode of this name.
+    /// The node admits requests in the named degraded mode.
     Degraded(&'static str),
-    /// No, for this reason.
+    /// The node cannot admit requests, for the given reason.
     NotReady(&'static str),
 }

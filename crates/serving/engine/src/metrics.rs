@@ -1,17 +1,18 @@
-//! Prometheus metrics with the seed's names. Children of labels are looked up once, at start, so that the hot path does
-//! no hashing. What has a series for each pool or target is written from what the board and the targets say.
+//! Prometheus metrics, named as in the seed project.
+//!
+//! Labeled children are resolved once at startup, so that the hot path does no hashing. Per-pool and per-target series
+//! are rendered from the state of the board and the targets.
 
 mod capacity;
-mod counting;
 pub mod findings;
 pub mod job_status;
 pub mod replicas;
 pub mod targets;
 pub(crate) mod text;
+mod token_accuracy;
 
 use crate::admission::Path;
-use crate::board::Board;
-use counting::Counting;
+use crate::limit_status::Board;
 use prometheus::{
     Encoder, Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry,
     TextEncoder,
@@ -21,26 +22,27 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::config::{DegradedMode, KeyMode};
 use store::identity::Identity;
+use token_accuracy::Counting;
 
-/// From 100 µs, the scale of the local path, to the longest waits in a queue.
+/// Histogram buckets from 100 µs, the scale of local admission, up to the longest queue waits.
 const WAIT_BUCKETS: [f64; 18] =
     [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 const UPSTREAM_BUCKETS: [f64; 12] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0];
 const OVERHEAD_BUCKETS: [f64; 12] =
     [0.000_025, 0.000_05, 0.0001, 0.0002, 0.0004, 0.0008, 0.0016, 0.005, 0.02, 0.1, 0.5, 2.0];
 
-/// How a request ended, for counting.
+/// The outcome of a request, as counted in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestEnd {
-    /// With a status of 2xx and its last byte.
+    /// The response had a 2xx status and was sent completely.
     Ok,
-    /// With another status.
+    /// The response had a non-2xx status.
     Refused,
-    /// In the middle.
+    /// The response was interrupted.
     Cut,
 }
 
-/// All metrics of this crate, and the registry that others add theirs to.
+/// All metrics of this crate, and the registry to which other crates add their metrics.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
@@ -58,7 +60,7 @@ pub struct Metrics {
     pub counting: Counting,
     tool_loops: [IntCounter; 2],
     overhead: Histogram,
-    /// To the first byte, and to the last, by target.
+    /// The upstream time to the first byte and to the last byte, by target.
     upstream: [HistogramVec; 2],
     ended: [IntCounter; 3],
     tokens: [IntCounter; 2],
@@ -71,10 +73,11 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Makes and registers every metric, for so many priorities.
+    /// Creates and registers all metrics for `levels` priority levels.
     ///
     /// # Errors
-    /// When two metrics would have one name.
+    ///
+    /// Returns an error if two metrics have the same name.
     pub fn new(levels: u8) -> prometheus::Result<Self> {
         let registry = Registry::new();
         let counters = |name: &str, help: &str, labels: &[&str]| {
@@ -95,7 +98,7 @@ impl Metrics {
         let wait = HistogramVec::new(
             HistogramOpts::new(
                 "tokligence_scheduling_latency_seconds",
-                "time from a request's arrival to having capacity",
+                "Time from a request's arrival until it is admitted.",
             )
             .buckets(WAIT_BUCKETS.to_vec()),
             &["priority"],
@@ -104,7 +107,7 @@ impl Metrics {
         let overhead = Histogram::with_opts(
             HistogramOpts::new(
                 "tokligence_gateway_overhead_seconds",
-                "time in the gateway, without queue and upstream",
+                "Time that a request spends in the gateway, excluding queue time and upstream time.",
             )
             .buckets(OVERHEAD_BUCKETS.to_vec()),
         )?;
@@ -115,61 +118,88 @@ impl Metrics {
             registry.register(Box::new(times.clone()))?;
             prometheus::Result::Ok(times)
         };
-        let first_byte = by_target("tokligence_upstream_first_byte_seconds", "time until a target begins to answer")?;
-        let whole = by_target("tokligence_upstream_seconds", "time until a call of a target has ended")?;
-        let in_flight = Gauge::new("tokligence_requests_in_flight", "upstream calls that have not ended")?;
+        let first_byte =
+            by_target("tokligence_upstream_first_byte_seconds", "Time to the first byte of a target's response.")?;
+        let whole = by_target("tokligence_upstream_seconds", "Total duration of an upstream request.")?;
+        let in_flight = Gauge::new("tokligence_requests_in_flight", "Upstream requests in progress.")?;
         registry.register(Box::new(in_flight.clone()))?;
-        let body_bytes = Gauge::new("tokligence_request_body_bytes", "memory of large requests that wait or run")?;
+        let body_bytes = Gauge::new(
+            "tokligence_request_body_bytes",
+            "Memory used by large requests that are queued or in progress.",
+        )?;
         registry.register(Box::new(body_bytes.clone()))?;
         let snapshot = [
-            Gauge::new("tokligence_snapshot_cache_size", "keys in the snapshot")?,
-            Gauge::new("tokligence_snapshot_cache_taken_seconds", "when the snapshot was taken; 0 without one")?,
+            Gauge::new("tokligence_snapshot_cache_size", "API keys in the local key snapshot.")?,
+            Gauge::new(
+                "tokligence_snapshot_cache_taken_seconds",
+                "Unix time at which the local key snapshot was taken, or 0 if there is none.",
+            )?,
         ];
         for gauge in &snapshot {
             registry.register(Box::new(gauge.clone()))?;
         }
         let store_wait = Gauge::new(
             "tokligence_key_store_wait_ms_max",
-            "longest that a request waited for the stores of keys since this process began",
+            "Longest time that a request has waited for the key store since this process started.",
         )?;
         registry.register(Box::new(store_wait.clone()))?;
         let lease_age = Gauge::new(
             "tokligence_lease_age_seconds",
-            "time since the message to the leader that last renewed this node's lease; an idle node lets it lapse",
+            "Time since this node last renewed its capacity lease with the leader. An idle node lets its lease expire.",
         )?;
         registry.register(Box::new(lease_age.clone()))?;
         let inversion = Gauge::new(
             "tokligence_priority_inversion_ms_max",
-            "longest that a request waited, known to the leader, up to a grant to a less urgent one of its pool",
+            "Longest time that a request had waited at the leader when a lower-priority request for the same model \
+             was admitted.",
         )?;
         registry.register(Box::new(inversion.clone()))?;
-        let admissions =
-            counters("tokligence_admissions_total", "requests admitted, by the way they came through", &["path"])?;
+        let admissions = counters("tokligence_admissions_total", "Admitted requests, by admission path.", &["path"])?;
         let alone = counters(
             "tokligence_admissions_alone_total",
-            "requests that the node admitted by itself: from its own share, or without limits",
+            "Requests that this node admitted without the leader, either from its own share of the limits or \
+             without limits.",
             &["mode"],
         )?;
-        let ended = counters("tokligence_requests_total", "inference requests, by how they ended", &["outcome"])?;
-        let loops = counters("tokligence_tool_loops_total", "requests in which a tool call repeats", &["action"])?;
-        let tokens = counters("tokligence_tokens_total", "tokens settled, by kind", &["kind"])?;
+        let ended = counters("tokligence_requests_total", "Inference requests, by outcome.", &["outcome"])?;
+        let loops = counters(
+            "tokligence_tool_loops_total",
+            "Requests with a repeated tool call, by the action taken.",
+            &["action"],
+        )?;
+        let tokens = counters("tokligence_tokens_total", "Tokens charged, by token type.", &["kind"])?;
         Ok(Self {
-            queue_depth: int_gauges("tokligence_scheduling_queue_depth", "requests waiting", &["priority"])?,
+            queue_depth: int_gauges(
+                "tokligence_scheduling_queue_depth",
+                "Requests waiting in the queue, by priority.",
+                &["priority"],
+            )?,
             waits: (0..levels.max(1)).map(|level| wait.with_label_values(&[level.to_string()])).collect(),
             served_without_lease: ["fair_share", "fail_open"].map(|mode| alone.with_label_values(&[mode])),
             admissions: ["local", "direct", "queued"].map(|path| admissions.with_label_values(&[path])),
-            token_lookups: counters("tokligence_token_lookup_total", "key lookups", &["layer", "result"])?,
+            token_lookups: counters(
+                "tokligence_token_lookup_total",
+                "API key lookups, by layer and result.",
+                &["layer", "result"],
+            )?,
             snapshot,
-            snapshot_refreshes: counter("tokligence_snapshot_cache_refresh_total", "snapshots of keys taken")?,
+            snapshot_refreshes: counter(
+                "tokligence_snapshot_cache_refresh_total",
+                "Refreshes of the local key snapshot.",
+            )?,
             store_wait,
-            degraded: int_gauges("tokligence_degradation_mode_active", "1 while the mode is on", &["mode"])?,
+            degraded: int_gauges(
+                "tokligence_degradation_mode_active",
+                "Whether a degraded mode is active (1) or not (0).",
+                &["mode"],
+            )?,
             starvation_prevented: counter(
                 "tokligence_scheduling_starvation_prevented_total",
-                "grants that only aging made possible",
+                "Requests that were admitted only because waiting had raised their priority.",
             )?,
             overrun_tokens: counter(
                 "tokligence_reservation_overrun_tokens_total",
-                "tokens used beyond what was reserved",
+                "Tokens used in excess of the amount reserved.",
             )?,
             counting: Counting::new(&registry)?,
             tool_loops: ["warned", "refused"].map(|action| loops.with_label_values(&[action])),
@@ -179,12 +209,12 @@ impl Metrics {
             tokens: ["prompt", "completion"].map(|kind| tokens.with_label_values(&[kind])),
             left_out: counters(
                 "tokligence_request_members_left_out_total",
-                "members of translated requests that the model does not take, by OpenAI's names",
+                "Request fields dropped in translation because the model does not support them, by OpenAI field name.",
                 &["member"],
             )?,
             retries: counters(
                 "tokligence_upstream_retries_total",
-                "calls made because an earlier call of the same request had failed, by the target they went to",
+                "Upstream retries, by the target that received the retry.",
                 &["provider"],
             )?,
             lease_age,
@@ -200,12 +230,13 @@ impl Metrics {
         self.tool_loops[usize::from(is_refused)].inc();
     }
 
-    /// The registry, for the metrics of other crates.
+    /// Returns the registry, so that other crates can register their metrics.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
-    /// Counts a request that may go, `since` its arrival, without the time that its client and upstreams took.
+    /// Records an admitted request. `since` is the time since its arrival, excluding time spent on the client and on
+    /// upstreams.
     pub fn admitted(&self, path: Path, priority: u8, since: Duration) {
         let path = match path {
             Path::Local => 0,
@@ -217,7 +248,8 @@ impl Metrics {
         self.waits[usize::from(priority).min(last)].observe(since.as_secs_f64());
     }
 
-    /// Names that only a client knows count as one, since there is no end to them.
+    /// Counts request fields that were dropped in translation. Unknown field names share one label, to bound
+    /// cardinality.
     pub fn left_out(&self, members: &[Cow<'static, str>]) {
         for member in members {
             let label = if let Cow::Borrowed(known) = member { known } else { "other" };
@@ -251,10 +283,11 @@ impl Metrics {
         self.overrun_tokens.inc_by(prompt.saturating_add(completion).saturating_sub(reserved));
     }
 
-    /// Writes every metric in Prometheus's text form, apart from those of targets.
+    /// Renders all metrics except the per-target metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// When a metric cannot be written, which would be a bug.
+    ///
+    /// Returns an error if a metric cannot be encoded, which indicates a bug.
     pub fn render(&self, board: &dyn Board, identity: &Identity) -> prometheus::Result<Vec<u8>> {
         let waiting = board.waiting();
         for priority in 0..self.waits.len().max(waiting.len()) {
@@ -309,7 +342,7 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::board::PoolGauge;
+    use crate::limit_status::PoolGauge;
     use ledger::model::{BucketLimit, PoolLimits, Rate};
 
     struct One;
@@ -335,7 +368,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn capacity_is_shown_absolute_and_as_a_part() {
+    async fn capacity_is_exported_as_an_absolute_value_and_a_ratio() {
         let metrics = Metrics::new(2).unwrap();
         metrics.admitted(Path::Queued, 200, Duration::from_millis(3));
         let text =
@@ -354,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn every_degraded_mode_is_shown_and_only_the_active_one_is_1() {
+    fn every_degraded_mode_is_exported_and_only_the_active_one_is_1() {
         let metrics = Metrics::new(2).unwrap();
         for (keys, closed, open) in [(None, 0, 0), (Some(KeyMode::FailClosed), 1, 0), (Some(KeyMode::FailOpen), 0, 1)] {
             metrics.fill_degraded(&[], keys);

@@ -1,5 +1,7 @@
-//! Work on large bodies, which takes longer than others should wait: on threads of its own, a few at a time, so that small requests
-//! go on. The largest have a lane to themselves. Each way to another thread and back costs as much as to read 100 KB.
+//! Moves CPU-heavy work on large bodies to blocking threads, so that it does not delay small requests.
+//!
+//! Concurrency is limited, and the largest bodies have a separate lane. A round trip to another thread costs about as
+//! much as parsing 100 KB.
 
 use crate::error::Error;
 use bytes::Bytes;
@@ -9,24 +11,24 @@ use std::sync::LazyLock;
 use std::thread::available_parallelism;
 use tokio::sync::Semaphore;
 
-/// Up to here a body is hashed, or made a tree of, in no time.
+/// The largest body that is hashed or parsed into a tree inline.
 const TREE_BYTES_MAX: usize = 256 << 10;
 
-/// From here on a body is one of the largest.
+/// The minimum size of a body that uses the lane for the largest bodies.
 const LARGEST_MIN: usize = 4 << 20;
 
-/// Work at a time: on large bodies as much as there are processors, on the largest half of that.
+/// The concurrency limits: one permit per CPU for large bodies, and half as many for the largest bodies.
 static LANES: LazyLock<[Semaphore; 2]> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
     [Semaphore::new(processors), Semaphore::new((processors / 2).max(1))]
 });
 
-/// Whether a body is not passed through in no time.
+/// Returns whether a body is too large to scan inline.
 pub fn is_large(body: &Bytes) -> bool {
     body.len() > SMALL_BYTES_MAX
 }
 
-/// Runs `work`, which reads a body, here on a small one, on another thread on a large one.
+/// Runs `work` on a body, inline if the body is small and on a blocking thread otherwise.
 pub async fn off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
@@ -34,7 +36,8 @@ pub async fn off_reactor<T: Send + 'static>(
     if body.len() > TREE_BYTES_MAX { elsewhere(body, work).await } else { Ok(work(body)) }
 }
 
-/// The same for work that only passes through a body's JSON, or copies its texts, which is several times as quick.
+/// Runs `work` like [`off_reactor`], with a threshold for work that only scans a body's JSON or copies its strings.
+/// Such work is several times faster.
 pub async fn pass_off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
@@ -42,12 +45,18 @@ pub async fn pass_off_reactor<T: Send + 'static>(
     if is_large(body) { elsewhere(body, work).await } else { Ok(work(body)) }
 }
 
-/// The same for work that goes through a body word by word, to count or to search, which takes many times as long.
+/// Runs `work` like [`off_reactor`], with a threshold for work that processes a body word by word, such as counting
+/// tokens or searching. Such work is many times slower.
 pub async fn words_off_reactor<T: Send + 'static>(
     body: &Bytes,
     work: impl FnOnce(&[u8]) -> T + Send + 'static,
 ) -> Result<T, Error> {
     if body.len() > INLINE_BYTES_MAX { elsewhere(body, work).await } else { Ok(work(body)) }
+}
+
+/// Waits for as long as a large body that arrives now would wait for a thread.
+pub(crate) async fn wait_for_worker() {
+    drop(LANES[0].acquire().await);
 }
 
 async fn elsewhere<T: Send + 'static>(
@@ -58,7 +67,7 @@ async fn elsewhere<T: Send + 'static>(
     let turn = lane.acquire().await.map_err(|_| Error::Internal)?;
     let body = body.clone();
     let done = tokio::task::spawn_blocking(move || {
-        // It ends with the work, also where nobody waits for that any more.
+        // The permit is held until the work finishes, even if the caller has stopped waiting.
         let _turn = turn;
         work(&body)
     });

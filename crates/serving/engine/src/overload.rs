@@ -1,8 +1,12 @@
 //! Sheds load when the node is short of CPU (decision 0054).
 //!
-//! Each runtime that serves requests has a [`Throttle`]. A request passes it after its headers are read and before its body is. The
-//! throttle limits how many requests start in each round of the runtime's task queue, so that the rounds stay short for the work that is
-//! already running. Requests that wait for a provider or for a limit use no CPU, so they have no effect on it.
+//! Each runtime that serves requests has a [`Throttle`]. A request passes it after its headers are read and before its
+//! body is. The throttle limits how many requests start in each round of the runtime's task queue, so that the rounds
+//! stay short for the work that is already running. Requests that wait for a provider or for a limit use no CPU, so
+//! they have no effect on it.
+//!
+//! Large bodies are processed on worker threads, whose queue the runtime's rounds do not show. A large request
+//! therefore passes a second throttle, whose round is the wait for a worker.
 
 mod fair_queue;
 mod throttle;
@@ -10,8 +14,9 @@ mod throttle;
 pub use fair_queue::Class;
 pub use throttle::Verdict;
 
-use crate::cores;
+use crate::{cores, off_reactor};
 use base::clock::boot_us;
+use dialects::tokens::INLINE_BYTES_MAX;
 use prometheus::{Histogram, HistogramOpts, IntCounterVec, IntGauge, Opts, Registry};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,31 +25,47 @@ use throttle::{PAUSE_DELAY_US, Throttle};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// A request counts as one more unit of work for each this many bytes of its body.
+/// The number of body bytes that count as one additional unit of work.
 const BYTES_PER_UNIT: u64 = 16 << 10;
-/// Larger bodies are processed on other threads, so they do not count for more.
+/// The maximum cost of one request, which is half of the largest allowance.
 const UNITS_MAX: u64 = 64;
 /// A round is not over while more than this many tasks that other threads woke are still waiting to run.
 const REMOTE_TASKS_MAX: usize = 16;
-/// An episode of shedding ends after this long without a shed request.
+/// The time without a shed request after which an episode of shedding ends.
 const EPISODE_GAP_US: u64 = 60_000_000;
 const WAIT_BUCKETS: [f64; 9] = [0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0];
 
 /// The overload protection of a node.
 pub struct Overload {
-    /// The throttles by [`cores::here`].
-    throttles: Vec<Arc<Mutex<Throttle>>>,
+    /// The throttles of each runtime, indexed by [`cores::here`].
+    throttles: Vec<Arc<Mutex<Throttles>>>,
     episode: Mutex<Episode>,
     shed: IntCounterVec,
     waiting: IntGauge,
     waits: Histogram,
 }
 
+/// The throttles of one runtime, indexed by [`Stage`]. Their queues share one capacity.
+struct Throttles([Throttle; 2]);
+
+impl Throttles {
+    fn new(capacity: usize) -> Self {
+        Self([Throttle::new(capacity), Throttle::new(capacity)])
+    }
+
+    fn at(&mut self, stage: Stage) -> &mut Throttle {
+        let held_elsewhere = self.0[1 - stage as usize].held();
+        let throttle = &mut self.0[stage as usize];
+        throttle.set_held_elsewhere(held_elsewhere);
+        throttle
+    }
+}
+
 #[derive(Default)]
 struct Episode {
     started_us: u64,
     last_us: u64,
-    /// The shed requests by key name. `None` counts those without a valid key.
+    /// The number of shed requests by key name. `None` counts the requests without a valid key.
     by_key: HashMap<Option<Arc<str>>, u64>,
 }
 
@@ -52,57 +73,85 @@ struct Episode {
 #[derive(Debug)]
 pub struct ShedSummary {
     pub requests: u64,
-    /// The time since the first of them.
+    /// The time since the first request of the episode was shed.
     pub since: Duration,
-    /// The key that had the most of them, if it is valid, and their number.
+    /// The name of the key with the most shed requests, and their number. The name is `None` for requests without a
+    /// valid key.
     pub top_key: (Option<Arc<str>>, u64),
 }
 
+/// The queue whose delay a throttle keeps short.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// The tasks of the runtime that serves the request.
+    Runtime,
+    /// The large bodies that wait for a worker thread.
+    Workers,
+}
+
+/// Returns the stages that a request passes, in order. The worker stage is last, so that no other queue can release a
+/// burst onto the workers.
+fn stages_of(body_bytes: u64) -> &'static [Stage] {
+    if body_bytes > INLINE_BYTES_MAX as u64 { &[Stage::Runtime, Stage::Workers] } else { &[Stage::Runtime] }
+}
+
 /// Returns the units of work of a request whose body has this length.
-pub fn cost_of(body_bytes: u64) -> u64 {
+fn cost_of(body_bytes: u64) -> u64 {
     (1 + body_bytes / BYTES_PER_UNIT).min(UNITS_MAX)
 }
 
 impl Overload {
     pub(crate) fn new(max_connections: usize, registry: &Registry) -> prometheus::Result<Self> {
-        let help = "requests that were rejected because the node was short of CPU";
+        let help = "Requests rejected because the node was short of CPU.";
         let shed = IntCounterVec::new(Opts::new("tokligence_overload_shed_total", help), &["priority"])?;
         registry.register(Box::new(shed.clone()))?;
         shed.with_label_values(&["none"]);
-        let waiting = IntGauge::new("tokligence_overload_waiting", "requests that wait for CPU or for their 503")?;
+        let waiting =
+            IntGauge::new("tokligence_overload_waiting", "Requests waiting for CPU or for their 503 response.")?;
         registry.register(Box::new(waiting.clone()))?;
-        let help = "time that requests waited for CPU before they started, counting only those that waited";
+        let help = "Time that requests waited for CPU before they started. Requests that did not wait are not counted.";
         let options = HistogramOpts::new("tokligence_overload_wait_seconds", help).buckets(WAIT_BUCKETS.to_vec());
         let waits = Histogram::with_opts(options)?;
         registry.register(Box::new(waits.clone()))?;
-        // A waiting HTTP/1.1 request occupies a connection. A quarter of them stays free for other clients and health checks.
+        // A waiting HTTP/1.1 request occupies a connection. A quarter of the connections stays free for other clients
+        // and health checks.
         let per_core = max_connections / 4 * 3 / cores::number();
         let capacity = |core: usize| if core == 0 { max_connections } else { per_core };
-        let throttles = (0..=cores::number()).map(|core| Arc::new(Mutex::new(Throttle::new(capacity(core)))));
+        let throttles = (0..=cores::number()).map(|core| Arc::new(Mutex::new(Throttles::new(capacity(core)))));
         Ok(Self { throttles: throttles.collect(), episode: Mutex::default(), shed, waiting, waits })
     }
 
-    /// Starts a request if the CPU has room for it now. Otherwise the caller must [`wait`](Self::wait).
-    pub fn try_start(&self, cost: u64) -> bool {
-        self.with_throttle(|throttle| throttle.try_start(cost))
+    /// Starts a request if CPU capacity is available now.
+    ///
+    /// # Errors
+    ///
+    /// Returns the stage at which the request must [`wait`](Self::wait).
+    pub fn try_start(&self, body_bytes: u64) -> Result<(), Stage> {
+        let cost = cost_of(body_bytes);
+        let is_full = |stage: &&Stage| !self.with_throttle(**stage, |throttle| throttle.try_start(cost));
+        stages_of(body_bytes).iter().find(is_full).map_or(Ok(()), |stage| Err(*stage))
     }
 
-    /// Notes a request that is never throttled. It earns a throttled request its start, so that a flood of them cannot stop all others.
+    /// Records a request that is exempt from throttling. Each exempt request lets one throttled request start, so that
+    /// a flood of exempt requests cannot starve the others.
     pub fn note_exempt(&self) {
-        self.with_throttle(Throttle::note_exempt);
+        self.with_throttle(Stage::Runtime, Throttle::note_exempt);
     }
 
-    /// Waits until a request may start or is shed. Dropping the future leaves the queue.
-    pub async fn wait(&self, class: Class, cost: u64) -> Verdict {
+    /// Waits until a request has passed `first` and the later stages, or is shed. Dropping the future leaves the queue.
+    pub async fn wait(&self, class: Class, body_bytes: u64, first: Stage) -> Verdict {
         let arrived_us = boot_us();
-        let (sender, verdict) = oneshot::channel();
+        let cost = cost_of(body_bytes);
         let _counted = Counted::new(&self.waiting);
-        self.with_throttle(|throttle| throttle.enqueue(class, cost, sender));
-        let verdict = verdict.await.unwrap_or(Verdict::Shed);
-        if verdict == Verdict::Start {
-            self.waits.observe(Duration::from_micros(boot_us().saturating_sub(arrived_us)).as_secs_f64());
+        for stage in stages_of(body_bytes).iter().skip_while(|stage| **stage != first) {
+            let (sender, verdict) = oneshot::channel();
+            self.with_throttle(*stage, |throttle| throttle.enqueue(class, cost, sender));
+            if verdict.await != Ok(Verdict::Start) {
+                return Verdict::Shed;
+            }
         }
-        verdict
+        self.waits.observe(Duration::from_micros(boot_us().saturating_sub(arrived_us)).as_secs_f64());
+        Verdict::Start
     }
 
     /// Counts a shed request for the metrics and for `doctor`.
@@ -130,33 +179,37 @@ impl Overload {
         })
     }
 
-    /// Whether requests have been waiting for CPU for longer than a burst lasts.
+    /// Returns whether requests have been waiting for CPU for longer than a burst lasts.
     pub fn is_sustained(&self) -> bool {
-        self.throttles.iter().any(|throttle| lock(throttle).is_standing())
+        self.throttles.iter().any(|throttles| lock(throttles).0.iter().any(Throttle::is_standing))
     }
 
-    /// Changes this runtime's throttle, and starts its rounds if it needs them.
-    fn with_throttle<T>(&self, change: impl FnOnce(&mut Throttle) -> T) -> T {
+    /// Changes one of this runtime's throttles, and starts its rounds if it needs them.
+    fn with_throttle<T>(&self, stage: Stage, change: impl FnOnce(&mut Throttle) -> T) -> T {
         let shared = &self.throttles[cores::here()];
-        let mut throttle = lock(shared);
-        let outcome = change(&mut throttle);
+        let mut throttles = lock(shared);
+        let throttle = throttles.at(stage);
+        let outcome = change(throttle);
         if throttle.start_rounds() {
-            drop(throttle);
-            tokio::spawn(run_rounds(shared.clone(), boot_us()));
+            drop(throttles);
+            match stage {
+                Stage::Runtime => tokio::spawn(run_rounds(shared.clone(), boot_us())),
+                Stage::Workers => tokio::spawn(run_worker_rounds(shared.clone())),
+            };
         }
         outcome
     }
 }
 
 /// Runs a throttle's rounds until nothing waits. A round is the time that this task spends in its runtime's queue.
-async fn run_rounds(throttle: Arc<Mutex<Throttle>>, mut queued_us: u64) {
+async fn run_rounds(throttles: Arc<Mutex<Throttles>>, mut queued_us: u64) {
     let runtime = Handle::current().metrics();
     loop {
         let now_us = boot_us();
         let delay_us = now_us.saturating_sub(queued_us);
         // Tasks that other threads wake are in a second queue, which this task does not pass through.
         if runtime.global_queue_depth() <= REMOTE_TASKS_MAX || delay_us > PAUSE_DELAY_US {
-            if !lock(&throttle).end_round(delay_us) {
+            if !lock(&throttles).at(Stage::Runtime).end_round(delay_us) {
                 return;
             }
             queued_us = now_us;
@@ -165,11 +218,29 @@ async fn run_rounds(throttle: Arc<Mutex<Throttle>>, mut queued_us: u64) {
     }
 }
 
+/// Runs the rounds of a [`Stage::Workers`] throttle until nothing waits. A round is the time that a large body would
+/// wait for a worker.
+async fn run_worker_rounds(throttles: Arc<Mutex<Throttles>>) {
+    loop {
+        let started_us = boot_us();
+        // The requests of the last round read their bodies and join the workers' queue in the meantime.
+        tokio::task::yield_now().await;
+        let queued_us = boot_us();
+        off_reactor::wait_for_worker().await;
+        let mut throttles = lock(&throttles);
+        let throttle = throttles.at(Stage::Workers);
+        throttle.pass_time(queued_us.saturating_sub(started_us));
+        if !throttle.end_round(boot_us().saturating_sub(queued_us)) {
+            return;
+        }
+    }
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Counts in a gauge until it is dropped.
+/// A guard that keeps a gauge incremented until it is dropped.
 struct Counted<'a>(&'a IntGauge);
 
 impl<'a> Counted<'a> {
@@ -182,5 +253,30 @@ impl<'a> Counted<'a> {
 impl Drop for Counted<'_> {
     fn drop(&mut self) {
         self.0.dec();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_stages_share_one_capacity() {
+        let mut throttles = Throttles::new(1_000);
+        let stages = [Stage::Runtime, Stage::Workers];
+        let mut clients = Vec::new();
+        // Each stage alone would have room for its requests. Rounds are so long that hardly any request starts.
+        for stage in stages {
+            for _ in 0..900 {
+                let (sender, verdict) = oneshot::channel();
+                throttles.at(stage).enqueue(Class::ANONYMOUS, UNITS_MAX, sender);
+                clients.push(verdict);
+            }
+        }
+        for stage in stages.into_iter().cycle().take(2 * 25) {
+            throttles.at(stage).end_round(100_000);
+        }
+        let held: usize = throttles.0.iter().map(Throttle::held).sum();
+        assert!((900..=1_000).contains(&held), "{held}");
     }
 }

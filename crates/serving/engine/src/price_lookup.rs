@@ -1,11 +1,12 @@
-//! Finds the price of a model. An explicit or imported price wins; otherwise the built-in list price of the target's provider applies.
+//! Finds the price of a model. An explicit or imported price wins; otherwise the built-in list price of the target's
+//! provider applies.
 
 use crate::routing::{Pools, ResolvedModel, Target};
 use std::sync::Arc;
 use store::prices::{Price, Prices};
 
-/// Returns the name that a model has at its first target. Behind a pattern such as `openai/*`, the name lacks the provider's prefix even if
-/// the target receives it.
+/// Returns the name that a model has at its first target. Behind a pattern such as `openai/*`, the name lacks the
+/// provider's prefix even if the target receives it.
 pub fn upstream_name(found: &ResolvedModel) -> Arc<str> {
     let name = found.pool.first().model_named(&found.model);
     let prefix = found.pool.label.split_once('/').filter(|(prefix, rest)| !prefix.contains('*') && rest.contains('*'));
@@ -13,8 +14,8 @@ pub fn upstream_name(found: &ResolvedModel) -> Arc<str> {
     bare.map(Arc::from).unwrap_or(name)
 }
 
-/// Returns the explicit or imported price of a request for `name`. The order is the requested name, the model behind an alias, the
-/// configured name or pattern, and the upstream name.
+/// Returns the explicit or imported price of a request for `name`. The order is the requested name, the model behind an
+/// alias, the configured name or pattern, and the upstream name.
 pub fn own_price(prices: &dyn Prices, name: &str, found: &ResolvedModel) -> Option<Price> {
     let by_name = [name, &found.model, &found.pool.label].into_iter().find_map(|name| prices.of(name));
     by_name.or_else(|| prices.of(&upstream_name(found))).filter(Price::is_known)
@@ -36,8 +37,9 @@ pub fn first_price(prices: &dyn Prices, name: &str, found: &ResolvedModel) -> Op
     own_price(prices, name, found).or_else(|| list_price(prices, found, found.pool.first()))
 }
 
-/// Returns the explicit or imported price of a model that a provider runs beside the requested one. `name` is the provider's name for it,
-/// so the price of any configured model with that upstream name applies.
+/// Returns the explicit or imported price of a model that a provider runs in addition to the requested model.
+///
+/// `name` is the provider's name for the model, so the price of any configured model with that upstream name applies.
 pub fn own_secondary_price(prices: &dyn Prices, pools: &Pools, name: &str) -> Option<Price> {
     let of_configured = || {
         let mut pools = pools.all().into_iter();
@@ -50,7 +52,7 @@ pub fn own_secondary_price(prices: &dyn Prices, pools: &Pools, name: &str) -> Op
     prices.of(name).or_else(of_configured).or_else(behind_pattern).filter(Price::is_known)
 }
 
-/// Returns the list price of a model that `target` runs beside the requested one.
+/// Returns the list price of a model that `target` runs in addition to the requested model.
 pub fn secondary_list_price(prices: &dyn Prices, target: &Target, name: &str) -> Option<Price> {
     target.seller.as_ref().filter(|_| prices.uses_list_prices())?.price(name, name).cloned()
 }

@@ -1,5 +1,5 @@
-//! How urgent a request is, and how long it waits: what its key says, its headers, OpenAI's `service_tier`. Never more
-//! urgent than its key may be.
+//! Determines a request's priority and maximum queue time from its API key, its headers and OpenAI's `service_tier`.
+//! The priority never exceeds what the key allows.
 
 use crate::error::Error;
 use dialects::chat::Service;
@@ -14,45 +14,45 @@ use store::config::Scheduling;
 use store::identity::Caller;
 use store::priority_names;
 
-/// The header by which a request chooses.
+/// The header with which a request selects its priority.
 pub(crate) const HEADER: &str = "x-tokligence-priority";
-/// The header by which a request bounds its wait.
+/// The header with which a request limits its queue time.
 pub(crate) const TIMEOUT_HEADER: &str = "x-tokligence-timeout-ms";
 
-/// The most that the header may say, however many levels there are.
+/// The largest value that the priority header accepts, regardless of the number of configured levels.
 const ASKED_MAX: u8 = 31;
 
-/// Which priorities there are.
+/// The configured priority levels.
 #[derive(Clone, Copy, Debug)]
 pub struct Priorities {
     levels: u8,
-    /// The one that every request has, where they do not count.
+    /// The priority of every request when priorities are disabled.
     only: Option<Priority>,
 }
 
 impl Priorities {
-    /// What the configuration says.
+    /// Reads the priority levels from the scheduling configuration.
     pub(crate) fn of(scheduling: &Scheduling) -> Self {
         let only = (!scheduling.priority_enabled).then_some(Priority(scheduling.default_priority));
         Self { levels: scheduling.priority_levels, only }
     }
 
-    /// Whether some requests go before others.
+    /// Returns whether priority scheduling is enabled.
     pub fn are_enabled(self) -> bool {
         self.only.is_none()
     }
 }
 
-/// Priorities that rules by time set, of keys and of tiers.
+/// The priorities that schedules set for API keys and tiers.
 #[derive(Debug, Default)]
 pub struct TimedPriorities {
-    /// Whether there are any, so that requests need not look.
+    /// Whether any scheduled priority is in effect. If not, requests skip the lookup.
     is_set: AtomicBool,
     of: RwLock<Arc<BTreeMap<TimedSubject, Priority>>>,
 }
 
 impl TimedPriorities {
-    /// Goes by what the rules in force set. A key whose own priority was set by hand keeps that.
+    /// Applies the schedules that are in effect. A key whose priority was set manually keeps that priority.
     pub fn set(&self, rules: &TimeRules) {
         let subjects = rules.rules().iter().flat_map(|rule| &rule.sets).map(|(of, _)| of);
         let in_force = subjects.filter_map(|of| match rules.value(of, TimedKind::Priority) {
@@ -66,7 +66,10 @@ impl TimedPriorities {
         *self.of.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(in_force);
     }
 
-    /// The priority of a key at this hour, where a rule sets one: its own, or that of its tier unless the key has another than its tier.
+    /// Returns the scheduled priority of a caller's key, if any.
+    ///
+    /// A schedule for the key takes precedence. A schedule for its tier applies only if the key has the tier's default
+    /// priority.
     pub fn of(&self, caller: &Caller) -> Option<Priority> {
         if !self.is_set.load(Ordering::Acquire) {
             return None;
@@ -81,10 +84,12 @@ impl TimedPriorities {
     }
 }
 
-/// Chooses the priority of a request, clamped to the configured levels. `by_time` is that of its key at this hour, where it has one.
+/// Chooses the priority of a request, clamped to the configured levels. `by_time` is the key's scheduled priority, if
+/// it has one.
 ///
 /// # Errors
-/// When the header holds no priority, also where none counts.
+///
+/// Returns an error if the priority header is invalid, even when priorities are disabled.
 pub fn choose(
     caller: &Caller,
     by_time: Option<Priority>,
@@ -108,22 +113,24 @@ pub fn choose(
     Ok(Priority(wanted.max(may).min(last)))
 }
 
-/// How long a request may wait for capacity: as its header says, at most `most`; else `usual`.
+/// Returns the time that a request can wait for capacity: the timeout header capped at `most`, or `usual` without the
+/// header.
 ///
 /// # Errors
-/// When the header holds no time.
+///
+/// Returns an error if the header is not a whole number of milliseconds.
 pub fn max_wait(headers: &HeaderMap, usual: Duration, most: Duration) -> Result<Duration, Error> {
     let Some(value) = headers.get(const { HeaderName::from_static(TIMEOUT_HEADER) }) else { return Ok(usual) };
     let millis = value.to_str().ok().and_then(|text| text.trim().parse::<u64>().ok());
-    let problem = "the header X-Tokligence-Timeout-Ms must be a whole number of milliseconds";
+    let problem = "The X-Tokligence-Timeout-Ms header must be a whole number of milliseconds.";
     millis.map(|millis| Duration::from_millis(millis).min(most)).ok_or_else(|| Error::invalid(TIMEOUT_HEADER, problem))
 }
 
 fn asked(headers: &HeaderMap) -> Result<Option<u8>, Error> {
     let Some(value) = headers.get(const { HeaderName::from_static(HEADER) }) else { return Ok(None) };
-    // What no text can be is no priority either.
+    // A header value that is not text is treated as an invalid priority.
     let asked = priority_names::parse(value.to_str().unwrap_or_default(), ASKED_MAX);
-    let wrong = |problem| Error::invalid(HEADER, format!("the header X-Tokligence-Priority {problem}"));
+    let wrong = |problem| Error::invalid(HEADER, format!("The X-Tokligence-Priority header {problem}."));
     asked.map(|priority| Some(priority.0)).map_err(wrong)
 }
 
@@ -162,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_lowers_itself_and_rises_only_to_its_ceiling() {
+    fn a_request_can_lower_its_priority_and_raise_it_only_to_its_ceiling() {
         for (header, service, count, expected) in [
             (None, Service::Usual, 10, 5),
             (Some("9"), Service::Usual, 10, 9),
@@ -171,7 +178,7 @@ mod tests {
             (Some("4"), Service::Priority, 10, 4),
             (Some("Low"), Service::Usual, 10, 7),
             (Some("critical"), Service::Usual, 10, 3),
-            // A name is its number, and what is beyond the last level is the last one.
+            // A name maps to a fixed number, which is clamped to the last level.
             (Some("background"), Service::Usual, 32, 9),
             (Some("background"), Service::Usual, 6, 5),
             (None, Service::Priority, 10, 3),
@@ -189,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn where_priorities_are_off_all_requests_have_the_same() {
+    fn all_requests_have_the_same_priority_when_priorities_are_disabled() {
         let off = |levels, default| {
             let scheduling = Scheduling { priority_levels: levels, default_priority: default, ..Scheduling::default() };
             Priorities::of(&Scheduling { priority_enabled: false, ..scheduling })
@@ -204,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hour_may_make_a_key_more_or_less_urgent_and_its_requests_with_it() {
+    fn a_schedule_can_change_the_priority_of_a_key_and_its_requests() {
         let headers = HeaderMap::new();
         let at =
             |by_time, service| choose(&caller(5, 3), Some(Priority(by_time)), &headers, service, levels(10)).unwrap().0;
@@ -213,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_is_no_priority_is_refused() {
+    fn an_invalid_priority_header_is_rejected() {
         for bad in ["", "-1", "hihg", "1.5", "256", "32"] {
             let mut headers = HeaderMap::new();
             headers.insert(HEADER, HeaderValue::from_static(bad));

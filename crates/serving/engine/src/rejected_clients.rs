@@ -1,18 +1,18 @@
-//! Callers who are none of ours: each is logged once for what it does, so that noise neither goes unseen nor fills the log.
+//! Logs unrecognized clients once per address and event, so that stray traffic is visible but does not flood the log.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// So many are remembered; what comes after them is not logged.
+/// The maximum number of address and event pairs that are remembered. Further pairs are not logged.
 const REMEMBERED_MAX: usize = 1_000;
 
-/// Who was logged already, and for what. Clones share it.
+/// The address and event pairs that have already been logged. Clones share the same set.
 #[derive(Clone, Debug, Default)]
 pub struct RejectedClients(Arc<Mutex<BTreeSet<(IpAddr, &'static str)>>>);
 
 impl RejectedClients {
-    /// Logs that an address did this, unless it was logged before.
+    /// Logs the event `did` for a client address, unless that pair has already been logged.
     pub fn log(&self, client: IpAddr, did: &'static str, cause: &dyn std::fmt::Display) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() < REMEMBERED_MAX && known.insert((client, did)) {
@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_address_is_remembered_once_for_each_thing_it_does() {
+    fn each_address_is_recorded_once_per_event() {
         let rejected_clients = RejectedClients::default();
         for _ in 0..3 {
             rejected_clients.log([10, 0, 0, 1].into(), "knocked", &"twice");

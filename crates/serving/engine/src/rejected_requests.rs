@@ -1,8 +1,9 @@
-//! Requests that this node refused lately, for operators who are asked why. A burst is one line of the log.
+//! Keeps the requests that this node recently rejected, so that operators can explain a rejection. Each burst of
+//! rejections is logged as one line.
 
 use crate::envelope;
 use crate::error::Error;
-use crate::refusal::Refusal;
+use crate::rejection::Refusal;
 use crate::request_context::RequestContext;
 use ledger::model::Scope;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,37 +12,37 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::usage::RequestId;
 
-/// So many are remembered.
+/// The maximum number of rejected requests that are kept.
 const KEPT: usize = 10_000;
-/// Refusals for one reason within such a time are one burst.
+/// The window in which rejections for the same reason form one burst.
 const BURST: Duration = Duration::from_secs(10);
-/// Lines that a look at the bursts writes; what is beyond them is one more.
+/// The maximum number of bursts that are logged individually per window. The rest are summarized in one more line.
 const LINES_MAX: usize = 9;
 
-/// A request that was refused.
+/// A request that was rejected.
 #[derive(Clone, Debug)]
 pub struct RefusedRequest {
-    /// Units: microseconds of the wall clock since the Unix epoch.
+    /// The wall-clock time of the rejection, in microseconds since the Unix epoch.
     pub at_us: u64,
-    /// Its id, as its client got it.
+    /// The request ID that the client received.
     pub id: RequestId,
-    /// The status of the answer.
+    /// The HTTP status of the response.
     pub status: u16,
-    /// The code by which programs know the reason.
+    /// The machine-readable reason code.
     pub reason: &'static str,
-    /// What its client read.
+    /// The error message that the client received.
     pub message: Arc<str>,
-    /// The id and the name of its key; none where that was not known.
+    /// The ID and name of the API key, or `None` if the key was not identified.
     pub key: Option<([u8; 16], Arc<str>)>,
-    /// Where its client is.
+    /// The client's IP address.
     pub client: Option<IpAddr>,
-    /// The pool that it was for.
+    /// The pool that the request was for.
     pub model: Option<Arc<str>>,
-    /// Whose limit it was, if it was one of a key, a user, a team or a session.
+    /// The key, user, team or session whose limit caused the rejection, if any.
     pub limit_of: Option<Scope>,
 }
 
-/// What requests of a burst have in common.
+/// The attributes that the requests of a burst share: key ID, reason and limit owner.
 type Alike = (Option<[u8; 16]>, &'static str, Option<Scope>);
 
 #[derive(Debug)]
@@ -51,7 +52,7 @@ struct Burst {
     last: RequestId,
 }
 
-/// The refused requests. Clones share them.
+/// The recently rejected requests. Clones share the same list.
 #[derive(Clone, Debug, Default)]
 pub struct RefusedRequests(Arc<Inner>);
 
@@ -62,7 +63,7 @@ struct Inner {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What is kept there stays right when a thread panics beside it.
+    // Poisoning is harmless because the data stays valid if a thread panics.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -113,23 +114,24 @@ impl RefusedRequests {
         bursts.sort_by_key(|burst| std::cmp::Reverse(burst.count));
         for Burst { count, first, last } in bursts.iter().take(LINES_MAX) {
             let key = first.key.as_ref().map_or("", |(_, name)| name);
-            let limit_of = first.limit_of.map(store::written::scope).unwrap_or_default();
+            let limit_of = first.limit_of.map(store::format::scope).unwrap_or_default();
             let RefusedRequest { id, reason, status, .. } = first;
-            tracing::warn!(count, key, reason, status, limit_of, first = %id, last = %last, "requests were refused");
+            tracing::warn!(count, key, reason, status, limit_of, first = %id, last = %last, "requests were rejected");
         }
         let others = &bursts[LINES_MAX.min(bursts.len())..];
         if !others.is_empty() {
             let count: u64 = others.iter().map(|burst| burst.count).sum();
-            tracing::warn!(count, keys_and_reasons = others.len(), "further requests were refused");
+            tracing::warn!(count, keys_and_reasons = others.len(), "additional requests were rejected");
         }
     }
 
-    /// The latest first, as far as `is_wanted`, and so many at the most.
+    /// Returns up to `most` rejected requests that match `is_wanted`, newest first.
     pub fn latest(&self, most: usize, is_wanted: impl Fn(&RefusedRequest) -> bool) -> Vec<RefusedRequest> {
         lock(&self.0.kept).iter().rev().filter(|refused| is_wanted(refused)).take(most).cloned().collect()
     }
 
-    /// How many there were since then, by what they have in common, with the latest of each; the most frequent first.
+    /// Groups the rejections since `wall_us` by key, reason and limit owner. Returns the count and the latest request
+    /// of each group, largest group first.
     pub fn since(&self, wall_us: u64) -> Vec<(u64, RefusedRequest)> {
         let mut counts: BTreeMap<Alike, (u64, RefusedRequest)> = BTreeMap::new();
         for refused in lock(&self.0.kept).iter().rev().take_while(|refused| refused.at_us >= wall_us) {

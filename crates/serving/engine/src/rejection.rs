@@ -1,92 +1,93 @@
-//! Why capacity is not given: what admission says, what errors carry, and what clients read.
+//! The reasons for which admission rejects a request. Errors carry these reasons to clients.
 
 use ledger::model::{Dimension, Scope, ScopeKind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What all requests to suppliers of the marketplace count in. No team has this id: those are random.
+/// The scope in which all requests to marketplace suppliers are counted. It cannot collide with a team, because team
+/// IDs are random.
 pub const FREE_TIER: Scope = Scope { kind: ScopeKind::Team, id: *b"marketplace/free" };
 
-/// Why a request does not come through.
+/// The reason that a request was not admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The queue of its model and priority is full.
+    /// The queue for the request's model and priority is full.
     QueueFull {
-        /// The limit that takes longest.
+        /// The limit that requires the longest wait.
         dimension: Dimension,
-        /// When a new try may succeed.
+        /// The delay after which a retry may succeed.
         retry_after: Duration,
     },
-    /// It waited as long as it may.
+    /// The request reached its maximum queue time.
     QueueTimeout {
-        /// The limit that takes longest.
+        /// The limit that requires the longest wait.
         dimension: Dimension,
-        /// When a new try may succeed.
+        /// The delay after which a retry may succeed.
         retry_after: Duration,
     },
-    /// A tenant's limit.
+    /// The request exceeds a tenant's limit.
     Tenant {
-        /// Whose.
+        /// The tenant that owns the limit.
         scope: Scope,
-        /// Which.
+        /// The limit that was exceeded.
         dimension: Dimension,
-        /// When a new try may succeed; for a quota, when its window rolls.
+        /// The delay after which a retry may succeed. For a quota, this is the time until its window resets.
         retry_after: Duration,
-        /// What a quota allows, as far as that is known.
+        /// The size of the quota, if known.
         most: Option<u64>,
-        /// What the request lacks of a quota, as far as that is known.
+        /// The remaining and required amounts of the quota, if known.
         shortfall: Option<Shortfall>,
     },
-    /// Enough of a tenant's quota is left, but requests that run hold it.
+    /// A tenant has enough unspent quota, but running requests have reserved it.
     Held {
-        /// Whose.
+        /// The tenant that owns the quota.
         scope: Scope,
-        /// Which.
+        /// The quota that is reserved.
         dimension: Dimension,
-        /// When a new try may succeed.
+        /// The delay after which a retry may succeed.
         retry_after: Duration,
     },
-    /// It is larger than what the limit can ever hold.
+    /// The request exceeds the full capacity of a limit, so it can never be admitted.
     NeverFits {
-        /// Which limit.
+        /// The limit that the request exceeds.
         dimension: Dimension,
-        /// What that limit holds at the most.
+        /// The full capacity of the limit.
         most: u64,
-        /// Whose it is.
+        /// The owner of the limit.
         of: LimitOwner,
     },
-    /// Its session has too little left, even once all that runs has ended, or was stopped.
+    /// The request's session was stopped, or will have too little left even after its running requests complete.
     SessionEnded {
-        /// Which.
+        /// The name of the session.
         name: Arc<str>,
-        /// Why, and what to do.
+        /// A message that gives the cause and the fix.
         why: String,
     },
     /// A limit of the caller needs a newer cluster level than the one in effect.
     UpgradePending,
-    /// No contact with the group's majority, or this node has left the Raft group.
+    /// This node cannot reach a majority of the cluster, or has left the Raft group.
     Unavailable {
-        /// When a new try may succeed.
+        /// The delay after which a retry may succeed.
         retry_after: Duration,
     },
 }
 
-/// What is left of a quota, and the least that a request needs of it, which is more.
+/// The remaining amount of a quota and the larger amount that a request needs at minimum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortfall {
-    /// What is not used yet.
+    /// The unused amount of the quota.
     pub left: u64,
-    /// What its prompt and the shortest answer that is worth a call take.
+    /// The amount needed for the prompt plus the shortest useful response.
     pub needed: u64,
 }
 
-/// Whose limit it is that a request is too large for.
+/// The owner of a limit that a request is too large for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitOwner {
-    /// The model's.
+    /// The limit belongs to the model.
     Model,
-    /// That of a key, a user or a team.
+    /// The limit belongs to an API key, a user or a team.
     Caller(Scope),
-    /// That of all keys which cannot be looked up at the moment.
+    /// The limit is shared by all API keys that cannot currently be verified.
     UncheckedKeys,
 }

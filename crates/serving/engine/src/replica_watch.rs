@@ -1,15 +1,16 @@
-//! The node that leads finds the replicas of each model, checks them, and works out how many are wanted. It tells the ledger what is news,
-//! and keeps nothing that the next leader would miss.
+//! Discovers and health-checks each model's replicas on the leader, and computes the desired replica count.
+//!
+//! Changes are written to the ledger. The leader keeps no local state that its successor would need.
 
+mod discovery;
 mod engines;
-mod find;
 mod gauges;
 
 use crate::app::App;
 use crate::replicas::at;
 use crate::routing::Pool;
+use discovery::Finder;
 use engines::{Engine, Trouble};
-use find::Finder;
 use jobs::{Job, Reporter};
 use ledger::entry::{Op, Reading, ReplicaChange, ReplicaCheck, ReplicaId};
 use ledger::state::{ReplicaRow, ReplicaSet, ReplicaStatus};
@@ -22,20 +23,21 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-/// How often a replica that has requests is read. All are at the same moments, so that one entry of the log has them.
+/// The polling interval for a replica that has requests. All replicas are polled at the same instants, so that their
+/// readings share one log entry.
 const TICK_US: u64 = 250_000;
 
-/// One without any is read at every so many ticks.
+/// The polling interval for an idle replica, in ticks.
 const IDLE_TICKS: u32 = 4;
 
-/// How often an engine is asked whether it is well, and how often while it is not. Some compute a token for that.
+/// The health check intervals for a healthy and an unhealthy engine. Some engines generate a token for each check.
 const HEALTH_EVERY: Duration = Duration::from_secs(2);
 const UNWELL_EVERY: Duration = Duration::from_millis(500);
 
-/// How long a node rests that has no model with replicas.
+/// The polling interval when no model has replicas.
 const REST: Duration = Duration::from_secs(30);
 
-/// Watches the replicas of all models while this node leads, for as long as it lives.
+/// Starts the job that watches the replicas of all models whenever this node is the leader.
 pub fn start(app: &Arc<App>, leader: Leader) {
     app.replicas.begin(leader.clone());
     app.jobs().supervise(Job::new("replica-models").leader_only(), (app.clone(), leader), |(app, leader), reporter| {
@@ -73,7 +75,7 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
         });
         let rest = if pools.is_empty() && gone.is_empty() { REST } else { Duration::from_micros(TICK_US) };
         if leads && !gone.is_empty() {
-            // What is lost here is found again.
+            // If this proposal is lost, the next iteration makes it again.
             reporter.report(&leader.propose(gone).await);
         } else if leads {
             reporter.success();
@@ -82,7 +84,7 @@ async fn watch_models(app: &Arc<App>, leader: &Leader, reporter: &Reporter) {
     }
 }
 
-/// What has the replicas of a model leave that is not configured to have any.
+/// Returns the changes that remove the replicas of a model that is no longer configured to have any.
 fn ends(set: &ReplicaSet) -> impl Iterator<Item = ReplicaChange> + use<> {
     let stays = set.rows.values().any(|row| row.status != ReplicaStatus::Leaving);
     let found = stays.then(|| ReplicaChange::Found { terms: set.terms, addresses: Vec::new(), problem: None });
@@ -95,7 +97,7 @@ struct Model {
     leader: Leader,
     pool: Arc<Pool>,
     config: Arc<Replicas>,
-    /// Addresses that are there, and not ready by the word of whoever names them.
+    /// The addresses that the discovery source lists but reports as not ready.
     unready: Mutex<BTreeSet<Arc<str>>>,
 }
 
@@ -103,7 +105,7 @@ impl Model {
     async fn watch(self: Arc<Self>, reporter: &Reporter) {
         let Some(base) = self.pool.first().base() else { return };
         let mut finder = Finder::new(self.config.clone(), base.clone());
-        // A new leader knows what is unready before it checks anything.
+        // Run discovery first, so that a new leader knows which replicas are not ready before it checks any.
         self.find(&mut finder, reporter).await;
         let find = async {
             loop {
@@ -136,10 +138,10 @@ impl Model {
         self.with_set(|set| set.rows.get(&id).map(read))?
     }
 
-    /// What is not taken is news the next time, too.
+    /// Proposes a change to the ledger. If the proposal fails, the next pass detects the same change again.
     async fn tell(&self, change: ReplicaChange) {
         if let Err(error) = self.leader.propose(vec![Op::Replicas { pool: self.pool.label.clone(), change }]).await {
-            tracing::debug!(%error, "the ledger was not told of replicas");
+            tracing::debug!(%error, "failed to share the list of replicas with the cluster");
         }
     }
 
@@ -156,7 +158,7 @@ impl Model {
                 *self.unready.lock().unwrap_or_else(PoisonError::into_inner) = unready.collect();
                 (found.into_keys().collect(), None)
             }
-            // Those that were there serve on, as long as they pass their checks.
+            // The known replicas keep serving as long as they pass their health checks.
             Err(problem) => (known.as_ref().map(|known| known.1.clone()).unwrap_or_default(), Some(Arc::from(problem))),
         };
         let now = (self.config.terms(), addresses, problem);
@@ -166,18 +168,21 @@ impl Model {
         let (terms, addresses, problem) = now;
         match &problem {
             Some(problem) => {
-                tracing::warn!(pool = %self.pool.label, %problem, "replicas cannot be looked for; those that are known serve on")
+                tracing::warn!(pool = %self.pool.label, %problem, "replica discovery failed; continuing with the known replicas")
             }
-            None => tracing::info!(pool = %self.pool.label, replicas = addresses.len(), "replicas were found"),
+            None => tracing::info!(pool = %self.pool.label, replicas = addresses.len(), "discovered replicas"),
         }
         self.tell(ReplicaChange::Found { terms, addresses: addresses.into_iter().collect(), problem }).await;
     }
 
-    /// Tells how many are wanted: the most that were needed within `keep_ms`. `peaks` has what can still be that.
+    /// Publishes the desired replica count, which is the peak demand within `keep_ms`. `peaks` contains the samples
+    /// that can still become that peak.
     async fn want(&self, peaks: &mut VecDeque<(Instant, u32)>) {
-        let (stamp, queues) = (self.leader.stamp(), self.leader.waiting());
+        let stamp = self.leader.stamp();
+        let queues = self.leader.waiting();
         let known = self.leader.with_state(|state| {
-            let (id, set) = (state.pool(&self.pool.label, stamp)?.id, state.replicas_of(&self.pool.label)?);
+            let id = state.pool(&self.pool.label, stamp)?.id;
+            let set = state.replicas_of(&self.pool.label)?;
             let waiting = queues.iter().filter(|(pool, _)| *pool == id).flat_map(|(_, by_priority)| by_priority).sum();
             Some((set.needed(waiting, stamp, state.windows().quarter), waiting, (set.wanted, set.waiting)))
         });
@@ -197,7 +202,8 @@ impl Model {
         }))
     }
 
-    /// Checks one replica for as long as it is there. Its health is asked for beside its figures, since that may take a second.
+    /// Monitors one replica for as long as it exists. Health checks run concurrently with metric polling, because a
+    /// health check can take a second.
     async fn check(self: Arc<Self>, id: ReplicaId, address: Arc<str>, reporter: &Reporter) {
         let Some(base) = self.pool.first().base().and_then(|base| at(base, &address)) else { return };
         let engine = Engine { client: &self.app.client, target: self.pool.first(), base };
@@ -212,7 +218,7 @@ impl Model {
                     (Err(trouble), _) => Err(trouble),
                 };
                 reporter.report(&found);
-                // A busy engine may be late once.
+                // Tolerate a single timeout, because the engine may just be busy.
                 let is_late = matches!(found, Err(Trouble::Late));
                 let is_excused = is_late && !was_late && size.is_some();
                 was_late = is_late;
@@ -234,7 +240,7 @@ impl Model {
                     self.read(
                         id,
                         &engine,
-                        if is_unready { Err("Kubernetes says that it is not ready".into()) } else { size },
+                        if is_unready { Err("Kubernetes reports that the replica is not ready".into()) } else { size },
                     )
                     .await;
                 }
@@ -248,14 +254,14 @@ impl Model {
         let began = self.leader.stamp();
         let found = match size {
             Ok(size) => match engine.reading(size, &self.config).await {
-                // Its health says whether it hangs.
+                // The health check decides whether the engine is hung.
                 Err(Trouble::Late) => return,
                 read => read.map_err(|trouble| trouble.to_string().into()),
             },
             Err(problem) => Err(problem),
         };
         if let (ReplicaStatus::Ready, Err(problem)) = (status, &found) {
-            tracing::warn!(pool = %self.pool.label, replica = replica.0, %problem, "a replica gets no requests until it is well again");
+            tracing::warn!(pool = %self.pool.label, replica = replica.0, %problem, "a replica is unhealthy and will receive no requests until it recovers");
         }
         if self.with_row(replica, |row| row.learns_from(&found)) == Some(true) {
             self.tell(ReplicaChange::Checked(ReplicaCheck { replica, found, began, ended })).await;

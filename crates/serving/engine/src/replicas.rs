@@ -1,5 +1,7 @@
-//! The replicas of models as a request meets them: where the one is that the ledger chose, and whether any is ready. `replica_watch` finds
-//! and checks them.
+//! Replica lookups for the request path: the address of the replica that the ledger chose, and whether any replica is
+//! ready.
+//!
+//! `replica_watch` discovers and health-checks the replicas.
 
 use ledger::entry::{Op, ReplicaChange, ReplicaCheck, ReplicaId, ReplicaNeed};
 use ledger::state::{ReplicaRow, ReplicaSet, ReplicaStatus, State};
@@ -8,26 +10,27 @@ use reqwest::Url;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// A grant may be here before the entry that names its replica: so often, and so long each time, that is waited for.
+/// The number of polls for a replica's ledger entry, and the delay between them. A grant can arrive before the entry
+/// that describes its replica.
 const LOOKS: u32 = 200;
 const LOOK_AFTER: Duration = Duration::from_millis(5);
 
-/// The replica that a call goes to.
+/// The replica to which an upstream request is sent.
 #[derive(Clone, Debug)]
 pub struct Replica {
     pub id: ReplicaId,
-    /// The base URL of its model, at its own host and port.
+    /// The model's base URL with this replica's host and port.
     pub base: Url,
 }
 
 impl Replica {
-    /// As clients and people see it.
+    /// Returns the replica's name as shown to clients and operators.
     pub fn name(&self, target: &str) -> String {
         format!("{target}#{}", self.id.0)
     }
 }
 
-/// This node's way to what the ledger knows of replicas.
+/// This node's view of the replica state in the ledger.
 #[derive(Default)]
 pub struct Replicas {
     leader: OnceLock<Leader>,
@@ -35,7 +38,7 @@ pub struct Replicas {
 
 impl Replicas {
     pub(crate) fn begin(&self, leader: Leader) {
-        // It is set once, at start.
+        // The leader handle is set only once, at startup.
         let _ = self.leader.set(leader);
     }
 
@@ -48,34 +51,35 @@ impl Replicas {
         self.with_state(|state| state.replicas_of(pool).map(read))?
     }
 
-    /// Whether a replica is ready that is none of these.
+    /// Returns whether a pool has a ready replica that is not in `avoided`.
     pub fn has_ready(&self, pool: &str, avoided: &[ReplicaId]) -> bool {
         self.with_set(pool, |set| set.ready().any(|(id, _)| !avoided.contains(&id))).unwrap_or(false)
     }
 
-    /// Whether one is there that does not serve yet.
+    /// Returns whether a pool has a replica that is starting or failing, and so is not serving yet.
     pub fn is_starting(&self, pool: &str) -> bool {
         let starts = |status| matches!(status, ReplicaStatus::Starting | ReplicaStatus::Failing);
         self.with_set(pool, |set| set.rows.values().any(|row| starts(row.status))).unwrap_or(false)
     }
 
-    /// Those that are ready.
+    /// Returns the ready replicas of a pool.
     pub fn ready(&self, pool: &str, base: &Url) -> Vec<Replica> {
         let replica = |(id, row): (ReplicaId, &ReplicaRow)| Some(Replica { id, base: at(base, &row.address)? });
         self.with_set(pool, |set| set.ready().filter_map(replica).collect()).unwrap_or_default()
     }
 
-    /// How many requests those that are ready take at once.
+    /// Returns the number of concurrent requests that a pool's ready replicas can serve.
     pub fn slots(&self, pool: &str) -> u64 {
         self.with_set(pool, ReplicaSet::slots).unwrap_or(0)
     }
 
-    /// How many replicas of a model are wanted.
+    /// Returns the desired number of replicas for a pool.
     pub fn wanted(&self, pool: &str) -> u32 {
         self.with_set(pool, |set| set.wanted).unwrap_or(0)
     }
 
-    /// Where the replica is that the ledger chose. Where it chose none, since limits do not count, any that is ready.
+    /// Resolves the address of the replica that the ledger chose. If the ledger chose none because limits are not being
+    /// enforced, picks a random ready replica.
     pub async fn locate(
         &self,
         pool: &str,
@@ -99,19 +103,24 @@ impl Replicas {
         None
     }
 
-    /// A replica took no connection: it gets nothing until it has passed a check. Being empty, it would draw every request meanwhile.
+    /// Marks a replica that refused a connection as unhealthy until it passes a check. Otherwise it would appear idle
+    /// and attract every request.
     pub fn note_unreachable(&self, pool: &Arc<str>, replica: ReplicaId) {
         let is_ready = self.with_set(pool, |set| set.ready().any(|(id, _)| id == replica));
         let Some(leader) = self.leader.get().filter(|_| is_ready == Some(true)).cloned() else { return };
-        let check =
-            ReplicaCheck { replica, found: Err("it takes no connection".into()), began: leader.stamp(), ended: 0 };
+        let check = ReplicaCheck {
+            replica,
+            found: Err("the replica is not accepting connections".into()),
+            began: leader.stamp(),
+            ended: 0,
+        };
         let op = Op::Replicas { pool: pool.clone(), change: ReplicaChange::Checked(check) };
-        // If this is lost, the next check finds the same.
+        // If this proposal is lost, the next health check detects the same failure.
         tokio::spawn(async move { _ = leader.propose(vec![op]).await });
     }
 }
 
-/// A base URL at another `HOST:PORT`.
+/// Returns `base` with its host and port replaced by the `HOST:PORT` in `address`.
 pub(crate) fn at(base: &Url, address: &str) -> Option<Url> {
     let (host, port) = address.rsplit_once(':')?;
     let mut url = base.clone();

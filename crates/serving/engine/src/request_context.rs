@@ -1,7 +1,11 @@
-//! What is known of a request, gathered as it goes through the pipeline, so that a refusal says as much as an answer.
+//! Per-request state that is collected along the pipeline, so that a rejection can report as much detail as a
+//! successful response.
 
+use crate::admission::Admission;
 use crate::batch_line::BatchLine;
+use crate::error::{Error, Subject};
 use crate::marketplace::Deal;
+use crate::rejection::Refusal;
 use crate::screening::Findings;
 use crate::traces::RequestTrace;
 use bytes::Bytes;
@@ -16,81 +20,83 @@ use store::identity::{Caller, WrongTag};
 use store::usage::RequestId;
 use store::usage::decisions::Decision;
 
-/// When and as what a request came in. Stands in the request's extensions.
+/// The ID, time and origin of a request's arrival. It is stored in the request's extensions.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
-    /// Its id.
+    /// The request ID.
     pub id: RequestId,
-    /// Units: microseconds of the boot clock.
+    /// The arrival time on the boot clock, in microseconds.
     pub at_us: u64,
-    /// Where the client is, as the connection says.
+    /// The client's IP address, as reported by the connection.
     pub client: Option<IpAddr>,
 }
 
-/// What is known of a request so far.
+/// The information collected about a request so far.
 #[derive(Debug)]
 pub struct RequestContext {
     pub arrival: Arrival,
     pub family: Family,
     pub caller: Option<Arc<Caller>>,
-    /// It only asks what there is, as agents do when they start: a refusal is the answer that they look for.
+    /// Whether the request only probes for capabilities, as agents do at startup. A rejection is an expected response
+    /// to a probe.
     pub is_probe: bool,
-    /// Whether Codex asks, which wants some refusals in a form of its own.
+    /// Whether the client is Codex, which expects some rejections in a special format.
     pub is_codex: bool,
-    /// The client's body, where it was read before the pipeline began.
+    /// The request body, if it was read before the pipeline started.
     pub body: Option<Bytes>,
-    /// What the client says that it is to be reported under; a rule refuses what cannot be.
+    /// The reporting tag that the client supplied. A rule rejects the request if the tag is invalid.
     pub tag: Result<Option<Arc<str>>, WrongTag>,
     /// The requested model, once it is known to exist.
     pub model: Option<Arc<str>>,
     pub session_id: Option<[u8; 16]>,
     pub pool: Option<Arc<str>>,
     pub provider: Option<Arc<str>>,
-    /// The provider's own id of the latest call, which its support asks for.
+    /// The provider's request ID for the latest attempt, which the provider's support asks for.
     pub id_at_provider: Option<HeaderValue>,
-    /// Time from asking for capacity to the answer.
+    /// The time from requesting capacity to the admission decision.
     pub wait: Duration,
-    /// Whether it had to wait for capacity, rather than for the answer only.
+    /// Whether the request waited for capacity, rather than only for the admission decision.
     pub was_queued: bool,
     pub queue_position: Option<u32>,
-    /// What admission decided last, until a call or a refusal writes it down.
+    /// The latest admission decision, kept until an attempt or a rejection records it.
     pub decision: Option<Box<Decision>>,
     pub quota_remaining: Option<u64>,
-    /// Nano-USD left of the smallest budget.
+    /// The smallest remaining budget, in nano-USD.
     pub budget_remaining: Option<u64>,
-    /// What is left of its session: money in nano-USD, and tokens.
+    /// The session's remaining budget in nano-USD and its remaining tokens.
     pub session: Option<[Option<u64>; 2]>,
-    /// What made its answer shorter: a limit of its session, or the model's context.
+    /// The limit that capped the response length: a session limit or the model's context window.
     pub capped_by: Option<&'static str>,
-    /// When capacity was given. Units: microseconds of the wall clock since the Unix epoch.
+    /// The wall-clock time of admission, in microseconds since the Unix epoch.
     pub scheduled_wall_us: Option<u64>,
-    /// What the model does not take of the request, and the client does without.
+    /// The request fields that were dropped because the model does not support them.
     pub left_out: Vec<Cow<'static, str>>,
-    /// What it says to another gateway, and has no counterpart here.
+    /// The request's options that are meant for another gateway and have no equivalent here.
     pub without_counterpart: Vec<String>,
-    /// What had to be changed of it for the model.
+    /// The parts of the request that had to be changed for the model.
     pub changed: Vec<&'static str>,
-    /// What the firewall found in the request.
+    /// The guardrail matches in the request.
     pub findings: Findings,
-    /// The version of its rules when the request came.
+    /// The version of the guardrail rules when the request arrived.
     pub firewall_version: u64,
-    /// What the answer cache did, where the caller has one.
+    /// The response cache outcome, if caching is enabled for the caller.
     pub cache: Option<&'static str>,
-    /// How often the last tool call repeats, where that is worth a warning.
+    /// The number of times that the last tool call repeats, if it is high enough for a warning.
     pub tool_loop: Option<u32>,
-    /// Time spent on the client's body and on the upstream, which is not ours.
+    /// The time spent waiting for the client's body and for the upstream, which is not gateway overhead.
     pub outside_us: u64,
-    /// Whether an upstream was called, so that the end of that call counts as the end of the request.
+    /// Whether an upstream was called. If so, the end of that attempt counts as the end of the request.
     pub was_sent: bool,
-    /// Whether something is charged for a call that gave the client no answer.
+    /// Whether the caller was charged for an attempt that produced no response for the client.
     pub was_charged: bool,
-    /// Its trace, where it has one.
+    /// The request's trace, if it is traced.
     pub trace: Option<Arc<RequestTrace>>,
-    /// What is bought or sold with it.
+    /// The marketplace deal, if the response is bought or sold.
     pub deal: Option<Deal>,
-    /// An upstream is called for a stream, whose client may get a head and pings before the answer.
+    /// Whether an upstream has been called for a stream. From then on, the client can receive headers and pings before
+    /// the response.
     pub called: CalledFlag,
-    /// The line of a batch that it is.
+    /// The batch line that this request executes, if any.
     pub batch: Option<Arc<dyn BatchLine>>,
 }
 
@@ -135,18 +141,34 @@ impl RequestContext {
         }
     }
 
-    /// How long it has been here, without the time that its client and upstreams took.
+    /// Returns the time since the request arrived, excluding time spent on the client and on upstreams.
     pub fn here_us(&self) -> u64 {
         base::clock::boot_us().saturating_sub(self.arrival.at_us).saturating_sub(self.outside_us)
     }
 
-    /// The same without its wait for capacity.
+    /// Returns the gateway overhead, which is [`Self::here_us`] minus the wait for capacity.
     pub fn overhead_us(&self) -> u64 {
         self.here_us().saturating_sub(u64::try_from(self.wait.as_micros()).unwrap_or(u64::MAX))
     }
+
+    /// Collects the subject of `error` from memory, without I/O.
+    pub fn subject(&self, admission: &Admission, error: &Error) -> Subject<'_> {
+        let caller = self.caller.as_deref();
+        let limits = match (error, caller) {
+            (Error::Refused(Refusal::Tenant { scope, .. }), Some(caller)) => {
+                let mut own = caller.tenants.iter().chain(caller.tenants_of_models());
+                admission.limits_in_effect(*scope, own.find(|limits| limits.scope == *scope))
+            }
+            _ => None,
+        };
+        // Marketplace buyers and unverified keys have placeholder names.
+        let named = caller.filter(|caller| caller.pass.is_none() && caller.request_tokens_max.is_none());
+        let key = named.map(|caller| &*caller.key_name).filter(|name| !name.is_empty());
+        Subject { key, model: self.model.as_deref(), limits }
+    }
 }
 
-/// Set as soon as an upstream is called for a stream of events.
+/// A flag that is set as soon as an upstream is called for an event stream.
 #[derive(Clone, Debug, Default)]
 pub struct CalledFlag(Arc<AtomicBool>);
 

@@ -1,12 +1,14 @@
-//! Where answers are kept: files in folders by the hour of their requests, on the disk of the node that made them. A file
-//! is whole or none: it begins with its checksum. Other nodes fetch it from here, and wait while its request runs.
+//! Stores responses on the disk of the node that produced them, in one directory per hour of request time.
+//!
+//! Each file starts with a checksum, so an incomplete file is treated as missing. Other nodes fetch responses from this
+//! store, and wait if the request is still running.
 
-mod cached;
-mod copied;
+mod cache;
 mod disk_space;
+mod tee_body;
 
-pub use cached::Cached;
-pub use copied::CopiedBody;
+pub use cache::Cached;
+pub use tee_body::CopiedBody;
 
 use crate::error::Error;
 use axum::body::Body;
@@ -29,47 +31,50 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::config;
-use store::seal;
+use store::encryption;
 use store::usage::RequestId;
 use tokio::sync::watch;
 
 const HOUR_US: u64 = 3_600_000_000;
 const LOOK_EVERY: Duration = Duration::from_secs(600);
 
-/// What stands in the place of the status of an answer that is sealed.
+/// The placeholder status that marks an encrypted response.
 const SEALED: u16 = 0;
 
-/// How long a failed proposal waits for the next.
+/// The delay before a failed proposal is retried.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// The time for which a request retries the claim on its idempotency key while there is no leader. It covers an election at the largest
-/// supported distance between nodes (150 ms), and never cancels a proposal.
+/// The time for which a request retries the claim on its idempotency key while there is no leader.
+///
+/// It covers an election at the largest supported distance between nodes (150 ms), and never cancels a proposal.
 const DECIDED_WITHIN: Duration = Duration::from_secs(6);
 
-/// The maximum time that a response waits for its idempotency key to be released. One decision by the leader takes under 400 ms at the largest
-/// supported distance (150 ms), and a slower release continues in the background.
+/// The maximum time that a response waits for its idempotency key to be released.
+///
+/// One decision by the leader takes under 400 ms at the largest supported distance (150 ms), and a slower release
+/// continues in the background.
 const RELEASED_WITHIN: Duration = Duration::from_secs(1);
 
-/// A key and what is asked under it, as the ledger compares them.
+/// An idempotency key and the hash of its request, in the form that the ledger compares.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyedRequest {
-    /// The API key that it came with.
+    /// The ID of the API key that sent the request.
     pub owner: [u8; 16],
     pub key: [u8; 16],
     pub asked: [u8; 16],
 }
 
-/// The answers under idempotency keys. Clones share them.
+/// A handle to the responses stored under idempotency keys. Clones share the same store.
 #[derive(Clone, Debug)]
 pub struct Answers(Option<Arc<AnswerStore>>);
 
 impl Answers {
-    /// Without a ledger: every request is served, whatever its key.
+    /// Creates a disabled store for use without a ledger. Every request is served regardless of its idempotency key.
     pub fn off() -> Self {
         Self(None)
     }
 
-    /// Keeps answers in a folder of the node, and lets the other nodes fetch them.
+    /// Starts a store that keeps responses in `folder` and serves them to other nodes.
     pub fn start(leader: Leader, node: NodeId, folder: PathBuf, config: &config::Idempotency) -> Self {
         let store = Arc::new(AnswerStore {
             leader,
@@ -87,7 +92,7 @@ impl Answers {
             let store = store.clone();
             move || {
                 if let Err(error) = store.room.look(&store.folder) {
-                    tracing::warn!(%error, "answers of before are not all counted in idempotency.max_total_mb");
+                    tracing::warn!(%error, "failed to count some previously stored responses toward idempotency.max_total_mb");
                 }
             }
         });
@@ -102,7 +107,7 @@ impl Answers {
     }
 }
 
-/// This node's answers, and the way to those of others.
+/// This node's stored responses, with access to the responses on other nodes.
 pub struct AnswerStore {
     leader: Leader,
     node: NodeId,
@@ -110,9 +115,10 @@ pub struct AnswerStore {
     hours: u64,
     bytes_max: usize,
     room: DiskSpace,
-    /// Requests of this node that have a key, or try to. Their senders go when they are over.
+    /// This node's requests that hold or are claiming an idempotency key. Each request drops its sender when it
+    /// finishes.
     running: Mutex<HashMap<[u8; 16], watch::Receiver<()>>>,
-    /// How often the cache had nothing, and whether it has all the claims that it may.
+    /// The number of cache misses. `is_full` records whether the cache has reached its limit on claims.
     misses: AtomicUsize,
     is_full: AtomicBool,
 }
@@ -123,20 +129,21 @@ impl fmt::Debug for AnswerStore {
     }
 }
 
-/// The form of an answer's file.
+/// The format version of a response file.
 const VERSION: u8 = 1;
 
-/// Files of the first release do not say which form they have.
+/// Returns the format version of files from the first release, which have no version field.
 fn first_version() -> u8 {
     1
 }
 
-/// The head of an answer.
+/// A stored response. The serialized form contains only the head.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct StoredAnswer {
     #[serde(default = "first_version")]
     version: u8,
-    /// The API key that it belongs to, in hexadecimal. Earlier builds have not noted it. It stands at the beginning, where it is looked for.
+    /// The hex-encoded ID of the API key that owns the response. Earlier builds did not record it. This field must stay
+    /// near the start of the file, where `owner_in` looks for it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     owner: String,
     status: u16,
@@ -146,7 +153,7 @@ pub struct StoredAnswer {
     body: Vec<u8>,
 }
 
-/// Whose answer a file holds, by its first bytes.
+/// Reads the owner of a response from the first bytes of its file.
 pub(crate) fn owner_in(bytes: &[u8]) -> Option<Owner> {
     const MARK: &[u8] = br#""owner":""#;
     let head = bytes.get(4..)?.split(|byte| *byte == b'\n').next()?;
@@ -156,16 +163,17 @@ pub(crate) fn owner_in(bytes: &[u8]) -> Option<Owner> {
 }
 
 impl StoredAnswer {
-    /// The head of a request's answer.
+    /// Creates a stored response from the head of the response to `request`.
     pub fn of(head: &response::Parts, request: RequestId) -> Self {
         let text =
             |(name, value): (&HeaderName, &HeaderValue)| Some((name.to_string(), value.to_str().ok()?.to_owned()));
         let headers = head.headers.iter().filter_map(text).collect();
-        let (status, request) = (head.status.as_u16(), request.to_string());
+        let status = head.status.as_u16();
+        let request = request.to_string();
         Self { version: VERSION, owner: String::new(), status, headers, request, body: Vec::new() }
     }
 
-    /// The answer as a reply to a retry, which names the request that made it.
+    /// Converts the stored response into the response to a retry, with a header that identifies the original request.
     pub fn into_response(self) -> Response<Body> {
         let mut response = Response::new(Body::from(self.body));
         *response.status_mut() = StatusCode::from_u16(self.status).unwrap_or(StatusCode::OK);
@@ -180,7 +188,8 @@ impl StoredAnswer {
         response
     }
 
-    /// Shape: 4 bytes of CRC-32 (little-endian) over the rest, the head as a line of JSON, the body.
+    /// Encodes the response as a file: a 4-byte little-endian CRC-32 of the rest, the head as one line of JSON, and the
+    /// body.
     fn encode(&self, body: &[u8]) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; 4];
         serde_json::to_writer(&mut bytes, self)?;
@@ -199,7 +208,10 @@ impl StoredAnswer {
         let (head, body) = rest.split_at(memchr::memchr(b'\n', rest)?);
         let head: Self = serde_json::from_slice(head).ok()?;
         if head.version > VERSION {
-            tracing::error!(version = head.version, "an answer was kept by a newer gatewayd, and is of no use here");
+            tracing::error!(
+                version = head.version,
+                "cannot read a response that was stored by a newer version of gatewayd"
+            );
             return None;
         }
         Some(Self { body: body[1..].to_vec(), ..head })
@@ -208,17 +220,17 @@ impl StoredAnswer {
 
 impl AnswerStore {
     fn running(&self) -> MutexGuard<'_, HashMap<[u8; 16], watch::Receiver<()>>> {
-        // What is kept there stays right when a thread panics beside it.
+        // The map stays valid if a thread panics while holding the lock.
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who answers under a key, as far as this node knows.
+    /// Returns the current claim on an idempotency key, according to this node's copy of the ledger.
     pub fn standing(&self, key: [u8; 16]) -> Option<IdempotencyClaim> {
         let now = self.leader.stamp();
         self.leader.with_state(|state| state.claim_of(&key, now))
     }
 
-    /// Has the ledger decide who answers under a key.
+    /// Tries to claim an idempotency key for a request. The ledger decides which request gets the key.
     pub async fn claim(self: &Arc<Self>, keyed: KeyedRequest, id: RequestId) -> Result<ClaimResult, Error> {
         self.claim_for(keyed, id, self.hours.saturating_mul(HOUR_US)).await
     }
@@ -229,7 +241,7 @@ impl AnswerStore {
         id: RequestId,
         ttl_us: u64,
     ) -> Result<ClaimResult, Error> {
-        // It is known here before others get it from the ledger.
+        // Register the request locally before other nodes can see its claim in the ledger.
         let right = AnswerRight::begin(self, keyed, id);
         let KeyedRequest { key, asked, .. } = keyed;
         let op = Op::Claim { key, node: self.node, request: id.0, asked, ttl_us };
@@ -240,26 +252,28 @@ impl AnswerStore {
                 Ok([Outcome::Done]) => return Ok(ClaimResult::AnswerRight(right)),
                 Ok([Outcome::Nothing]) => break Ok(self.standing(key).map_or(ClaimResult::Over, ClaimResult::By)),
                 Ok(_) => {
-                    tracing::error!("more idempotency keys are in use than the ledger holds");
+                    tracing::error!("the cluster has reached its limit on active idempotency keys");
                     break Err(Error::KeysUndecided);
                 }
                 Err(cause) => cause.clone(),
             };
             may_be_claimed |= cause == Unproposed::Indeterminate;
-            // There will be a leader soon, and a claim that came through after all is known as this request's own.
+            // A leader will be elected soon, so retrying is worthwhile. If an earlier attempt did succeed, the ledger
+            // recognizes the claim as this request's own.
             if matches!(cause, Unproposed::Stopped(_)) || clock::boot() >= deadline {
                 break Err(Error::KeysUndecided);
             }
             tokio::time::sleep(AGAIN).await;
         };
         if may_be_claimed {
-            // This request may have the key yet, and will not use it.
+            // This request might still get the key but will not use it, so release the key.
             tokio::spawn(right.free());
         }
         decided
     }
 
-    /// The answer of a request of some node, once it is there; nothing where there is none.
+    /// Fetches the response to a request on any node, waiting for the request to finish. Returns `None` if no response
+    /// was stored.
     pub async fn answer_of(&self, node: NodeId, request: [u8; 16]) -> Result<Option<StoredAnswer>, String> {
         let bytes = match node == self.node {
             true => raft::AnswerSource::fetch(self, request).await,
@@ -268,7 +282,7 @@ impl AnswerStore {
         Ok(bytes.as_deref().and_then(StoredAnswer::decode))
     }
 
-    /// A request's id begins with the wall clock's milliseconds.
+    /// Returns the path of a request's response file. A request ID starts with the wall clock time in milliseconds.
     fn path(&self, request: Name) -> PathBuf {
         let millis = request[..6].iter().fold(0u64, |millis, byte| millis << 8 | u64::from(*byte));
         self.folder.join((millis * 1_000 / HOUR_US).to_string()).join(hex::encode(request))
@@ -289,7 +303,7 @@ impl raft::AnswerSource for AnswerStore {
         Box::pin(async move {
             let running = self.running().get(&name).cloned();
             if let Some(mut running) = running {
-                // Nothing is ever sent: the end of the sender is the news.
+                // No value is ever sent. Dropping the sender signals that the request has finished.
                 let _ = running.changed().await;
             }
             let path = self.path(name);
@@ -299,9 +313,10 @@ impl raft::AnswerSource for AnswerStore {
     }
 }
 
-/// An answer as it stands on the disk where this process seals such: a head that says whose it is, and the whole sealed behind it.
+/// Encrypts an encoded response if this process has encryption enabled. The result is a plaintext head that identifies
+/// the owner, followed by the whole encrypted response.
 fn sealed(kept: &StoredAnswer, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-    if !seal::is_on() {
+    if !encryption::is_on() {
         return Ok(bytes);
     }
     let head = StoredAnswer {
@@ -312,25 +327,25 @@ fn sealed(kept: &StoredAnswer, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         request: kept.request.clone(),
         body: Vec::new(),
     };
-    head.encode(&seal::sealed(&kept.request, &bytes))
+    head.encode(&encryption::sealed(&kept.request, &bytes))
 }
 
-/// An answer as other nodes take it.
+/// Decrypts a response file if necessary, producing the form that other nodes receive.
 fn unsealed(bytes: Vec<u8>) -> Option<Vec<u8>> {
     match StoredAnswer::decode(&bytes) {
-        Some(StoredAnswer { status: SEALED, request, body, .. }) => seal::opened(&request, body).ok(),
+        Some(StoredAnswer { status: SEALED, request, body, .. }) => encryption::opened(&request, body).ok(),
         _ => Some(bytes),
     }
 }
 
-/// What no request of an hour has a smaller id than.
+/// Returns the smallest possible request ID in the given hour.
 fn first_name(hour: u64) -> Name {
     let mut name = Name::default();
     name[..6].copy_from_slice(&(hour * HOUR_US / 1_000).to_be_bytes()[2..]);
     name
 }
 
-/// Removes answers; one that is gone already is none.
+/// Deletes response files, ignoring files that no longer exist.
 fn remove(paths: &[PathBuf]) {
     paths.iter().for_each(|path| drop(std::fs::remove_file(path)));
 }
@@ -347,7 +362,7 @@ fn remove_before(folder: &Path, oldest: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// A file is there as a whole, or not at all.
+/// Writes a file atomically.
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
@@ -357,23 +372,24 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     std::fs::rename(half, path)
 }
 
-/// Who answers under a key.
+/// The result of claiming an idempotency key.
 pub enum ClaimResult {
-    /// This request.
+    /// This request got the key.
     AnswerRight(AnswerRight),
-    /// Another one.
+    /// Another request holds the key.
     By(IdempotencyClaim),
-    /// Another one, which has freed the key since.
+    /// Another request held the key but has since released it.
     Over,
 }
 
-/// The right to answer under a key. Whoever waits for the answer looks for it when this is dropped.
+/// The exclusive right to produce the response for an idempotency key. When this value is dropped, waiting requests
+/// look for the stored response.
 pub struct AnswerRight {
     store: Arc<AnswerStore>,
     owner: Owner,
     key: [u8; 16],
     request: RequestId,
-    /// Others hold its receivers.
+    /// The sender whose receivers the waiting requests hold.
     _running: watch::Sender<()>,
 }
 
@@ -384,18 +400,19 @@ impl AnswerRight {
         Self { store: store.clone(), owner, key, request, _running: sender }
     }
 
-    /// The request.
+    /// Returns the ID of the request that holds the key.
     pub fn request(&self) -> RequestId {
         self.request
     }
 
-    /// The largest answer that is kept.
+    /// Returns the maximum size of a stored response, in bytes.
     pub fn bytes_max(&self) -> usize {
         self.store.bytes_max
     }
 
-    /// Keeps the answer, for which the oldest go where there is no room for all. What cannot be kept is in the log; the client has its
-    /// answer all the same.
+    /// Stores the response, evicting the oldest responses if there is not enough space.
+    ///
+    /// A response that cannot be stored is logged, and the client still receives it.
     pub async fn keep(self, kept: StoredAnswer, body: &[u8]) {
         let path = self.store.path(self.request.0);
         let kept = StoredAnswer { owner: hex::encode(self.owner), ..kept };
@@ -403,7 +420,8 @@ impl AnswerRight {
             Ok(bytes) => {
                 let Some(gone) = self.store.room.take(self.owner, self.request.0, bytes.len() as u64) else {
                     let request_id = self.request;
-                    tracing::warn!(%request_id, "an answer is not kept for its idempotency key: there is no room for it within idempotency.max_total_mb");
+                    tracing::warn!(%request_id, "did not store the response for an idempotency key because idempotency.max_total_mb has \
+                        been reached");
                     return;
                 };
                 let gone: Vec<_> = gone.into_iter().map(|name| self.store.path(name)).collect();
@@ -416,14 +434,14 @@ impl AnswerRight {
             Err(error) => Ok(Err(error)),
         };
         if let Ok(Err(error)) = written {
-            tracing::error!(request_id = %self.request, %error, "an answer is not kept for its idempotency key");
+            tracing::error!(request_id = %self.request, %error, "failed to store the response for an idempotency key");
         }
     }
 
-    /// Frees the key, so that a retry runs.
+    /// Releases the idempotency key so that a retry runs the request again.
     pub async fn release(self) {
         let freeing = tokio::spawn(self.free());
-        // It goes on by itself.
+        // After a timeout, the release continues in the background.
         let _ = tokio::time::timeout(RELEASED_WITHIN, freeing).await;
     }
 
@@ -455,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_before_a_restart_count_for_their_owners() {
+    fn responses_stored_before_a_restart_count_for_their_owners() {
         let dir = tempfile::tempdir().unwrap();
         let named = |number: u8| hex::encode([number; 16]);
         let with_trap = kept().encode(br#"{"owner":"00000000000000000000000000000000"}"#).unwrap();
@@ -470,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn what_earlier_builds_kept_is_told_again() {
+    fn responses_stored_by_earlier_builds_are_replayed() {
         for stored in support::Stored::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
@@ -488,12 +506,12 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_of_a_newer_build_is_none() {
+    fn a_response_stored_by_a_newer_build_is_ignored() {
         assert!(StoredAnswer::decode(&StoredAnswer { version: VERSION + 1, ..kept() }.encode(b"").unwrap()).is_none());
     }
 
     #[tokio::test]
-    async fn an_answer_is_told_again_byte_for_byte() {
+    async fn a_response_is_replayed_byte_for_byte() {
         let body = b"data: {}\n\ndata: \xff\n\n";
         let response = StoredAnswer::decode(&kept().encode(body).unwrap()).unwrap().into_response();
         assert_eq!(
@@ -505,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_whole_is_no_answer() {
+    fn an_incomplete_file_is_ignored() {
         let bytes = kept().encode(b"hello").unwrap();
         for length in 0..bytes.len() {
             assert!(StoredAnswer::decode(&bytes[..length]).is_none(), "{length}");
@@ -518,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_go_by_the_hour() {
+    fn responses_expire_by_the_hour() {
         let dir = tempfile::tempdir().unwrap();
         for hour in ["7", "8", "9", "other"] {
             write(&dir.path().join(hour).join("a"), b"x").unwrap();

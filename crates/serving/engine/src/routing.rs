@@ -1,22 +1,22 @@
-//! What serves a model: a pool and its targets, built of the configuration. Decides nothing about capacity.
+//! The pools and targets that serve models, built from the configuration. This module makes no capacity decisions.
 
 mod accounts;
-mod answer_times;
-mod at_cloud;
-mod calls;
-mod counted_prompts;
+mod charged_tokens;
+mod cloud_settings;
 pub mod credential;
-mod faults;
+mod failures;
 mod forbidden;
 mod home_target;
+mod latency_averages;
 mod limit_headers;
-pub(crate) mod pace;
+mod outcome_counters;
+pub(crate) mod pacing;
 mod pools;
 mod prompt_prefixes;
 mod responsiveness;
 mod retry_budget;
 mod rotation;
-mod silence;
+mod stall_detection;
 mod sticky_targets;
 mod supplier;
 pub mod typical_output;
@@ -24,22 +24,22 @@ pub mod typical_output;
 use crate::cloud::CloudIdentity;
 use crate::error::Error;
 pub use accounts::{Account, Accounts, Seals};
-pub use at_cloud::AtCloud;
-pub(crate) use at_cloud::{BETA, VERSION};
-pub use calls::{CallEnd, Calls};
-use counted_prompts::CountedPrompts;
+use charged_tokens::CountedPrompts;
+pub use cloud_settings::AtCloud;
+pub(crate) use cloud_settings::{BETA, VERSION};
 use credential::{Credentials, Form};
 use dialects::Wire;
 use dialects::chat::Caching;
 use dialects::cloud::Cloud;
-use dialects::kinds::{Kind, Sent};
+use dialects::endpoints::{Kind, Sent};
 use dialects::models::{self, Profile};
-use dialects::own::Own;
-pub(crate) use faults::FailureKind;
-pub use faults::{CallFailure, Cause, Faults, Unprocessed};
+use dialects::profile_overrides::Own;
+pub(crate) use failures::FailureKind;
+pub use failures::{CallFailure, Cause, Faults, Unprocessed};
 pub use forbidden::RefusedCallers;
 use http::StatusCode;
-pub use pace::Pace;
+pub use outcome_counters::{CallEnd, Calls};
+pub use pacing::Pace;
 pub use pools::{BadPool, Configured, Pools};
 use prompt_prefixes::PromptPrefixes;
 use reqwest::Url;
@@ -56,17 +56,18 @@ pub use supplier::{HeldPass, Supplier, full_price};
 use tokio::time::Instant;
 use typical_output::TypicalOutput;
 
-/// With less room than this for its answer, a conversation is too long: its client has to know. Units: tokens.
+/// The minimum number of output tokens that must fit in the context. With less room, the client must be told that the
+/// conversation is too long.
 const OUTPUT_LEAST: u64 = 1_024;
 
 /// The upstream capacity behind a model.
 #[derive(Debug)]
 pub struct Pool {
-    /// Its name or pattern.
+    /// The model's name or wildcard pattern.
     pub label: Arc<str>,
-    /// Who serves it.
+    /// The targets that serve the model.
     pub targets: Vec<Arc<Target>>,
-    /// How the replicas of its one target are found, if that has any.
+    /// The replica discovery settings, if the pool's single target has replicas.
     pub replicas: Option<Arc<config::Replicas>>,
     rotation: Rotation,
     weights: Vec<u32>,
@@ -80,16 +81,16 @@ pub struct Pool {
     cache: config::Cache,
     beginnings: PromptPrefixes,
     pub(crate) sticky_targets: StickyTargets,
-    /// Whether a target of it is of the marketplace.
+    /// Whether the pool has a marketplace target.
     pub buys: bool,
-    /// Those of all pools, where a target of this one has an account.
+    /// The account history shared by all pools. It is set only if a target of this pool has an account.
     pub accounts: Option<Arc<Accounts>>,
-    /// Tokens of prompt and output together.
+    /// The maximum number of input and output tokens combined.
     pub context_max: Option<u64>,
-    /// The model that takes longer requests, if one does.
+    /// The model that serves requests that are too long for this one, if any.
     pub larger_model: Option<Arc<str>>,
     pub request_max: Duration,
-    /// Whether a stream may take longer, as long as events come.
+    /// Whether a stream can exceed `request_max` as long as events keep arriving.
     pub streams_last: bool,
     pub limits: ledger::model::PoolLimits,
     /// A hash of the model's name and serialized settings, which exclude API keys.
@@ -99,78 +100,80 @@ pub struct Pool {
 /// One upstream of a pool.
 #[derive(Debug)]
 pub struct Target {
-    /// Its name, which targets of several pools may share.
+    /// The target's name, which targets in several pools can share.
     pub name: Arc<str>,
-    /// Where the ledger keeps its own limits, if it has any.
+    /// The ledger pool that tracks the target's own limits, if it has any.
     pub own_pool: Option<Arc<str>>,
-    /// Where the ledger keeps what its provider says of its limits.
+    /// The ledger pool that tracks the rate limits reported by the provider.
     pub(crate) provider_pool: Arc<str>,
-    /// How much a token counts in limits that its provider reads out of its cache.
+    /// The percentage at which tokens read from the provider's prompt cache count toward limits.
     pub cached_percent: u8,
-    /// What it speaks.
+    /// The target's API format.
     pub dialect: Dialect,
-    /// Where its key belongs, if that is known.
+    /// The provider account that the API key belongs to, if known.
     pub(crate) account: Option<Account>,
     pub(crate) api: Api,
-    /// Where it is.
+    /// The location at which the target is called.
     pub place: Place,
-    /// What it has at a cloud.
+    /// The cloud-specific settings, if the target is hosted at a cloud provider.
     pub cloud: Option<Box<AtCloud>>,
-    /// Where it computes.
+    /// The geographic location at which the target runs inference.
     pub location: Location,
     /// The provider whose list prices can apply.
     pub seller: Option<Seller>,
-    /// The model's name there, when it is not the one that was asked for. A `*` in it stands for what stands in that of a pattern.
+    /// The upstream model name, if it differs from the requested name. A `*` is replaced by the text that the pool's
+    /// wildcard matched.
     model: Option<Arc<str>>,
-    /// What stands before and behind the `*` of the pattern that it serves.
+    /// The text before and after the `*` in the pool's pattern.
     around: Option<(Box<str>, Box<str>)>,
     pub output_field: &'static str,
-    /// Whether OpenAI itself is there, or a cloud with its contract, which have both of its APIs. A relay has what `api` says.
+    /// Whether the target is OpenAI or a cloud with the same contract, and so supports both OpenAI APIs. A relay
+    /// supports only what `api` specifies.
     is_at_openai: bool,
-    /// The host by which the table of models knows it.
+    /// The host under which the target is looked up in the model table.
     host: Option<Box<str>>,
-    /// Headers of clients that it gets beside those of its dialect.
+    /// The client headers that are forwarded in addition to the standard headers of the API format.
     pub(crate) client_headers: Vec<HeaderPattern>,
-    /// What its model takes, as the operator configured it.
+    /// The model's capabilities as configured by the operator.
     own: Own,
-    /// What the model takes that was asked for first.
+    /// The cached profile of the first model that was requested.
     usual: OnceLock<(Wire, Box<str>, Profile)>,
-    /// What it says of its limits.
+    /// The rate limit state that the provider has reported.
     pub pace: Pace,
-    /// How its calls ended.
+    /// The counts of upstream requests by outcome.
     pub calls: Calls,
-    /// Why they failed.
+    /// The counts of failed upstream requests by cause.
     pub faults: Faults,
-    /// How long it takes to answer, and whether it does.
+    /// The target's response times, and whether it is responding at all.
     pub responsiveness: Responsiveness,
-    /// Who was refused with 403.
+    /// The callers that the target rejected with 403.
     pub forbidden: RefusedCallers,
-    /// Who serves there, where the marketplace found it.
+    /// The supplier, if the target was discovered through the marketplace.
     pub supplier: Option<Supplier>,
 }
 
-/// Where a target is.
+/// The location at which a target is called.
 #[derive(Debug)]
 pub enum Place {
-    /// In this process.
+    /// The target runs in this process.
     Loopback,
-    /// At whichever supplier the marketplace finds.
+    /// The target is any supplier that the marketplace finds.
     Marketplace,
-    /// Behind a base URL, whose query goes with every call.
+    /// The target is at a base URL. The URL's query string is sent with every request.
     Http {
-        /// Its address.
+        /// The base URL.
         base: Url,
-        /// What it is called with.
+        /// The API keys with which the target is called.
         credentials: Box<Credentials>,
     },
 }
 
-/// A model's name, resolved.
+/// A model name that has been resolved to a pool.
 #[derive(Clone, Debug)]
 pub struct ResolvedModel {
-    /// The model, after aliases.
+    /// The model name after alias resolution.
     pub model: Arc<str>,
-    /// The pool that serves it.
+    /// The pool that serves the model.
     pub pool: Arc<Pool>,
 }
 
@@ -237,11 +240,14 @@ impl Pool {
         })
     }
 
-    /// The output of one choice that is reserved, given what the client allows, else what is `usual`. A number of our own shrinks to fit
-    /// the context.
+    /// Returns the number of output tokens to reserve per choice.
+    ///
+    /// This is the client's limit `asked` if there is one. Otherwise it is the pool's default or `typical_output`,
+    /// reduced to fit the context window.
     ///
     /// # Errors
-    /// [`Error::ContextLength`] when prompt and output do not fit.
+    ///
+    /// Returns [`Error::ContextLength`] if the input and output do not fit in the context window.
     pub fn output_max(&self, prompt: u64, asked: Option<u64>, typical_output: u64) -> Result<u64, Error> {
         let most = self.context_max.unwrap_or(u64::MAX);
         let left = most.saturating_sub(prompt);
@@ -253,26 +259,26 @@ impl Pool {
         Ok(output)
     }
 
-    /// What is left for the answer to a prompt, where that is enough for one.
+    /// Returns the number of output tokens that fit after `prompt` input tokens, if that is enough for a response.
     pub fn output_left(&self, prompt: u64) -> Option<u64> {
         let left = self.context_max?.saturating_sub(prompt);
         (left >= OUTPUT_LEAST).then_some(left)
     }
 
-    /// How many tokens its model reads and writes together, and how many it writes at the most, where that is known.
+    /// Returns the model's context window and its maximum output, in tokens, where known.
     pub fn model_limits(&self, name: &str) -> (Option<u64>, Option<u64>) {
         let (context, output) = self.profile(name).limits();
         (self.context_max.or(context), output)
     }
 
-    /// What its model takes.
+    /// Returns the capability profile of the model `name` at the first target.
     pub fn profile(&self, name: &str) -> Profile {
         let target = self.first();
         let wire = target.wire(Wire::Chat).unwrap_or(Wire::Chat);
         target.profile(Wire::Chat, wire, &target.model_named(&name.into())).1
     }
 
-    /// Which prompts Anthropic is asked to keep.
+    /// Returns the policy that selects the prompts that Anthropic is asked to cache.
     pub fn caching(&self) -> Caching<'_> {
         match self.cache {
             config::Cache::Auto => Caching::Auto(&self.beginnings),
@@ -281,35 +287,35 @@ impl Pool {
         }
     }
 
-    /// The first of its targets, which stands for the pool where one is to be named.
+    /// Returns the first target, which represents the pool wherever a single target is needed.
     pub fn first(&self) -> &Target {
         self.targets.first().expect("a pool is built with at least one target")
     }
 
-    /// Shares requests by the weights that are `set`, and by those of the configuration where none is.
+    /// Sets the load balancing weights. A target for which `set` returns `None` uses its configured weight.
     pub fn set_weights(&self, set: impl Fn(&str) -> Option<u32>) {
         self.rotation.set(|target| set(&self.targets[target].name));
     }
 
-    /// The turn of the next request.
+    /// Returns the next request's position in the rotation.
     pub(crate) fn next_turn(&self) -> usize {
         self.rotation.next()
     }
 
-    /// The target at which a conversation is at home, on whatever node.
+    /// Returns the index of a conversation's home target, which is the same on every node.
     pub(crate) fn home(&self, begun: u64) -> Option<usize> {
         let targets = self.targets.iter().zip(&self.weights).map(|(target, &weight)| (&*target.name, weight));
         home_target::of(begun, targets)
     }
 
-    /// The targets, by number, in the order in which a request of this turn tries them.
+    /// Returns the target indexes in the order in which a request at position `turn` tries them.
     pub fn rotation(&self, turn: usize) -> impl Iterator<Item = usize> + '_ {
         self.rotation.from(turn)
     }
 }
 
 impl Target {
-    /// What a model is called there that a client asked for.
+    /// Returns the upstream name of the model that a client requested.
     pub fn model_named(&self, asked: &Arc<str>) -> Arc<str> {
         let Some(model) = &self.model else { return asked.clone() };
         let (Some((head, tail)), Some((before, behind))) = (&self.around, model.split_once('*')) else {
@@ -319,13 +325,14 @@ impl Target {
         format!("{before}{within}{behind}").into()
     }
 
-    /// Whether the provider keeps requests for `model` in one region, which can cost more.
+    /// Returns whether the provider keeps requests for `model` in one region, which can cost more.
     pub fn is_regional(&self, model: &Arc<str>) -> bool {
         self.seller.as_ref().is_some_and(|seller| seller.is_regional)
             || self.location.is_regional(&self.model_named(model))
     }
 
-    /// The form in which it takes a request that came in `wire`; none where it has no such thing.
+    /// Returns the format in which the target accepts a request that arrived as `wire`, or `None` if it does not
+    /// support such requests.
     pub fn wire(&self, wire: Wire) -> Option<Wire> {
         match (self.dialect, self.api) {
             (Dialect::Loopback, _) if wire.is_embedding() => None,
@@ -336,7 +343,8 @@ impl Target {
         }
     }
 
-    /// Where it takes a call of a kind for one of its models, behind its base URL; none where it has no such thing.
+    /// Returns the path for an endpoint type and model, relative to the base URL. Returns `None` if the target has no
+    /// such endpoint.
     pub fn path_of(&self, kind: &Kind, model: &str) -> Option<String> {
         let Place::Http { base, .. } = &self.place else { return None };
         if self.dialect != Dialect::Openai || self.cloud.as_ref().is_some_and(|cloud| cloud.api != Cloud::Azure) {
@@ -352,15 +360,16 @@ impl Target {
         })
     }
 
-    /// What stands for the answer cache where a call has a target.
+    /// Returns a placeholder target that represents the response cache.
     pub(crate) fn of_cache() -> Self {
         let target =
             config::Target { name: "answer-cache".to_owned(), dialect: Dialect::Loopback, ..config::Target::default() };
         Self::new(&target.name, &target, true, None).expect("a target in this process has neither address nor key")
     }
 
-    /// What one of its models takes of a request that came in one form and is to go out in another. OpenAI serves some models better
-    /// behind its newer API.
+    /// Returns the outgoing format and the model's profile for a request that is translated from `came_in` to `to`.
+    ///
+    /// The format can differ from `to`, because OpenAI serves some models better through its Responses API.
     pub fn profile(&self, came_in: Wire, to: Wire, model: &str) -> (Wire, Profile) {
         let profile = self.profile_as(to, model);
         if to == Wire::Chat && came_in != Wire::Chat && self.is_at_openai && profile.wants_responses() {
@@ -369,7 +378,8 @@ impl Target {
         (to, profile)
     }
 
-    /// What a model takes that is asked in this form. Most targets are asked for one model in one form, which is looked up once.
+    /// Returns a model's profile for the format `wire`. Most targets serve one model in one format, so the first lookup
+    /// is cached.
     fn profile_as(&self, wire: Wire, model: &str) -> Profile {
         if let Some(profile) = self.own.of(wire) {
             return profile;
@@ -379,7 +389,7 @@ impl Target {
         if *usual_wire == wire && **usual_model == *model { *profile } else { of() }
     }
 
-    /// Whether an answer to a caller says that the provider refuses the gateway's own key.
+    /// Returns whether the status of a response to `caller` means that the provider rejects the gateway's own API key.
     pub fn refuses_key(&self, status: StatusCode, caller: [u8; 16]) -> bool {
         match status {
             StatusCode::UNAUTHORIZED => true,
@@ -388,7 +398,7 @@ impl Target {
         }
     }
 
-    /// Whose token it gets, where it is called by the identity of the machine.
+    /// Returns the cloud identity that supplies access tokens, if the target uses the machine's identity.
     pub fn identity(&self) -> Option<&Arc<CloudIdentity>> {
         self.cloud.as_ref()?.identity.as_ref()
     }
@@ -402,7 +412,7 @@ impl Target {
         let cloud = AtCloud::of(target, identity);
         let place = Place::of(target, cloud.as_deref())?;
         let host = if let Place::Http { base, .. } = &place { base.host_str() } else { None };
-        // `openai/*` is how many clients name all of OpenAI's models, and OpenAI itself knows none of that name.
+        // Many clients address OpenAI's models as `openai/*`, but OpenAI does not accept the prefix.
         let of_vendor = target.dialect.vendor().filter(|vendor| host == Some(vendor.host.0));
         let without_vendor = of_vendor.and_then(|vendor| label.strip_prefix(vendor.name)?.strip_prefix('/'));
         let model = Some(target.upstream_model.as_str()).filter(|model| !model.is_empty()).or(without_vendor);
@@ -418,7 +428,7 @@ impl Target {
         let own = own.map_err(|problem| format!("takes: {problem}"))?;
         let is_openais = is_at_openai || own.of(Wire::Chat).is_some_and(Profile::is_openais);
         let output_field = match target.max_tokens_field {
-            // OpenAI takes the newer name for every model, and for some no other.
+            // OpenAI accepts the newer field name for every model and requires it for some.
             config::MaxTokensField::MaxTokens if !is_openais => "max_tokens",
             config::MaxTokensField::MaxTokens | config::MaxTokensField::MaxCompletionTokens => "max_completion_tokens",
         };
@@ -452,10 +462,11 @@ impl Target {
         })
     }
 
-    /// The target that a supplier is, under a name that people read, in the region that it names.
+    /// Creates the target for a supplier, with a display name and the supplier's declared region.
     ///
     /// # Errors
-    /// When it has no address.
+    ///
+    /// Returns an error if the supplier's endpoint is not a valid URL.
     pub(crate) fn of_supplier(name: &str, supplier: Supplier, region: String) -> Result<Self, String> {
         let target = config::Target {
             region,
@@ -470,19 +481,19 @@ impl Target {
         })
     }
 
-    /// Its base URL, if it has an address.
+    /// Returns the base URL of an HTTP target.
     pub fn base(&self) -> Option<&Url> {
         if let Place::Http { base, .. } = &self.place { Some(base) } else { None }
     }
 
-    /// Adds the key that it is called with, if it has one.
+    /// Adds the target's API key to `headers`, if it has a key.
     pub(crate) fn put_key(&self, headers: &mut http::HeaderMap) {
         if let Place::Http { credentials, .. } = &self.place {
             credentials.in_force().credential.into_iter().for_each(|credential| credential.put(headers));
         }
     }
 
-    /// Whether a supplier is to be found for it first.
+    /// Returns whether a marketplace supplier must be found before the target can be called.
     pub fn is_of_marketplace(&self) -> bool {
         matches!(self.place, Place::Marketplace)
     }

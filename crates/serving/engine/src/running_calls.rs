@@ -1,11 +1,11 @@
-//! Calls that run now, by model and key: who holds a model's capacity.
+//! Counts in-flight upstream requests by model and API key, to show which keys are using a model's capacity.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 type Place = (Arc<str>, [u8; 16]);
 
-/// How many calls each key has at each pool. Clones share it.
+/// The number of in-flight requests for each pool and API key. Clones share the same counts.
 #[derive(Clone, Debug, Default)]
 pub struct RunningCalls(Arc<Mutex<BTreeMap<Place, u64>>>);
 
@@ -27,7 +27,7 @@ impl RunningCalls {
         }
     }
 
-    /// The pool, the key and its calls; the most first.
+    /// Returns the pool, key ID and request count of each entry, highest count first.
     pub fn busiest(&self) -> Vec<(Arc<str>, [u8; 16], u64)> {
         let calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut calls: Vec<_> = calls.iter().map(|((pool, key), count)| (pool.clone(), *key, *count)).collect();
@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn calls_are_counted_while_they_run() {
-        let (calls, pool) = (RunningCalls::default(), Arc::from("m"));
+        let calls = RunningCalls::default();
+        let pool = Arc::from("m");
         for key in [1, 2, 2] {
             calls.begin(&pool, [key; 16]);
         }

@@ -1,22 +1,22 @@
-//! Lets a request out to its upstream, or not, at the last moment: while its admission holds (rule g of the ledger) and its target may
-//! be called.
+//! The final check before a request is sent upstream: its admission must still be valid (ledger rule g), and its target
+//! must still be callable.
 
 use crate::admission::Admitted;
 use crate::circuits::{CircuitStatus, Circuits, Probe};
 use crate::routing::{Cause, Target, Unprocessed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// What stands between a request and the wire.
+/// The final check that a request must pass before it is sent.
 #[derive(Clone, Debug)]
 pub struct Gate(Arc<Mutex<Hold>>);
 
-/// What a request needs to pass, until its call has ended.
+/// The state that a request needs to pass the gate. It is kept until the upstream request has finished.
 #[derive(Debug)]
 pub struct Hold {
-    /// Gone once the call has ended.
+    /// The request's admission, or `None` after the upstream request has finished.
     pub admitted: Option<Admitted>,
     pub passed: Passed,
-    /// The right to call a target whose circuit is open.
+    /// Permission to call a target whose circuit is open.
     pub probe: Option<Probe>,
     pub circuits: Circuits,
     pub target: Arc<Target>,
@@ -24,18 +24,18 @@ pub struct Hold {
     pub is_duplicate_failure: bool,
 }
 
-/// Whether the request went through its gate.
+/// The result of a request's check at the gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passed {
-    /// It has not come to it.
+    /// The request has not reached the gate yet.
     NotYet,
-    /// It is on the wire.
+    /// The request has been sent.
     Yes,
-    /// It came too late; it has to be admitted again.
+    /// The admission has expired, so the request must be admitted again.
     TooLate,
-    /// The circuit of its target opened meanwhile.
+    /// The target's circuit opened after the request was admitted.
     Barred,
-    /// It was sent, but the upstream provably did not process it.
+    /// The request was sent, but the upstream provably did not process it.
     Unprocessed(Unprocessed),
 }
 
@@ -49,7 +49,7 @@ impl Hold {
 }
 
 impl Gate {
-    /// A gate that nobody has come to.
+    /// Creates a gate that the request has not reached yet.
     pub fn new(admitted: Admitted, (target, probe): (Arc<Target>, Option<Probe>), circuits: Circuits) -> Self {
         let hold = Hold {
             admitted: Some(admitted),
@@ -62,7 +62,8 @@ impl Gate {
         Self(Arc::new(Mutex::new(hold)))
     }
 
-    /// Asks, right before the request head is written, whether that may be done.
+    /// Returns whether the request may be sent, and records the result. Call this immediately before writing the
+    /// request head.
     pub fn pass(&self) -> bool {
         let mut hold = self.lock();
         hold.passed = match hold.may_call() {
@@ -73,7 +74,7 @@ impl Gate {
         hold.passed == Passed::Yes
     }
 
-    /// Asks ahead whether it can't be passed any more. Then the request counts as turned back here.
+    /// Checks in advance whether the request can no longer pass. If so, the request is recorded as stopped at the gate.
     pub(crate) fn has_closed(&self) -> bool {
         let hold = self.lock();
         let is_open = hold.may_call() && hold.admitted.as_ref().is_some_and(Admitted::is_all_in_time);
@@ -88,7 +89,8 @@ impl Gate {
         hold.passed = Passed::Unprocessed(why);
     }
 
-    /// Gives up on a request that the upstream keeps turning away unprocessed. That counts as a failure to connect.
+    /// Gives up on a request that the upstream keeps rejecting without processing it. This counts as a connection
+    /// failure.
     pub fn give_up_resending(&self) {
         let mut hold = self.lock();
         let message = match hold.passed {
@@ -105,7 +107,9 @@ impl Gate {
         self.lock().is_duplicate_failure = true;
     }
 
-    /// Lets a request through that has its answer, of a provider's batch service or on opening a WebSocket: whatever holds for calls by now, it has to be booked.
+    /// Passes a request that already has a response, from a provider's batch service or from opening a WebSocket.
+    ///
+    /// The checks are skipped because the request's usage must be recorded in any case.
     pub fn pass_answered(&self) {
         let mut hold = self.lock();
         hold.admitted.iter_mut().for_each(Admitted::note_answered);
@@ -113,7 +117,7 @@ impl Gate {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Hold> {
-        // What is held stays right when a thread panics beside it.
+        // The state stays valid if a thread panics while holding the lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

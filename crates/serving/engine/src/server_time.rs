@@ -1,15 +1,16 @@
-//! What the headers of an answer say of time: when it was written, and after how long to come again.
+//! Parses the time-related headers of a response: `Date` and `Retry-After`.
 
 use http::header::{DATE, HeaderMap, RETRY_AFTER};
 use std::time::Duration;
 
-/// Now, as the clock of whoever answers has it.
+/// Returns the server's current time from the `Date` header, or `wall_us` if the header is missing or invalid.
 pub(crate) fn server_now(headers: &HeaderMap, wall_us: u64) -> u64 {
     let date = headers.get(DATE).and_then(|value| value.to_str().ok()).and_then(http_date);
     date.unwrap_or(wall_us)
 }
 
-/// How long an upstream asks to be left alone: `retry-after-ms`, else `retry-after` in seconds or as a date (RFC 9110, 10.2.3).
+/// Returns the retry delay that an upstream requests. `retry-after-ms` takes precedence over `retry-after`, which can
+/// be in seconds or a date (RFC 9110, 10.2.3).
 pub(crate) fn retry_after(headers: &HeaderMap, wall_us: u64) -> Option<Duration> {
     let text = |name: &str| headers.get(name)?.to_str().ok().map(str::trim);
     if let Some(millis) = text("retry-after-ms").and_then(|text| text.parse::<f64>().ok()) {

@@ -1,4 +1,5 @@
-//! Which session a request names: by headers of ours, else by what coding agents send of themselves. And how people see its name.
+//! Determines a request's session from the gateway's session headers or from the IDs that coding agents send, and
+//! formats session names for display.
 
 use crate::error::Error;
 use http::HeaderMap;
@@ -8,44 +9,47 @@ use std::sync::Arc;
 use store::batches::Terms;
 use time::OffsetDateTime;
 
-/// The longest name, in bytes.
+/// The maximum length of a session name, in bytes.
 const NAME_MAX: usize = 256;
 
-/// Headers in which agents name their run: Claude Code's, Codex's of today and before, and those of whoever spoke to LiteLLM.
+/// The headers in which agents identify their run: Claude Code's header, Codex's current and former headers, and the
+/// headers of LiteLLM clients.
 const OF_AGENTS: [&str; 5] =
     ["x-claude-code-session-id", "session-id", "session_id", "x-litellm-session-id", "x-litellm-trace-id"];
 
 const SECONDS_OF_DAY: i64 = 86_400;
 
-/// The name of a session as people see it; that of a day is made of its date.
+/// Returns the display name of a session. A shared daily session is named after its date.
 pub fn shown_name(session: &SessionView) -> String {
     let Some(day) = session.shared_on else { return session.name.to_string() };
     let at = i64::try_from(day).ok().and_then(|day| OffsetDateTime::from_unix_timestamp(day * SECONDS_OF_DAY).ok());
     format!("shared-{}", at.map(|at| at.date().to_string()).unwrap_or_default())
 }
 
-/// What a request says of its session.
+/// The session settings that a request specifies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NamedSession {
-    /// Its name; none shares the session of the day.
+    /// The session name. Requests without a name use the shared daily session.
     pub(crate) name: Option<Arc<str>>,
-    /// The session that it is a part of.
+    /// The name of the parent session.
     pub(crate) parent: Option<Arc<str>>,
-    /// The most money that it asks for, in nano-USD.
+    /// The requested session budget, in nano-USD.
     pub(crate) cost_nano_usd: Option<u64>,
-    /// The most tokens that it asks for.
+    /// The requested session token limit.
     pub(crate) tokens: Option<u64>,
 }
 
 impl NamedSession {
-    /// What the request that makes a batch says: the session that it comes from, and the most money and tokens of the batch. All else of
-    /// the terms is empty.
+    /// Reads the terms of a batch from the request that creates it: the parent session, and the batch's budget and
+    /// token limit. All other terms are left at their defaults.
     ///
     /// # Errors
-    /// As [`Self::read`].
+    ///
+    /// Returns the same errors as [`Self::read`].
     pub fn of_batch(headers: &HeaderMap) -> Result<Terms, Error> {
         const LIMITS: [&str; 2] = ["x-tokligence-session-budget-usd", "x-tokligence-session-tokens"];
-        let (mut of_parent, mut own) = (headers.clone(), HeaderMap::new());
+        let mut of_parent = headers.clone();
+        let mut own = HeaderMap::new();
         own.insert("x-tokligence-session", http::HeaderValue::from_static("batch"));
         for name in LIMITS {
             own.extend(of_parent.remove(name).map(|value| (http::HeaderName::from_static(name), value)));
@@ -55,24 +59,25 @@ impl NamedSession {
         Ok(Terms { parent_session, budget_nano_usd: own.cost_nano_usd, tokens: own.tokens, ..Terms::default() })
     }
 
-    /// Reads the headers, and where they say nothing what the body says of its user.
+    /// Reads the session from the headers, falling back to the user ID in the body.
     ///
     /// # Errors
-    /// [`Error::Invalid`] names the header that cannot be read.
+    ///
+    /// Returns [`Error::Invalid`] with the name of the invalid header.
     pub fn read(headers: &HeaderMap, user: impl FnOnce() -> Option<String>) -> Result<Self, Error> {
         let own = text(headers, "x-tokligence-session")?;
         let parent = text(headers, "x-tokligence-session-parent")?;
         let of_agent = || OF_AGENTS.iter().find_map(|name| text(headers, name).ok().flatten());
-        // Addresses cannot hold them, so that nobody could stop it.
+        // Such a name cannot be used in a URL path, so the session could never be stopped.
         let is_dots = |name: &Arc<str>| name.chars().all(|c| c == '.');
         if own.iter().chain(&parent).any(is_dots) {
-            return Err(Error::invalid("X-Tokligence-Session", "the name of a session cannot be made of dots alone"));
+            return Err(Error::invalid("X-Tokligence-Session", "A session name cannot consist only of dots."));
         }
         let name = own.or_else(|| of_agent().or_else(|| of_user(&user()?)));
         if parent.is_some() && (name.is_none() || name == parent) {
             return Err(Error::invalid(
                 "X-Tokligence-Session-Parent",
-                "the header X-Tokligence-Session-Parent needs an `X-Tokligence-Session` of another name beside it",
+                "The X-Tokligence-Session-Parent header requires an X-Tokligence-Session header with a different name.",
             ));
         }
         let budget = text(headers, "x-tokligence-session-budget-usd")?;
@@ -80,7 +85,7 @@ impl NamedSession {
             store::identity::nano_usd(&usd).ok_or_else(|| {
                 Error::invalid(
                     "X-Tokligence-Session-Budget-Usd",
-                    "the header X-Tokligence-Session-Budget-Usd must be dollars above 0, as 5 or 0.5",
+                    "The X-Tokligence-Session-Budget-Usd header must be a dollar amount greater than 0, e.g. 5 or 0.5.",
                 )
             })
         });
@@ -90,17 +95,17 @@ impl NamedSession {
             tokens.ok_or_else(|| {
                 Error::invalid(
                     "X-Tokligence-Session-Tokens",
-                    "the header X-Tokligence-Session-Tokens must be a whole number above 0",
+                    "The X-Tokligence-Session-Tokens header must be a whole number greater than 0.",
                 )
             })
         });
-        // Without a name it would bind all others of the day, too.
+        // Without a name, the limit would also apply to all other requests in the shared daily session.
         let alone =
             [("X-Tokligence-Session-Budget-Usd", budget.is_some()), ("X-Tokligence-Session-Tokens", tokens.is_some())];
         if let Some((header, _)) = alone.into_iter().find(|(_, is_given)| *is_given && name.is_none()) {
             return Err(Error::invalid(
                 header,
-                format!("the header {header} needs an `X-Tokligence-Session` beside it"),
+                format!("The {header} header requires an X-Tokligence-Session header."),
             ));
         }
         Ok(Self { name, parent, cost_nano_usd: budget.transpose()?, tokens: tokens.transpose()? })
@@ -111,11 +116,12 @@ fn text(headers: &HeaderMap, name: &'static str) -> Result<Option<Arc<str>>, Err
     let Some(value) = headers.get(name) else { return Ok(None) };
     let text = std::str::from_utf8(value.as_bytes()).map(str::trim).ok();
     let text = text.filter(|text| text.len() <= NAME_MAX && !text.chars().any(char::is_control));
-    let wrong = || Error::invalid(name, format!("the header {name} must be text in UTF-8 of at most {NAME_MAX} bytes"));
+    let wrong = || Error::invalid(name, format!("The {name} header must be UTF-8 text of at most {NAME_MAX} bytes."));
     Ok(Some(text.ok_or_else(wrong)?).filter(|text| !text.is_empty()).map(Arc::from))
 }
 
-/// Claude Code's `metadata.user_id`: JSON text with a `session_id`, and `user_.._session_ID` before.
+/// Extracts the session ID from Claude Code's `metadata.user_id`. The value is JSON with a `session_id`, or
+/// `user_.._session_ID` in older versions.
 fn of_user(user: &str) -> Option<Arc<str>> {
     #[derive(Deserialize)]
     struct User {
@@ -139,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_of_ours_beats_what_agents_say_of_themselves() {
+    fn a_gateway_header_overrides_agent_session_ids() {
         let name = |headers: &[(&'static str, &str)], user| read(headers, user).unwrap().name;
         assert_eq!(name(&[("x-claude-code-session-id", "c")], None).as_deref(), Some("c"));
         assert_eq!(name(&[("session-id", "x"), ("thread-id", "t")], None).as_deref(), Some("x"));
@@ -152,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn less_may_be_asked_for_and_what_cannot_be_read_is_named() {
+    fn lower_limits_can_be_requested_and_unparsable_values_are_named() {
         let less = [("x-tokligence-session-budget-usd", "0.5"), ("x-tokligence-session-tokens", "9")];
         let asked = read(&[less[0], less[1], ("session-id", "run")], None).unwrap();
         assert_eq!((asked.cost_nano_usd, asked.tokens), (Some(500_000_000), Some(9)));
@@ -166,8 +172,8 @@ mod tests {
         ] {
             let Err(Error::Invalid { param, message }) = read(&[(header, value)], None) else { panic!("{header}") };
             assert_eq!(param.unwrap().to_lowercase(), header);
-            // Some dialects tell the message alone.
-            assert!(message.to_lowercase().contains(header) || message.contains("name of a session"), "{message}");
+            // Some API formats return only the message, so the message must identify the problem too.
+            assert!(message.to_lowercase().contains(header) || message.contains("session name"), "{message}");
         }
         let long = "x".repeat(300);
         assert!(read(&[("x-tokligence-session", &long)], None).is_err());

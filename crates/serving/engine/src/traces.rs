@@ -1,9 +1,11 @@
-//! Traces of requests over OTLP: a span for each, and below it the wait for capacity, every upstream call, and its stream. Without a
-//! collector in the configuration nothing is done, and never does a request wait for one. What clients and models said is in a span only where
-//! the configuration asks for it.
+//! Request tracing over OTLP. Each request has a span, with child spans for the wait for capacity, each upstream
+//! request and its stream.
 //!
-//! Names: <https://opentelemetry.io/docs/specs/semconv/gen-ai/gen-ai-spans/>; what goes with requests:
-//! <https://www.w3.org/TR/trace-context/>.
+//! Tracing is disabled unless a collector is configured, and requests never wait for the collector. Spans include
+//! prompts and responses only if the configuration enables that.
+//!
+//! Attribute names follow <https://opentelemetry.io/docs/specs/semconv/gen-ai/gen-ai-spans/>. Context propagation
+//! follows <https://www.w3.org/TR/trace-context/>.
 
 mod content;
 mod current;
@@ -26,26 +28,26 @@ use tokio::sync::{mpsc, oneshot};
 
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
-/// Spans that wait for the collector; what comes beyond them is left out.
+/// The maximum number of spans that are queued for the collector. Further spans are dropped.
 const WAITING_MAX: usize = 8_192;
 
-/// What an attribute says.
+/// The value of a span attribute.
 #[derive(Clone, Debug)]
 pub enum Said {
     Text(Arc<str>),
     Word(&'static str),
     Request(RequestId),
     Number(u64),
-    /// Says its own names of attributes.
+    /// Prompt or response content, which supplies its own attribute names.
     Content(Arc<Content>),
 }
 
 pub(crate) type Attribute = (&'static str, Said);
 
-/// What a span is called: a word, and what it was done with.
+/// The name of a span: an operation and an optional subject.
 pub(crate) type Name = (&'static str, Option<Arc<str>>);
 
-/// On which side of a call a span is, by the numbers of OTLP.
+/// The kind of a span, with the numeric values that OTLP defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SpanKind {
     Internal = 1,
@@ -53,7 +55,7 @@ pub(crate) enum SpanKind {
     Client = 3,
 }
 
-/// Something that took time.
+/// A timed operation in a trace.
 #[derive(Clone, Debug)]
 pub(crate) struct Span {
     trace: [u8; 16],
@@ -61,7 +63,7 @@ pub(crate) struct Span {
     parent: Option<u64>,
     name: Name,
     kind: SpanKind,
-    /// Units of both: microseconds of the boot clock.
+    /// The start time. Like the end time, it is in microseconds on the boot clock.
     began_us: u64,
     ended_us: u64,
     attributes: Vec<Attribute>,
@@ -69,7 +71,7 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// Bytes of what clients and models said.
+    /// Returns the size of the prompt and response content in this span, in bytes.
     fn content_bytes(&self) -> usize {
         let of = |(_, said): &Attribute| if let Said::Content(content) = said { content.len() } else { 0 };
         self.attributes.iter().map(of).sum()
@@ -81,7 +83,7 @@ enum Message {
     Flush(oneshot::Sender<()>),
 }
 
-/// The way to the collector. Clones share it.
+/// A handle to the trace exporter. Clones share the same exporter.
 #[derive(Clone, Debug, Default)]
 pub struct Traces(Option<Arc<Exporter>>);
 
@@ -89,17 +91,18 @@ pub struct Traces(Option<Arc<Exporter>>);
 struct Exporter {
     messages: mpsc::Sender<Message>,
     sample_percent: u64,
-    /// None where nobody asks for what was said.
+    /// The memory budget for content, or `None` if content capture is disabled.
     content: Option<Room>,
-    /// Ids of spans follow from it.
+    /// The state of the span ID generator.
     next: AtomicU64,
 }
 
 impl Traces {
-    /// Sends spans to the collector of the configuration, if it has one.
+    /// Starts exporting spans to the configured collector, if there is one.
     ///
     /// # Errors
-    /// When a secret cannot be read.
+    ///
+    /// Returns an error if a secret cannot be read.
     pub(crate) fn start(config: &config::Traces, jobs: &jobs::Jobs) -> Result<Self, String> {
         let Some(collector) = otlp::Collector::of(config)? else { return Ok(Self::default()) };
         let (messages, waiting) = mpsc::channel(WAITING_MAX);
@@ -109,19 +112,20 @@ impl Traces {
         });
         let mut seed = [0; 8];
         getrandom::fill(&mut seed).map_err(|error| error.to_string())?;
-        let (sample_percent, next) = (config.sample_percent.into(), AtomicU64::new(u64::from_le_bytes(seed)));
+        let sample_percent = config.sample_percent.into();
+        let next = AtomicU64::new(u64::from_le_bytes(seed));
         let content = config.content.then(Room::new);
         Ok(Self(Some(Arc::new(Exporter { messages, sample_percent, content, next }))))
     }
 
-    /// Begins the trace of a request, or goes on with that of its client.
+    /// Starts a request's trace, or continues the client's trace. Returns `None` if the request is not sampled.
     pub fn begin(&self, headers: &HeaderMap, request: [u8; 16], began_us: u64) -> Option<Arc<RequestTrace>> {
         let exporter = self.0.as_ref()?;
         let of_client = headers.get(TRACEPARENT).and_then(|value| read(value.to_str().ok()?));
         let id = exporter.id();
         let (trace, parent, is_sampled) = match of_client {
             Some((trace, parent, is_sampled)) => (trace, Some(parent), is_sampled),
-            // A request that began its trace has the same id as that.
+            // A request that starts a new trace uses its request ID as the trace ID.
             None => (request, None, id % 100 < exporter.sample_percent),
         };
         is_sampled.then(|| {
@@ -130,7 +134,7 @@ impl Traces {
         })
     }
 
-    /// Sends what waits.
+    /// Exports all queued spans.
     pub(crate) async fn flush(&self) {
         let Some(exporter) = &self.0 else { return };
         let (done, is_done) = oneshot::channel();
@@ -141,9 +145,9 @@ impl Traces {
 }
 
 impl Exporter {
-    /// Another id for each span, never 0.
+    /// Returns a new span ID, which is never 0.
     ///
-    /// Source: SplitMix64, Steele et al. 2014.
+    /// Source: `SplitMix64`, Steele et al. 2014.
     fn id(&self) -> u64 {
         let mut id = self.next.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
         id = (id ^ id >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -152,23 +156,24 @@ impl Exporter {
     }
 
     fn send(&self, span: Span) {
-        // A collector that is slow or gone costs spans, and no request.
+        // A slow or unavailable collector causes dropped spans, but never affects requests.
         let _ = self.messages.try_send(Message::Span(Box::new(span)));
     }
 }
 
-/// What is known of a request's end.
+/// The data collected for a request's span, which is exported when the request ends.
 #[derive(Debug, Default)]
 struct Known {
     name: Option<Name>,
     attributes: Vec<Attribute>,
     is_error: bool,
-    /// What the client speaks, where its answer is to be in the trace.
+    /// The client's API format, if the response is to be captured in the trace.
     answer: Option<Wire>,
     content: Vec<Attribute>,
 }
 
-/// The trace of a request that runs. Its span ends when the last that has it is gone: with the last byte of a stream.
+/// The trace of a running request. Its span ends when the last reference is dropped, which for a stream is after the
+/// last byte.
 #[derive(Debug)]
 pub struct RequestTrace {
     exporter: Arc<Exporter>,
@@ -184,7 +189,7 @@ impl RequestTrace {
         self.trace
     }
 
-    /// What the request came to.
+    /// Sets the name, attributes and error status of the request's span.
     pub fn note(&self, name: Name, attributes: Vec<Attribute>, is_error: bool) {
         let mut known = self.known();
         (known.name, known.attributes, known.is_error) = (Some(name), attributes, is_error);
@@ -194,8 +199,10 @@ impl RequestTrace {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes what the client asked, if that is wanted. An answer that the firewall looks at is not noted: it may have what the model did not
-    /// get to see.
+    /// Captures the request body if content capture is enabled.
+    ///
+    /// A response that guardrails screen is not captured, because it can contain values that were hidden from the
+    /// model.
     pub fn asked(&self, wire: Wire, body: &Bytes, is_screened: bool) {
         if self.exporter.content.is_some() {
             self.known().answer = (!is_screened).then_some(wire);
@@ -203,7 +210,7 @@ impl RequestTrace {
         }
     }
 
-    /// Notes what is answered, too.
+    /// Wraps a successful response so that its body is also captured, if that is enabled.
     pub fn answered(self: &Arc<Self>, response: Response<Body>) -> Response<Body> {
         let Some(wire) = self.known().answer.filter(|_| response.status().is_success()) else { return response };
         response.map(|body| Body::new(CopiedBody::new(body, self.clone(), wire)))
@@ -214,7 +221,7 @@ impl RequestTrace {
         self.known().content.extend(held.map(|content| ("", Said::Content(Arc::new(content)))));
     }
 
-    /// Something that the request did from then until now.
+    /// Exports a child span that runs from `began_us` until now.
     pub fn did(&self, name: &'static str, began_us: u64) {
         self.exporter.send(Span {
             id: self.exporter.id(),
@@ -224,7 +231,9 @@ impl RequestTrace {
     }
 
     fn span(&self, name: Name, kind: SpanKind, began_us: u64) -> Span {
-        let (trace, id, parent) = (self.trace, self.id, self.parent);
+        let trace = self.trace;
+        let id = self.id;
+        let parent = self.parent;
         Span { trace, id, parent, name, kind, began_us, ended_us: boot_us(), attributes: Vec::new(), is_error: false }
     }
 }
@@ -254,7 +263,7 @@ impl CallTrace {
         Self { request: request.clone(), id, began_us: boot_us(), operation, first_byte_us: None }
     }
 
-    /// What the upstream gets, so that its own trace goes on with this one.
+    /// Returns the `traceparent` header value with which the upstream continues this trace.
     pub fn header(&self) -> HeaderValue {
         let mut text = *b"00-0123456789abcdef0123456789abcdef-0123456789abcdef-01";
         let written = hex::encode_to_slice(self.request.trace, &mut text[3..35])
@@ -271,7 +280,7 @@ impl CallTrace {
         self.operation
     }
 
-    /// The call is over; a stream has a span of its own, from its first byte on.
+    /// Ends the span. A stream gets an additional child span that starts at its first byte.
     pub fn end(self, model: Arc<str>, attributes: Vec<Attribute>, is_stream: bool, is_error: bool) {
         let Self { request, id, began_us, operation, first_byte_us } = self;
         let span = request.span((operation, Some(model)), SpanKind::Client, began_us);
@@ -283,10 +292,13 @@ impl CallTrace {
     }
 }
 
-/// Reads `00-TRACE-PARENT-FLAGS`; later versions begin alike.
+/// Parses a `traceparent` header of the form `00-TRACE-PARENT-FLAGS`. Later versions start with the same fields.
 fn read(header: &str) -> Option<([u8; 16], u64, bool)> {
     let mut parts = header.trim().split('-');
-    let (version, trace, parent, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+    let version = parts.next()?;
+    let trace = parts.next()?;
+    let parent = parts.next()?;
+    let flags = parts.next()?;
     let mut id = [0; 16];
     hex::decode_to_slice(trace, &mut id).ok()?;
     let parent = u64::from_str_radix(parent, 16).ok().filter(|id| *id > 0 && parent.len() == 16)?;
@@ -299,7 +311,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_trace_of_a_client_is_read_and_what_is_none_is_not() {
+    fn a_valid_client_trace_is_parsed_and_an_invalid_one_is_ignored() {
         let header = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         let (trace, parent, is_sampled) = read(header).unwrap();
         assert_eq!((hex::encode(trace).as_str(), parent, is_sampled), (&header[3..35], 0x00f0_67aa_0ba9_02b7, true));

@@ -3,37 +3,37 @@
 mod address;
 mod batch_service;
 mod bucket;
+mod cloud_request;
+mod error_normalization;
 mod event_stream;
 mod exchange;
 mod headers;
 mod http_clients;
+mod key_check;
 mod loopback;
-mod masked;
-mod model_trial;
+mod model_check;
 mod payload;
 mod pool;
 mod proxy;
-mod refusals;
+mod secret_masking;
 mod side_requests;
 mod socket;
-mod to_cloud;
-mod trial;
 
 pub use bucket::Bucket;
+pub use cloud_request::OfCloud;
+pub use error_normalization::WithoutCredit;
 pub use exchange::{Checkout, Destination};
 pub use headers::{HeldBack, for_target, id_at_provider, kept, passed_back};
-pub use model_trial::ModelTrial;
+pub use key_check::KeyTrial;
+pub use model_check::ModelTrial;
 pub use payload::{Files, Payload};
-pub use refusals::WithoutCredit;
 pub use socket::{ProviderSocket, take_socket};
-pub use to_cloud::OfCloud;
-pub use trial::KeyTrial;
 
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::gate::{Gate, Passed};
 use crate::routing::credential::Credential;
-use crate::routing::{Place, Pool, Target, pace};
+use crate::routing::{Place, Pool, Target, pacing};
+use crate::send_gate::{Gate, Passed};
 use address::address;
 use exchange::Exchange;
 use http::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue};
@@ -48,15 +48,15 @@ use std::time::Duration;
 use store::config::{self, Dialect};
 use tokio::time::Instant;
 
-/// What an upstream says, its body still on the way.
+/// An upstream response whose body has not been read yet.
 pub type Answer = Response<reqwest::Body>;
 
-/// The client of all upstreams. Clones share its connections.
+/// The client for all upstreams. Clones share its connections.
 #[derive(Clone, Debug)]
 pub struct Client {
     pool: Arc<ConnectionPool>,
     http_clients: HttpClients,
-    /// Renews the tokens of cloud identities.
+    /// The job runner that renews the tokens of cloud identities.
     jobs: jobs::Jobs,
     pub first_byte_max: Duration,
     pub idle_max: Duration,
@@ -67,7 +67,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// `networks`: private ones in which suppliers of the marketplace may be.
+    /// Creates the client. `networks` lists the private networks in which marketplace suppliers are allowed.
     pub(crate) fn new(config: &config::Upstream, networks: Vec<IpNet>, jobs: jobs::Jobs) -> Result<Self, String> {
         let millis = Duration::from_millis;
         let tls = net::tls::config()?;
@@ -85,12 +85,18 @@ impl Client {
         })
     }
 
-    /// Sends a request to `path` with the headers of [`for_target`], if it passes its gate, and waits for the response head. Dropping the
-    /// future cancels the request. If the provider rejects a new API key, the previous key is tried immediately.
+    /// Sends a request to `path` with the headers from [`for_target`], if it passes its gate, and waits for the
+    /// response head.
+    ///
+    /// Dropping the future cancels the request. If the provider rejects a new API key, the previous key is tried
+    /// immediately.
     ///
     /// # Errors
-    /// [`Error::UpstreamUnreachable`] when there is no connection, [`Error::UpstreamCut`] when it breaks, [`Error::UpstreamClosed`] when
-    /// the upstream closed it without processing the request, and [`Error::UpstreamTimeout`] when no response arrives in time.
+    ///
+    /// - Returns [`Error::UpstreamUnreachable`] if no connection can be opened.
+    /// - Returns [`Error::UpstreamCut`] if the connection breaks.
+    /// - Returns [`Error::UpstreamClosed`] if the upstream closed the connection without processing the request.
+    /// - Returns [`Error::UpstreamTimeout`] if no response arrives in time.
     pub async fn send(
         &self,
         (destination, checkout): (Destination<'_>, Option<Checkout>),
@@ -107,7 +113,7 @@ impl Client {
             _ => return Err(Error::UpstreamUnreachable),
         };
         if let Some(cloud) = &target.cloud {
-            let request = to_cloud::CloudRequest { target, cloud, base, path, headers, body };
+            let request = cloud_request::CloudRequest { target, cloud, base, path, headers, body };
             return Box::pin(self.send_to_cloud(request, checkout, gate, deadline)).await;
         }
         let exchange = |credential: Option<&Credential>, mut headers: HeaderMap, body: Payload, checkout| {
@@ -121,7 +127,7 @@ impl Client {
         let spare = second.map(|second| Box::new((second, headers.clone(), body.clone(), gate.clone())));
         let answer = self.execute(exchange(sent.as_ref(), headers, body, checkout), gate, deadline).await?;
         let Some(spare) = spare.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) else {
-            return Ok(masked::masked(answer, sent.as_ref(), base));
+            return Ok(secret_masking::masked(answer, sent.as_ref(), base));
         };
         // This frees the connection for the second request.
         drop(answer);
@@ -129,13 +135,14 @@ impl Client {
             let (sent, headers, body, gate) = *spare;
             let again = self.execute(exchange(Some(&sent), headers, body, None), gate.clone(), deadline).await;
             credentials.note_second(&target.name, &sent, gate.lock().passed == Passed::TooLate);
-            Ok(masked::masked(again?, Some(&sent), base))
+            Ok(secret_masking::masked(again?, Some(&sent), base))
         };
         Box::pin(again).await
     }
 }
 
-/// Takes note of the pace that an answer allows. Suppliers of the marketplace have no account of ours.
+/// Records the rate limits and credit status that a response reports. Credit errors from marketplace suppliers are
+/// ignored, because the gateway has no account with them.
 fn note_pace(target: &Target, answer: &mut Answer) {
     let now = Instant::now();
     if target.supplier.is_some() {
@@ -145,7 +152,7 @@ fn note_pace(target: &Target, answer: &mut Answer) {
         if target.pace.note_without_credit(now) {
             tracing::error!(
                 provider = %target.name,
-                "the provider says that the account of this target has nothing left to pay with; it is asked again once a minute"
+                "the provider account for this target is out of credit; retrying once a minute"
             );
         }
         return;
@@ -153,7 +160,7 @@ fn note_pace(target: &Target, answer: &mut Answer) {
     target.pace.note_answer(answer.status().as_u16(), answer.headers(), now, base::clock::wall_us());
 }
 
-/// Tells the ledger what the head of an answer says of its provider's limits, if that ever speaks of any.
+/// Reports the rate limits in a response's headers to the ledger, if the provider has ever reported limits.
 pub async fn record_provider_limits(
     admission: &Admission,
     pool: &Pool,
@@ -163,14 +170,16 @@ pub async fn record_provider_limits(
     let speaks_of_limits = |answer: &&Answer| answer.extensions().get::<WithoutCredit>().is_none();
     let answer = outcome.as_ref().ok().filter(|_| target.pace.is_known()).filter(speaks_of_limits);
     let Some(answer) = answer else { return };
-    let said = pace::said(answer.status().as_u16(), answer.headers(), base::clock::wall_us());
+    let said = pacing::said(answer.status().as_u16(), answer.headers(), base::clock::wall_us());
     if said != ProviderReport::default() {
         Box::pin(admission.report_provider(&target.provider_pool, pool.request_max, said)).await;
     }
 }
 
-/// Puts on what each request to a vendor needs, where the client did not say it. Who names no packing takes any (RFC 9110, 12.5.3), and
-/// answers are read as they pass.
+/// Adds the headers that a provider requires, unless the client sent them, and disables compression.
+///
+/// Responses are parsed as they are relayed, and a request without `Accept-Encoding` would accept any encoding (RFC
+/// 9110, 12.5.3).
 fn add_needed(dialect: Dialect, headers: &mut HeaderMap) {
     headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     if let Some((name, value)) = dialect.family().vendor().needs_header {

@@ -1,4 +1,4 @@
-//! Tells people and programs what they should know: alerts, to a webhook of the operator's, and once a minute that the cluster works.
+//! Sends alerts to the operator's webhook, and sends a heartbeat once a minute while the cluster is working.
 
 mod signature;
 mod slack;
@@ -9,56 +9,59 @@ use signature::hmac;
 use std::time::Duration;
 use store::config::{AlertForm, Quotas};
 
-/// How long the receiver may take.
+/// The timeout for a webhook request.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// Where alerts go. Its addresses may hold secrets, and are never shown.
+/// A client for the alert webhook and the heartbeat URL. The URLs can contain secrets and are never displayed.
 #[derive(Clone, Debug)]
 pub struct Webhook {
     http: reqwest::Client,
     url: String,
     secret: String,
-    /// It takes messages for people.
+    /// Whether the webhook expects chat messages instead of structured alerts.
     is_chat: bool,
     heartbeat_url: String,
 }
 
 impl Webhook {
-    /// The webhook of the configuration; none when no address is given.
+    /// Creates the client from the configuration. Returns `None` if no URL is configured.
     ///
     /// # Errors
-    /// When a secret cannot be read, or the client not be made.
+    ///
+    /// Returns an error if a secret cannot be read or the HTTP client cannot be created.
     pub fn of(config: &Quotas) -> Result<Option<Self>, String> {
         let reveal = |name: &str, secret: &store::config::Secret| {
             secret.reveal().map_err(|error| format!("quotas.{name}: {error}"))
         };
-        let (url, secret) = (reveal("alert_url", &config.alert_url)?, reveal("alert_secret", &config.alert_secret)?);
+        let url = reveal("alert_url", &config.alert_url)?;
+        let secret = reveal("alert_secret", &config.alert_secret)?;
         let heartbeat_url = reveal("heartbeat_url", &config.heartbeat_url)?;
         if url.is_empty() && heartbeat_url.is_empty() {
             return Ok(None);
         }
         let http =
             reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?).timeout(ANSWER_MAX).build();
-        let http = http.map_err(|error| format!("the client of the webhook cannot be made: {error}"))?;
+        let http = http.map_err(|error| format!("cannot create the HTTP client for the alert webhook: {error}"))?;
         let form = config.alert_form;
         let is_chat = form == AlertForm::Slack || form == AlertForm::Auto && slack::is_address(&url);
         Ok(Some(Self { http, url, secret, is_chat, heartbeat_url }))
     }
 
-    /// Whether alerts go anywhere.
+    /// Returns whether an alert URL is configured.
     pub fn takes_alerts(&self) -> bool {
         !self.url.is_empty()
     }
 
-    /// Whether somebody waits to hear that the cluster works.
+    /// Returns whether a heartbeat URL is configured.
     pub fn takes_heartbeats(&self) -> bool {
         !self.heartbeat_url.is_empty()
     }
 
-    /// Sends one alert; without an address for alerts there is nothing to do.
+    /// Sends one alert. Does nothing if no alert URL is configured.
     ///
     /// # Errors
-    /// What the receiver said, or why it said nothing.
+    ///
+    /// Returns an error if the request fails or the receiver returns a non-2xx status.
     pub async fn send(&self, alert: &Value) -> Result<(), String> {
         if !self.takes_alerts() {
             return Ok(());
@@ -77,10 +80,11 @@ impl Webhook {
         answered(request.body(body)).await
     }
 
-    /// Says that the cluster works.
+    /// Sends a heartbeat that indicates that the cluster is working.
     ///
     /// # Errors
-    /// As [`Webhook::send`].
+    ///
+    /// Returns the same errors as [`Webhook::send`].
     pub async fn beat(&self) -> Result<(), String> {
         answered(self.http.get(&self.heartbeat_url)).await
     }
@@ -89,7 +93,7 @@ impl Webhook {
 async fn answered(request: reqwest::RequestBuilder) -> Result<(), String> {
     match request.send().await {
         Ok(answer) if answer.status().is_success() => Ok(()),
-        Ok(answer) => Err(format!("it answered {}", answer.status().as_u16())),
+        Ok(answer) => Err(format!("the server returned HTTP status {}", answer.status().as_u16())),
         Err(error) => Err(error.without_url().to_string()),
     }
 }

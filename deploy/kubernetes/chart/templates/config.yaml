@@ -1,4 +1,4 @@
-# Read when a node starts; changes restart nothing (docs/deploy.md).
+# Nodes read this configuration at startup. Changing it does not restart them. See docs/operations/kubernetes.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -7,7 +7,7 @@ metadata:
 data:
   gateway.toml: |
     {{- .Values.config | trim | nindent 4 }}
-  # Which node a pod is: that of its number, unless it was given a new id.
+  # A pod's node ID is its ordinal, unless `newIds` assigns it a different one.
   start: |
     set -eu
     pod=${POD##*-}

@@ -9,11 +9,11 @@ spec:
   # Pod 1 is node 1.
   ordinals:
     start: 1
-  # The first node is ready only once a majority is there, so all start at once. Updates still go one by one.
+  # Start all pods in parallel, because no node is ready until a majority is running. Updates still roll one by one.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # The next one stops when this one has served for so long.
+  # During an update, a pod must be ready for this long before the next pod is replaced.
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "labels" . | nindent 6 }}
@@ -21,10 +21,10 @@ spec:
     metadata:
       labels: {{- include "labels" . | nindent 8 }}
     spec:
-      # The notice, the running requests, then 20 s for what is left to do: usage rows take up to 5.
+      # The drain notice, plus the drain timeout, plus 20 s for cleanup (flushing usage records takes up to 5 s).
       terminationGracePeriodSeconds: {{ add .Values.drainNoticeSeconds .Values.drainSeconds 20 }}
       automountServiceAccountToken: false
-      # Variables that name services could begin with TOKLIGENCE_, which the gateway takes for configuration.
+      # Service link variables could start with TOKLIGENCE_, and the gateway would read them as configuration.
       enableServiceLinks: false
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
@@ -64,7 +64,7 @@ spec:
           ports:
             - { name: http, containerPort: 8081 }
             - { name: peer, containerPort: 7081 }
-          # A node may read a long log before it answers; that must not end it.
+          # Allow time for a node to replay a long Raft log before it responds.
           startupProbe:
             httpGet: { path: /health/live, port: http }
             periodSeconds: 2

@@ -1,4 +1,4 @@
-# A majority stays when machines are emptied.
+# Keeps a majority of pods running while Kubernetes nodes are drained.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -9,7 +9,7 @@ spec:
   selector:
     matchLabels: {{- include "labels" . | nindent 6 }}
 ---
-# Clients may come from anywhere, nodes only from this group.
+# Allows client traffic from anywhere, and peer traffic only from this cluster's pods.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,4 +1,4 @@
-# For clients: the nodes that are ready.
+# The Service for clients. It routes only to pods that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,7 +9,7 @@ spec:
   ports:
     - { name: http, port: 8081, targetPort: http }
 ---
-# Gives each pod a name. Nodes must find each other before they are ready: that is what makes them ready.
+# Gives each pod a DNS name, even before it is ready, because nodes must reach each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,13 +1,13 @@
-//! A node moves: it starts with its data at another address, of which the group is told then.
+//! A nemesis that restarts a node with its data at a new address, and then registers that address with the cluster.
 
-use super::super::group::again;
+use super::super::membership::again;
 use super::super::{Ground, Needs, Nemesis};
 use super::{end, until_member};
 use crate::fabric;
 use reqwest::Method;
 use serde_json::json;
 
-/// A node's peers reach it at another port from now on.
+/// The nemesis that moves a node's peer listener to another port.
 pub(in crate::nemesis) const MOVE: Nemesis = Nemesis {
     name: "move",
     about: "a node ends, starts with its data at another address for peers, and the group is told",
@@ -23,7 +23,8 @@ pub(in crate::nemesis) const MOVE: Nemesis = Nemesis {
             end(&victim).await?;
             victim.change_address()?;
             victim.begin().await?;
-            let (id, addr) = (victim.member(), victim.peer().to_string());
+            let id = victim.member();
+            let addr = victim.peer().to_string();
             again(case, Method::POST, "/cluster/members", Some(&json!({"id": id, "addr": addr}))).await?;
             victim.ready().await?;
             until_member(case, id, |member, _| member["addr"] == addr).await?;

@@ -1,4 +1,5 @@
-//! A backup is taken under load, by the command line, which reads it back; every node had the same ledger at its index.
+//! A nemesis that takes a backup under load with the CLI, which also reads the backup back. Every node must have had
+//! the same ledger at the backup's index.
 
 use super::super::{Case, Needs, Nemesis, always};
 use crate::db::Node;
@@ -8,11 +9,11 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How often a node is asked that is not so far yet.
+/// The number of times to query a node that has not reached an index yet.
 const TRIES: u32 = 50;
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The ledger goes to a file.
+/// The nemesis that backs up the ledger to a file.
 pub(in crate::nemesis) const BACKUP: Nemesis = Nemesis {
     name: "backup",
     about: "a backup is taken and read back; its digest is that of every node at its index, as `verify` prints it",
@@ -23,11 +24,13 @@ pub(in crate::nemesis) const BACKUP: Nemesis = Nemesis {
             let (file, taken) = take(case).await?;
             std::fs::remove_file(file)?;
             let verified = case.scene.db.command(None, &["cluster", "verify"]).await?;
-            if verified.error.contains("differ") || verified.error.contains("did not make") {
+            // Older releases say "did not make" instead of "is corrupt".
+            if ["differ", "is corrupt", "did not make"].iter().any(|words| verified.error.contains(words)) {
                 case.broken(format!("verify says: {}", verified.error.trim()));
             }
             let own = &verified.done()?["nodes"][0];
-            // Under load the two are seldom at one index: the log tells the digest at each.
+            // Under load, the backup and the verification rarely have the same index. The log provides the digest at
+            // each index.
             for (what, index, digest) in
                 [("the backup", &taken["index"], &taken["digest"]), ("verify", &own["digest_index"], &own["digest"])]
             {
@@ -45,7 +48,7 @@ pub(in crate::nemesis) const BACKUP: Nemesis = Nemesis {
     },
 };
 
-/// Takes a backup; gives its file, and what the command says of it.
+/// Takes a backup and returns its file and the command's output.
 pub(super) async fn take(case: &Case<'_>) -> anyhow::Result<(PathBuf, Value)> {
     let file = case.scene.db.dir()?.join(format!("{}.backup", case.fault));
     let name = file.to_str().context("the run's folder has no plain name")?;
@@ -54,7 +57,7 @@ pub(super) async fn take(case: &Case<'_>) -> anyhow::Result<(PathBuf, Value)> {
     Ok((file, taken))
 }
 
-/// The digest that a node's ledger had at an index, by its own log.
+/// Returns the digest of a node's ledger at an index, computed from the node's own log.
 async fn digest_at(case: &Case<'_>, node: &Node, index: &Value) -> anyhow::Result<Value> {
     let mut last = String::new();
     for _ in 0..TRIES {

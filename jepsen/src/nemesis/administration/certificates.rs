@@ -1,4 +1,5 @@
-//! Certificates are renewed: each node in turn gets new files, ends in good order, and starts again.
+//! A nemesis that renews certificates. Each node in turn gets new certificate files, shuts down gracefully, and
+//! restarts.
 
 use super::super::{Case, Ground, Needs, Nemesis};
 use super::end;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Every node has a new certificate.
+/// The nemesis that gives every node a new certificate.
 pub(in crate::nemesis) const CERTIFICATES: Nemesis = Nemesis {
     name: "certificates",
     about: "one node after the other gets a new certificate, ends, and starts again; its neighbour looks at it",
@@ -37,7 +38,7 @@ pub(in crate::nemesis) const CERTIFICATES: Nemesis = Nemesis {
     },
 };
 
-/// What a node shows of itself to another one.
+/// Returns the output of a TLS handshake between two nodes, including the certificate that `to` presents.
 async fn shown(case: &Case<'_>, from: &Node, to: &Node) -> anyhow::Result<String> {
     let fabric = &case.scene.db.fabric;
     let dir = fabric.certificates().context("nodes show no certificates here")?;
@@ -49,7 +50,7 @@ async fn shown(case: &Case<'_>, from: &Node, to: &Node) -> anyhow::Result<String
         ("-cert", file(format!("node-{own}.pem"))),
         ("-key", file(format!("node-{own}.key"))),
         ("-servername", format!("node-{}", to.member()).into()),
-        // As peers do, so that it is a call like theirs.
+        // Use the same protocol as peers, so that the connection looks like a peer's.
         ("-alpn", "h2".into()),
     ] {
         args.extend([option.into(), value]);

@@ -1,15 +1,15 @@
-//! A node is drained for some work on it, and takes part again.
+//! A nemesis that drains a node for maintenance and then returns it to service.
 
-use super::super::group::{again, needs_three};
+use super::super::membership::{again, needs_three};
 use super::super::{Case, Needs, Nemesis};
 use super::{end, until_member, until_ready};
-use crate::chance::Chance;
 use crate::db::Node;
+use crate::rng::Chance;
 use anyhow::Context;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-/// A node gives back what it holds, is restarted or not, and takes part again.
+/// The nemesis that drains a node, sometimes restarts it, and returns it to service.
 pub(in crate::nemesis) const DRAIN: Nemesis = Nemesis {
     name: "drain",
     about: "a node is drained, restarted every other time, and takes part again",
@@ -22,7 +22,7 @@ pub(in crate::nemesis) const DRAIN: Nemesis = Nemesis {
                 Ok(()) => work_on(case, chance, &victim).await,
                 failed => failed,
             };
-            // Whatever came of it.
+            // End the drain regardless of the outcome.
             again(case, Method::DELETE, &path(&victim), None).await?;
             worked.and(until_ready(case, &victim, true).await)
         })
@@ -33,7 +33,7 @@ fn path(node: &Node) -> String {
     format!("/cluster/members/{}/drain", node.member())
 }
 
-/// Has a node give back everything. Once it says that it is not ready, clients ask others, until they may ask it again.
+/// Drains a node. Once the node reports that it is not ready, clients use other nodes until the node is released.
 pub(super) async fn drain(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
     again(case, Method::PUT, &path(node), Some(&json!({}))).await?;
     until_ready(case, node, false).await?;
@@ -41,7 +41,7 @@ pub(super) async fn drain(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
     drained(case, node).await
 }
 
-/// Waits until a node has given back everything, and another one leads.
+/// Waits until a node has released all its capacity and is not the leader.
 async fn drained(case: &Case<'_>, node: &Node) -> anyhow::Result<()> {
     let id = node.member();
     let is_drained = |member: &Value, status: &Value| status["leader_id"] != id && member["part"] == "drained";

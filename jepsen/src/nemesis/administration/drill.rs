@@ -1,6 +1,8 @@
-//! A backup is restored beside the cluster that it is of, as a drill: on a machine that reaches no node of it, and no upstream. It has a
-//! database of its own, or, by a slip, that of the cluster; then it must end by itself. Whether it harmed the cluster is judged by all
-//! checkers.
+//! Nemeses that restore a backup alongside the running cluster, as a recovery drill.
+//!
+//! The restored node runs on a machine that can reach neither the cluster's nodes nor the upstream. It either has its
+//! own database or mistakenly uses the cluster's database, in which case it must exit on its own. The checkers
+//! determine whether the drill harmed the cluster.
 
 use super::super::{Case, Ground, Needs, Nemesis, always};
 use super::backup::take;
@@ -13,13 +15,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Child;
 
-/// A debug build on a busy machine is slow.
+/// The timeout for the restored node. A debug build on a busy machine is slow.
 const WITHIN: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(100);
-/// The exit code of a command that would have had two clusters admit every limit.
+/// The exit code of a command that was rejected because two clusters would each have admitted the full limits.
 const CONFLICT: Option<i32> = Some(6);
 
-/// A restored cluster of one lives beside the one that serves.
+/// The nemesis that runs a restored single-node cluster alongside the live cluster.
 pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
     name: "drill",
     about: "a backup is restored beside the cluster, with a database of its own and no upstream, and serves a while",
@@ -40,7 +42,7 @@ pub(in crate::nemesis) const DRILL: Nemesis = Nemesis {
     },
 };
 
-/// The same with the cluster's own database.
+/// The nemesis that runs a drill against the live cluster's database.
 pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
     name: "stray-drill",
     about: "the same with the database of the cluster, by a slip: it ends by itself",
@@ -56,7 +58,7 @@ pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
                 Ok(ended) => {
                     let status = ended?;
                     let log = std::fs::read_to_string(&drill.log)?;
-                    ensure!(log.contains("lives and uses the same database"), "it ended with {status}: {log}");
+                    ensure!(log.contains("and uses the same database"), "it ended with {status}: {log}");
                     case.struck(&[], format!("the drill ended with {status}"));
                 }
                 Err(_) => case.broken(format!("a drill in the cluster's database goes on after {WITHIN:?}")),
@@ -68,7 +70,7 @@ pub(in crate::nemesis) const STRAY_DRILL: Nemesis = Nemesis {
 
 /// A node that was restored from a backup.
 struct Drill {
-    /// What the command says of the new cluster.
+    /// The restore command's description of the new cluster.
     made: Value,
     process: Child,
     data: PathBuf,
@@ -78,16 +80,20 @@ struct Drill {
 }
 
 impl Drill {
-    /// Takes a backup, makes a node of it with this database, else with that of the cluster, and starts it.
+    /// Takes a backup, restores a node from it, and starts the node. The node uses the cluster's database if `database`
+    /// is `None`.
     async fn restore(case: &Case<'_>, database: Option<&Path>) -> anyhow::Result<Self> {
         let db = &case.scene.db;
         let (backup, taken) = take(case).await?;
         let file = |ending: &str| Ok::<_, anyhow::Error>(db.dir()?.join(format!("drill-{}{ending}", case.fault)));
-        let (config, data, log) = (file(".toml")?, file("")?, file(".log")?);
+        let config = file(".toml")?;
+        let data = file("")?;
+        let log = file(".log")?;
         let ip = db.upstream.address.ip();
         std::fs::write(&config, configuration(case, database, &data)?)?;
         let text = |path: &Path| path.to_str().map(str::to_owned).context("the run's folder has no plain name");
-        let (from, to) = (text(&backup)?, text(&config)?);
+        let from = text(&backup)?;
+        let to = text(&config)?;
         let mut words = vec!["cluster", "restore", &from, "--config", &to];
         let first = db.nodes.first().context("there is no node")?;
         if db.nodes.len() > 1 {
@@ -131,9 +137,9 @@ impl Drill {
         tokio::time::timeout(WITHIN, looked).await.context("the drill never leads")?
     }
 
-    /// Ends it, and leaves its log alone.
+    /// Kills the restored node and removes its files, except for the log.
     async fn clear(mut self) -> anyhow::Result<()> {
-        // It may have ended.
+        // The process may have exited already.
         let _ = self.process.kill().await;
         std::fs::remove_file(&self.backup)?;
         Ok(std::fs::remove_dir_all(&self.data)?)
@@ -142,10 +148,10 @@ impl Drill {
 
 const HTTP_PORT: u16 = 8081;
 const PEER_PORT: u16 = 7081;
-/// Nothing listens there.
+/// An upstream URL on which nothing listens.
 const NOWHERE: &str = "http://127.0.0.1:1/v1";
 
-/// The first node's file, for another machine.
+/// Returns the first node's configuration, adapted for another machine.
 fn configuration(case: &Case<'_>, database: Option<&Path>, data: &Path) -> anyhow::Result<String> {
     let db = &case.scene.db;
     let node = db.nodes.first().context("there is no node")?;

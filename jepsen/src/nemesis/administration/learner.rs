@@ -1,12 +1,13 @@
-//! A member leaves as the manual tells to, comes back as a new one without a vote, serves so for a while, and gets its vote.
+//! A nemesis that removes a member as the manual describes. The node rejoins as a new learner, serves without a vote
+//! for a while, and is then promoted.
 
-use super::super::group::{learn, needs_three, promote, take_out};
+use super::super::membership::{learn, needs_three, promote, take_out};
 use super::super::{Needs, Nemesis};
 use super::drain::drain;
 use super::{end, until_member, until_ready};
 use crate::history::PROMOTE as PROMOTE_NAME;
 
-/// A learner gets a vote.
+/// The nemesis that promotes a learner to a voter.
 pub(in crate::nemesis) const PROMOTE: Nemesis = Nemesis {
     name: PROMOTE_NAME,
     about: "a member is drained and taken out, comes back as a new one without a vote, serves, and gets its vote",

@@ -1,31 +1,33 @@
-//! Limits are changed while requests come, and changed back: a quota of a key and the rate of a pool, both the nemesis's own. What is
-//! served under each is counted here, over all nodes.
+//! A nemesis that changes a key's quota and a pool's rate limit under load, and then changes them back.
+//!
+//! Only nemeses use this key and pool. The nemesis itself counts the requests that all nodes serve under each limit.
 
-use super::super::group::again;
+use super::super::membership::again;
 use super::super::{Case, Needs, Nemesis, always};
 use super::{POOL, TAKE, ask};
-use crate::chance::Chance;
 use crate::client::ChatClient;
 use crate::history::Outcome;
+use crate::rng::Chance;
 use anyhow::{Context, ensure};
 use reqwest::Method;
 use serde_json::json;
 use std::time::Duration;
 
-/// Requests that the quota is for, first and later.
+/// The successive sizes of the quota, in requests.
 const QUOTAS: [u64; 3] = [5, 8, 6];
-/// Requests that the pool saves up, while it gains one a minute.
+/// The pool's burst capacity in requests, while its rate is one request per minute.
 const SAVED: u64 = 4;
-/// Requests a minute that fill it up at once.
+/// A rate, in requests per minute, that refills the pool's bucket almost immediately.
 const FAST: u64 = 60_000;
-/// More than any of these limits lets through.
+/// A number of requests that exceeds all of these limits.
 const TRIES: u64 = 30;
 const NO_LIMIT: u64 = 1_000_000_000;
-/// The leader tells the ledger of a changed quota within 200 ms, and later on a busy machine.
+/// The time allowed for a quota change to apply. The leader writes the change to the ledger within 200 ms, or later on
+/// a busy machine.
 const TOLD_WITHIN: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Limits change under load.
+/// The nemesis that changes limits under load.
 pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
     name: "limits",
     about: "a key's quota and a pool's rate are set, raised, lowered and lifted; as many requests pass as each allows",
@@ -33,7 +35,8 @@ pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
     needs: Needs::Pool,
     strike: |case, chance| {
         Box::pin(async move {
-            let (name, http) = (format!("limited-{}", case.fault), ChatClient::new()?);
+            let name = format!("limited-{}", case.fault);
+            let http = ChatClient::new()?;
             let limit = |requests| json!({"tokens_per_day": requests * TAKE});
             let mut fields = limit(QUOTAS[0]);
             (fields["name"], fields["priority_ceiling"]) = (name.clone().into(), 0.into());
@@ -54,12 +57,13 @@ pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
             let rate = json!({"rpm": 1, "burst_requests": SAVED});
             again(case, Method::PUT, &pool, Some(&rate)).await?;
             let under_rate = served(case, chance, (&http, key), "429 rate_limit_exceeded").await;
-            // Whatever came of it. A limit that is lifted goes on to fill up at its last rate: the next strike is to find it full.
+            // Lift the limit regardless of the outcome. A lifted limit keeps refilling at its last rate, so set a high
+            // rate first to leave the bucket full for the next turn.
             for requests in [FAST, 0] {
                 let rate = json!({"rpm": requests, "burst_requests": SAVED.min(requests)});
                 again(case, Method::PUT, &pool, Some(&rate)).await?;
             }
-            // What a node holds of a rate when its lease ends is spent by nobody: so that fewer may pass.
+            // Capacity that a node still has when its lease expires is lost, so fewer requests may pass.
             under_rate?.judge(case, "a pool", 1, SAVED + 1);
             let node = chance.pick(&case.scene.db.nodes).context("there is no node")?;
             let after = ask(case, &http, node, key).await;
@@ -70,16 +74,16 @@ pub(in crate::nemesis) const LIMITS: Nemesis = Nemesis {
     },
 };
 
-/// What passed until a limit refused.
+/// The requests that passed before a limit rejected one.
 #[derive(Default)]
 struct Passed {
     served: u64,
-    /// Requests that may have been counted without being served, since a node was in trouble.
+    /// The number of requests that may have been counted without being served, because a node had a fault.
     unsure: u64,
 }
 
 impl Passed {
-    /// Says what must not be.
+    /// Reports a violation if the number of served requests is outside the expected range.
     fn judge(&self, case: &Case<'_>, what: &str, least: u64, most: u64) {
         let Self { served, unsure } = *self;
         if served > most || served + unsure < least {
@@ -88,7 +92,7 @@ impl Passed {
     }
 }
 
-/// Asks nodes of chance until one refuses for this reason.
+/// Sends requests to random nodes until one is rejected with the given error.
 async fn served(
     case: &Case<'_>,
     chance: &mut Chance,

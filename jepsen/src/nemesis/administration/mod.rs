@@ -1,5 +1,7 @@
-//! What an operator does on ordinary days, as the manual tells to: through the admin routes, and by the command line where it
-//! works on a disk. `administration` stands for all of it, in turns.
+//! Nemeses that perform routine operator tasks as the manual describes them. They use the admin API, and the CLI for
+//! tasks that work on a disk.
+//!
+//! The name `administration` selects all of these nemeses, which then take turns.
 
 mod address;
 mod backup;
@@ -23,7 +25,7 @@ pub(super) use models::MODELS;
 pub(super) use recover::RECOVER;
 pub(super) use rotation::ROTATION;
 
-use super::{Case, Nemesis, group};
+use super::{Case, Nemesis, membership};
 use crate::client::ChatClient;
 use crate::db::{Node, PROMPT_TOKENS};
 use crate::history::{Call, Chat, Outcome, Pool};
@@ -33,13 +35,13 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::time::Duration;
 
-/// The name on the command line that stands for all of these.
+/// The command-line name that selects all administration nemeses.
 pub(crate) const NAME: &str = "administration";
 
-/// What that is.
+/// All administration nemeses.
 pub(crate) const ALL: [&Nemesis; 13] = [
-    &group::TRANSFER,
-    &group::MEMBER,
+    &membership::TRANSFER,
+    &membership::MEMBER,
     &PROMOTE,
     &DRAIN,
     &MOVE,
@@ -53,24 +55,25 @@ pub(crate) const ALL: [&Nemesis; 13] = [
     &RECOVER,
 ];
 
-/// The pool whose limits are changed: no workload's, so that every checker knows the limits of its pools.
+/// The pool whose limits the nemeses change. No workload uses this pool, so the checkers always know the limits of the
+/// workloads' pools.
 const POOL: &str = "administered";
-/// Requests of a pool that is not limited otherwise.
+/// The pool's concurrency limit, which is its only limit by default.
 const CONCURRENT: u64 = 20;
 const OUTPUT_TOKENS: u64 = 16;
-/// Tokens that each request there takes, and uses.
+/// The number of tokens that each request to the pool reserves and uses.
 const TAKE: u64 = PROMPT_TOKENS + OUTPUT_TOKENS;
 
-/// Longer than the drain and the shipping of usage rows.
+/// The shutdown timeout, which covers draining and shipping usage records.
 const DRAINED_WITHIN: Duration = Duration::from_secs(30);
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The pool of the nemeses that change limits and keys.
+/// Returns the pool for the nemeses that change limits and keys.
 pub(crate) fn pool() -> Pool {
     Pool { name: POOL.to_owned(), concurrent: CONCURRENT, answer_ms: 10, honest: true, ..Pool::default() }
 }
 
-/// Asks a node as a client does, with a key of the nemesis's own.
+/// Sends a chat request to a node with the nemesis's own key, and records it like a client operation.
 async fn ask(case: &Case<'_>, http: &ChatClient, node: &Node, (name, secret): (&str, &str)) -> Outcome {
     let chat = Chat {
         model: POOL.to_owned(),
@@ -86,7 +89,7 @@ async fn ask(case: &Case<'_>, http: &ChatClient, node: &Node, (name, secret): (&
     outcome
 }
 
-/// What the first node says of the group that knows a leader.
+/// Returns the cluster status from the first node that knows of a leader.
 async fn status(case: &Case<'_>) -> anyhow::Result<Value> {
     let admin = case.scene.db.admin();
     for node in &case.scene.db.nodes {
@@ -98,7 +101,7 @@ async fn status(case: &Case<'_>) -> anyhow::Result<Value> {
     anyhow::bail!("no node knows a leader")
 }
 
-/// Waits until the group says this of a member: a node may hear later than others of a change.
+/// Waits until the cluster status of a member satisfies `is_so`. Some nodes learn of a change later than others.
 async fn until_member(case: &Case<'_>, id: u64, is_so: impl Fn(&Value, &Value) -> bool) -> anyhow::Result<()> {
     let looked = async {
         loop {
@@ -114,7 +117,7 @@ async fn until_member(case: &Case<'_>, id: u64, is_so: impl Fn(&Value, &Value) -
     tokio::time::timeout(DRAINED_WITHIN, looked).await.with_context(|| format!("member {id} is never so"))
 }
 
-/// Waits until a node is ready, or is not any more.
+/// Waits until a node's readiness equals `wanted`.
 async fn until_ready(case: &Case<'_>, node: &Node, wanted: bool) -> anyhow::Result<()> {
     let admin = case.scene.db.admin();
     let looked = async {
@@ -126,7 +129,7 @@ async fn until_ready(case: &Case<'_>, node: &Node, wanted: bool) -> anyhow::Resu
     tokio::time::timeout(DRAINED_WITHIN, looked).await.with_context(|| format!("node {} is never {word}", node.id))
 }
 
-/// Ends a node in good order.
+/// Shuts a node down gracefully.
 async fn end(node: &Node) -> anyhow::Result<()> {
     node.signal(Signal::TERM).await?;
     let status = node.wait_exit(DRAINED_WITHIN).await.context("it did not drain")?;

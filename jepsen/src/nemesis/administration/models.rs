@@ -1,4 +1,5 @@
-//! A model is added, replaced and removed while requests come. Each node is asked what it would do with a request for it.
+//! A nemesis that adds, replaces and removes a model under load. After each change, it queries how every node would
+//! route a request for the model.
 
 use super::super::{Case, Needs, Nemesis, always};
 use crate::clock;
@@ -7,13 +8,13 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// So soon every node that answers goes by a change.
+/// The time within which every responsive node must apply a change.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(1);
-/// How often a node in trouble is asked.
+/// The number of attempts for a node that has a fault.
 const TRIES: u32 = 50;
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Models change under load.
+/// The nemesis that changes models under load.
 pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
     name: "models",
     about: "a model is added, given another upstream and removed; every node goes by each change within a second",
@@ -41,7 +42,7 @@ pub(in crate::nemesis) const MODELS: Nemesis = Nemesis {
     },
 };
 
-/// Makes a change at the first node that does. One that is made already is no failure.
+/// Applies a change through the first node that accepts it. A change that was already applied counts as a success.
 async fn change(case: &Case<'_>, method: &Method, path: &str, body: Option<&Value>) -> anyhow::Result<()> {
     for _ in 0..TRIES {
         for node in &case.scene.db.nodes {
@@ -56,7 +57,10 @@ async fn change(case: &Case<'_>, method: &Method, path: &str, body: Option<&Valu
     anyhow::bail!("no node takes {method} {path}")
 }
 
-/// Waits until a node would send a request to this model; says so where that takes too long. One that does not answer serves nobody.
+/// Waits until a node would route requests to the expected upstream model, and reports a violation if that takes too
+/// long.
+///
+/// An unresponsive node is skipped, because it serves no requests.
 async fn until_it_serves(case: &Case<'_>, node: &Node, name: &str, wanted: Option<&str>, changed_us: u64) {
     let path = format!("/routes/{name}");
     for _ in 0..TRIES {
@@ -69,7 +73,8 @@ async fn until_it_serves(case: &Case<'_>, node: &Node, name: &str, wanted: Optio
         let late = Duration::from_micros(asked_us.saturating_sub(changed_us));
         if late > IN_FORCE_WITHIN {
             let shown = |model: Option<&str>| model.map_or(Value::Null, Value::from);
-            let (serves, wanted) = (shown(serves), shown(wanted));
+            let serves = shown(serves);
+            let wanted = shown(wanted);
             case.broken(format!("node {} serves {name} by {serves}, not {wanted}, {late:?} after the change", node.id));
             return;
         }

@@ -1,13 +1,16 @@
-//! A majority is lost for good, and one survivor goes on by the steps of docs/operations.md. The lost nodes come back with their old disks
-//! nevertheless, and must end by themselves; then they are emptied, and taken in with new ids.
+//! A nemesis that permanently loses a majority and recovers from one survivor, following
+//! docs/operations/disaster-recovery.md.
+//!
+//! The lost nodes nevertheless come back with their old disks, and must exit on their own. They are then wiped and
+//! added with new IDs.
 
-use super::super::group::{fence, needs_three, take_in};
+use super::super::membership::{fence, needs_three, take_in};
 use super::super::{Case, Needs, Nemesis, Victim};
 use super::end;
-use crate::chance::Chance;
 use crate::clock;
 use crate::db::Node;
 use crate::history::{RECOVER as RECOVER_NAME, What};
+use crate::rng::Chance;
 use anyhow::{Context, ensure};
 use reqwest::Method;
 use serde_json::Value;
@@ -16,15 +19,15 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-/// What a node says that ends since its cluster is over.
-const SAYS: &str = "is over: it went on as cluster";
-/// Longer than any start; whether it was soon enough is for the checker.
+/// The log messages of a node that exits because its cluster was replaced, in this release and in older releases.
+const SAYS: [&str; 2] = ["was replaced by cluster", "is over: it went on as cluster"];
+/// The exit timeout, which is longer than any startup. The checker decides whether the node exited soon enough.
 const ENDS_WITHIN: Duration = Duration::from_secs(40);
 const LOOK: Duration = Duration::from_millis(20);
-/// How often it is looked whether the survivors have caught up.
+/// The maximum number of polls while waiting for the survivors to catch up.
 const LOOKS: u32 = 500;
 
-/// The group goes on from what one node has.
+/// The nemesis that recovers the cluster from one node's data.
 pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
     name: RECOVER_NAME,
     about: "a majority is killed for good, a survivor recovered; the old nodes come back and end, then come in as new ones",
@@ -66,7 +69,8 @@ pub(in crate::nemesis) const RECOVER: Nemesis = Nemesis {
     },
 };
 
-/// Looks how far the log is committed until each survivor had all of that; gives the looks, each with the moment before it.
+/// Polls the commit index until every survivor has applied the first sampled index. Returns each sample with the time
+/// just before it was taken.
 async fn follow(case: &Case<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u64, u64)>> {
     let db = &case.scene.db;
     let admin = db.admin();
@@ -91,7 +95,7 @@ async fn follow(case: &Case<'_>, survivors: &[Victim]) -> anyhow::Result<Vec<(u6
     anyhow::bail!("the survivors do not catch up")
 }
 
-/// The place of the survivor whose log ends last.
+/// Returns the position of the survivor with the most recent log.
 async fn furthest(case: &Case<'_>, survivors: &[Victim]) -> anyhow::Result<usize> {
     let mut ends = Vec::new();
     for (place, node) in survivors.iter().enumerate() {
@@ -109,7 +113,8 @@ async fn recover(case: &Case<'_>, node: &Node, more: &[&str]) -> anyhow::Result<
     case.scene.db.command(Some(node.id), &words).await?.done()
 }
 
-/// Starts the lost nodes on their old disks, every other time so that they reach the database alone, and waits until they have ended.
+/// Starts the lost nodes on their old disks and waits until they have exited. Half of the time, they are cut off from
+/// the survivor and can reach only the database.
 async fn return_old(case: &Case<'_>, chance: &mut Chance, lost: &[Victim], survivor: &Node) -> anyhow::Result<()> {
     let fabric = &case.scene.db.fabric;
     if chance.one_in(2) {
@@ -133,17 +138,18 @@ async fn return_old(case: &Case<'_>, chance: &mut Chance, lost: &[Victim], survi
     fabric.mend().await
 }
 
-/// A node of a cluster that is over, started once more.
+/// The result of restarting a node of a replaced cluster.
 struct Returned {
     node: u64,
-    /// When it could be reached, and could reach others, and when it ended; `None`: it did not.
+    /// The times at which the node became reachable and exited, or `None` if it did not exit.
     times: Option<(u64, u64)>,
-    /// Whether its log says why.
+    /// Whether the node logged the reason for its exit.
     said: bool,
 }
 
 async fn return_one(node: Arc<Node>) -> anyhow::Result<Returned> {
-    let before = node.log().matches(SAYS).count();
+    let mentions = || SAYS.iter().map(|words| node.log().matches(words).count()).sum::<usize>();
+    let before = mentions();
     node.begin().await?;
     let listens = async {
         while TcpStream::connect(node.http).await.is_err() {
@@ -162,5 +168,5 @@ async fn return_one(node: Arc<Node>) -> anyhow::Result<Returned> {
     if times.is_none() {
         node.kill().await?;
     }
-    Ok(Returned { node: node.id, times, said: node.log().matches(SAYS).count() > before })
+    Ok(Returned { node: node.id, times, said: mentions() > before })
 }

@@ -1,4 +1,5 @@
-//! A key gets a new secret, twice: first with an overlap, in which both secrets serve, then without, when the new one alone does.
+//! A nemesis that rotates a key twice. The first rotation has an overlap in which both secrets work. The second has no
+//! overlap, so only the newest secret works.
 
 use super::super::{Case, Needs, Nemesis, always};
 use super::ask;
@@ -12,14 +13,14 @@ use serde_json::json;
 use std::time::Duration;
 
 const OVERLAP_S: u64 = 3_600;
-/// So soon every node has heard that a secret is over, as of a revocation.
+/// The time within which every node must reject an expired secret. This is the same bound as for a revocation.
 const HEARD_WITHIN: Duration = Duration::from_secs(2);
 const REFUSED: &str = "401 invalid_api_key";
-/// How often a node in trouble is asked.
+/// The number of attempts for a node that has a fault.
 const TRIES: u32 = 50;
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Secrets change under load.
+/// The nemesis that rotates a key under load.
 pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
     name: "rotation",
     about: "a key gets a new secret with an overlap, then one without; every node is asked with each secret",
@@ -27,7 +28,8 @@ pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
     needs: Needs::Pool,
     strike: |case, _| {
         Box::pin(async move {
-            let (name, http) = (format!("rotated-{}", case.fault), ChatClient::new()?);
+            let name = format!("rotated-{}", case.fault);
+            let http = ChatClient::new()?;
             let first = case.scene.db.admin().create_key(&json!({"name": name, "priority_ceiling": 0})).await?;
             let second = rotate(case, &first.id, OVERLAP_S).await?;
             for node in &case.scene.db.nodes {
@@ -62,12 +64,13 @@ pub(in crate::nemesis) const ROTATION: Nemesis = Nemesis {
     },
 };
 
-/// Gives a key a new secret, at the first node that does.
+/// Rotates a key through the first node that accepts the request, and returns the new secret.
 async fn rotate(case: &Case<'_>, id: &str, overlap_s: u64) -> anyhow::Result<String> {
     let db = &case.scene.db;
-    let (path, body) = (format!("/keys/{id}/rotate"), json!({"overlap_s": overlap_s}));
+    let path = format!("/keys/{id}/rotate");
+    let body = json!({"overlap_s": overlap_s});
     for node in &db.nodes {
-        // Of a rotation whose outcome is unknown nobody knows the secret; the next one ends it, too.
+        // A rotation with an unknown outcome leaves an unknown secret, which the next rotation also expires.
         if let Ok((200, reply)) = db.admin().ask(node, Method::POST, &path, Some(&body)).await {
             return Ok(reply["key"].as_str().with_context(|| format!("no key in {reply}"))?.to_owned());
         }
@@ -75,7 +78,7 @@ async fn rotate(case: &Case<'_>, id: &str, overlap_s: u64) -> anyhow::Result<Str
     anyhow::bail!("no node rotates the key")
 }
 
-/// Whether a node takes a secret; one in trouble is asked again.
+/// Returns whether a node accepts a secret. Retries if the node fails for another reason.
 async fn serves(case: &Case<'_>, http: &ChatClient, node: &Node, key: (&str, &str)) -> anyhow::Result<bool> {
     for _ in 0..TRIES {
         match ask(case, http, node, key).await {

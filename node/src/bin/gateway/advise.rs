@@ -1,25 +1,25 @@
-//! `gateway advise`: what the recorded requests say of today's limits.
+//! `gateway advise`: evaluates the current limits against recorded requests.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::cell;
-use super::recorded_time::{RecordedTime, awaited, entries, time_of};
+use super::time_range::{RecordedTime, awaited, entries, time_of};
 use serde_json::Value;
 
-/// Lines under each heading.
+/// The maximum number of lines under each heading.
 const LINES_MAX: usize = 10;
 
 const PARTS: [(&str, &str); 5] = [
-    ("binds_daily", "Limits that bind daily"),
-    ("binds_sometimes", "Limits that bind now and then"),
-    ("waits_behind", "Who waits behind whom"),
-    ("would_save", "What would help"),
-    ("never_binds", "Limits that never bind"),
+    ("binds_daily", "Limits reached every day"),
+    ("binds_sometimes", "Limits reached occasionally"),
+    ("waits_behind", "API keys delayed by other keys"),
+    ("would_save", "Recommendations"),
+    ("never_binds", "Limits never reached"),
 ];
 
 pub(super) async fn run(context: &Context, time: &RecordedTime) -> Result<(), Failure> {
-    let advice = awaited(context, time.of(Call::get(&["advice"])), "deciding again").await?;
+    let advice = awaited(context, time.of(Call::get(&["advice"])), "Replaying recorded requests").await?;
     context.output.show(&advice, shown)?;
     context.output.notes(&advice)
 }
@@ -34,6 +34,7 @@ fn shown(advice: &Value) -> String {
         (!lines.is_empty()).then(|| format!("\n\n{title}\n{}", lines.join("\n")))
     });
     let parts = Some(parts.collect::<String>()).filter(|parts| !parts.is_empty());
-    let none = || "\nNo limit applied to any of them.".to_owned();
-    format!("{}: {} requests, under today's limits.{}", time_of(advice), advice["requests"], parts.unwrap_or_else(none))
+    let none = || "\nNo limits applied to these requests.".to_owned();
+    let requests = base::format::plural(advice["requests"].as_u64().unwrap_or(0), "request");
+    format!("{}: replayed {requests} against the current limits.{}", time_of(advice), parts.unwrap_or_else(none))
 }

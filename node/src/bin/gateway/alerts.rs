@@ -1,4 +1,4 @@
-//! `gateway alerts`: whether those who are to be told of trouble can be told.
+//! `gateway alert`: checks that alerts reach their recipients.
 
 use super::Context;
 use super::client::Call;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AlertsCommand {
-    /// Send one alert and one heartbeat, and say what came back; exit 3 when one did not arrive.
+    /// Send a test alert and a test heartbeat. Exits with code 3 if delivery fails or no alert URL is configured.
     Test,
 }
 
@@ -20,13 +20,14 @@ impl AlertsCommand {
         let has_failed = |what: &str| sent[what]["state"] == "failed";
         if has_failed("alerts") || has_failed("heartbeat") {
             return Err(Failure::Unhealthy(
-                "see that the node can reach that address, and that it takes POST (alerts) or GET (heartbeat)"
+                "Delivery failed. Check that the node can reach the URL, and that the URL accepts POST requests \
+                 (alerts) or GET requests (heartbeats)."
                     .to_owned(),
             ));
         }
         if sent["alerts"]["state"] == "not_set" {
             return Err(Failure::Unhealthy(
-                "nobody is told of trouble: set `quotas.alert_url` in the configuration of every node, and restart them".to_owned(),
+                "Alerts are not configured. Set `quotas.alert_url` on every node, then restart the nodes.".to_owned(),
             ));
         }
         Ok(())
@@ -35,9 +36,9 @@ impl AlertsCommand {
 
 fn described(sent: &Value) -> String {
     let line = |what: &str, key: &str| match sent[what]["state"].as_str() {
-        Some("taken") => format!("{what}: arrived"),
-        Some("failed") => format!("{what}: did not arrive: {}", sent[what]["cause"].as_str().unwrap_or("unknown")),
-        _ => format!("{what}: no address; `{key}` sets one"),
+        Some("taken") => format!("{what}: delivered"),
+        Some("failed") => format!("{what}: delivery failed: {}", sent[what]["cause"].as_str().unwrap_or("unknown")),
+        _ => format!("{what}: not configured (set `{key}`)"),
     };
     [line("alerts", "quotas.alert_url"), line("heartbeat", "quotas.heartbeat_url")].join("\n")
 }

@@ -1,8 +1,9 @@
-//! `gateway batch`: work that can wait, with an API key by the routes that the SDKs use; and for admins the batches of all keys.
+//! `gateway batch`: manages batches with an API key through the routes that the SDKs use. Admins can also access the
+//! batches of all keys.
 
-mod answers;
+mod display;
+mod results;
 mod run;
-mod words;
 
 use super::Context;
 use super::client::Call;
@@ -13,7 +14,8 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
 pub(super) struct BatchArgs {
-    /// Your API key; best in the variable. On loopback ./data/dev/key when not given.
+    /// Your API key. We recommend setting it with the environment variable instead of this option. For a local gateway,
+    /// defaults to the key in ./data/dev/key.
     #[arg(long, global = true, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
     pub(super) api_key: Option<String>,
     #[command(subcommand)]
@@ -22,24 +24,29 @@ pub(super) struct BatchArgs {
 
 #[derive(Debug, Subcommand)]
 enum BatchCommand {
-    /// Ask a model each prompt of a table, and write the table with the answers. Typed again, it goes on where it was.
+    /// Run the prompts in a CSV or spreadsheet file as a batch job, and save the responses to a CSV file. To resume an
+    /// interrupted job, run the same command again.
+    #[command(after_help = "Examples:\n  \
+                            gateway batch run prompts.csv --model gpt-5-mini --out responses.csv\n  \
+                            gateway batch run reviews.xlsx --column review --model gpt-5 --out out.csv --budget-usd 5")]
     Run(Box<run::RunArgs>),
-    /// List your batches, the latest first.
+    /// List your batches, newest first.
     List {
-        /// Those of all keys, with the admin key.
+        /// List the batches of all API keys. Requires admin access.
         #[arg(long)]
         all_keys: bool,
     },
-    /// Show how far a batch of yours is, what it costs and when it will end.
+    /// Show a batch's progress, cost and estimated completion time.
     Show {
-        /// Its id.
+        /// Batch ID.
         batch: String,
     },
-    /// Have no further line of a batch start. What was answered stays.
+    /// Cancel a batch. The gateway stops sending the batch's requests and keeps the responses that are already
+    /// complete.
     Cancel {
-        /// Its id.
+        /// Batch ID.
         batch: String,
-        /// It is of any key, with the admin key.
+        /// Allow canceling a batch that was created with a different API key. Requires admin access.
         #[arg(long)]
         all_keys: bool,
     },
@@ -54,8 +61,10 @@ impl BatchArgs {
         let is_of_admin = self.is_of_admin();
         self.run.run(context).await.map_err(|failure| match failure {
             Failure::NotAllowed(said) if !is_of_admin => {
-                let said = said.split("; give the admin key").next().unwrap_or_default();
-                Failure::NotAllowed(format!("{said}; `gateway me` shows what the key in TOKLIGENCE_API_KEY may"))
+                // The advice to pass the admin key does not apply to a command that uses an API key.
+                let advice = said.find("--admin-key").and_then(|at| said[..at].rfind([';', '.']));
+                let said = said[..advice.unwrap_or(said.len())].trim_end_matches('.');
+                Failure::NotAllowed(format!("{said}. Run `gateway me` to check the key in TOKLIGENCE_API_KEY."))
             }
             other => other,
         })
@@ -85,7 +94,7 @@ impl BatchCommand {
     }
 }
 
-/// All batches of the key, the latest first.
+/// Returns all batches of the API key, newest first.
 async fn own(context: &Context) -> Result<Vec<Value>, Failure> {
     let mut all: Vec<Value> = Vec::new();
     loop {
@@ -103,11 +112,16 @@ fn listed(batches: &[Value]) -> String {
     let has_keys = batches.iter().any(|batch| batch.get("key").is_some());
     let rows = batches.iter().map(|batch| {
         let key = has_keys.then(|| cell(&batch["key"]));
-        let rest =
-            [cell(&batch["model"]), words::state(batch), words::lines(batch), words::cost(batch), words::end(batch)];
+        let rest = [
+            cell(&batch["model"]),
+            display::state(batch),
+            display::lines(batch),
+            display::cost(batch),
+            display::end(batch),
+        ];
         [cell(&batch["id"])].into_iter().chain(key).chain(rest)
     });
-    let head = ["BATCH", "KEY", "MODEL", "STATE", "ANSWERED", "COST", "END"].into_iter();
+    let head = ["BATCH", "KEY", "MODEL", "STATUS", "COMPLETED", "COST", "ETA"].into_iter();
     table(&head.filter(|name| has_keys || *name != "KEY").collect::<Vec<_>>(), rows)
 }
 
@@ -115,13 +129,13 @@ fn shown(batch: &Value) -> String {
     pairs([
         ("batch", cell(&batch["id"])),
         ("model", cell(&batch["model"])),
-        ("state", words::state(batch)),
-        ("why", words::why(batch).unwrap_or_default()),
-        ("answered", words::lines(batch)),
-        ("cost", words::cost(batch)),
-        ("end", words::end(batch)),
-        ("provider", words::service(batch).unwrap_or_default()),
-        ("answers", cell(&batch["output_file_id"])),
-        ("errors", cell(&batch["error_file_id"])),
+        ("status", display::state(batch)),
+        ("reason", display::why(batch).unwrap_or_default()),
+        ("completed", display::lines(batch)),
+        ("cost", display::cost(batch)),
+        ("ETA", display::end(batch)),
+        ("provider", display::service(batch).unwrap_or_default()),
+        ("output file", cell(&batch["output_file_id"])),
+        ("error file", cell(&batch["error_file_id"])),
     ])
 }

@@ -1,4 +1,4 @@
-//! `gateway cache`: keys and teams whose requests get the stored answer when they ask the same again.
+//! `gateway cache`: manages response caching for keys and teams.
 
 use super::Context;
 use super::client::Call;
@@ -10,37 +10,42 @@ use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CacheCommand {
-    /// List the caches, and what the nodes hold of each.
+    /// List response caches and the number of responses in each.
     List,
-    /// Give a key or a team a cache, or change its terms; it begins empty.
+    /// Enable response caching for an API key or team, or update the cache settings. The cache starts empty.
+    #[command(after_help = "Examples:\n  \
+                            gateway cache on team:search --ttl 1h\n  \
+                            gateway cache on key:support-bot --models gpt-5-mini --price-percent 10")]
     On {
-        /// Whose: key:NAME or team:NAME.
+        /// API key or team, as key:NAME or team:NAME.
         scope: String,
-        /// For how long an answer is given again, as 1h; a day at first.
+        /// How long responses stay in the cache, e.g. 1h. Defaults to 24h when you first enable caching.
         #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
-        /// What such an answer costs, in percent of what it did the first time; 0 at first.
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(..=100))]
+        /// Price of a cache hit, as a percentage of the original request's cost. Defaults to 0 when you first enable
+        /// caching.
+        #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
         price_percent: Option<u8>,
-        /// The models that it is for, names or patterns with `*`, with commas between; all at first.
+        /// Comma-separated list of models to enable caching for. Names can contain the `*` wildcard. Defaults to all
+        /// models when you first enable caching.
         #[arg(long, value_name = "MODELS", value_delimiter = ',')]
         models: Option<Vec<String>>,
     },
-    /// Remove its answers; when this ends, no node gives one of them any more.
+    /// Clear the response cache for an API key or team on all nodes.
     Clear {
-        /// Whose: key:NAME or team:NAME.
+        /// API key or team, as key:NAME or team:NAME.
         scope: String,
     },
-    /// Remove its answers, and keep no more.
+    /// Disable response caching for an API key or team and delete its cached responses.
     Off {
-        /// Whose: key:NAME or team:NAME.
+        /// API key or team, as key:NAME or team:NAME.
         scope: String,
     },
 }
 
 impl CacheCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        // A change waits for nodes that do not answer.
+        // A change waits for unresponsive nodes.
         let client = context.client.patient(context.client.timeout() + Duration::from_secs(6));
         let shown: Value = match self {
             Self::List => {
@@ -56,7 +61,9 @@ impl CacheCommand {
             Self::Clear { scope } => client.json(Call::delete(&["caches", &scope, "answers"])).await?,
             Self::Off { scope } => {
                 let gone: Value = client.json(Call::delete(&["caches", &scope])).await?;
-                return context.output.show(&gone, |gone| format!("{} has no cache any more", cell(&gone["name"])));
+                return context
+                    .output
+                    .show(&gone, |gone| format!("Disabled response caching for \"{}\".", cell(&gone["name"])));
             }
         };
         context.output.show(&shown, |shown| listed(std::slice::from_ref(shown)))
@@ -70,11 +77,11 @@ fn listed(caches: &[Value]) -> String {
         [
             format!("{kind}:{}", cell(&cache["name"])),
             if models.is_empty() { "all".to_owned() } else { models.join(", ") },
-            humantime::format_duration(Duration::from_secs(cache["ttl_s"].as_u64().unwrap_or(0))).to_string(),
+            base::format::duration(cache["ttl_s"].as_u64().unwrap_or(0).saturating_mul(1_000_000)),
             format!("{}%", cell(&cache["price_percent"])),
             cell(&cache["answers"]),
             cell(&cache["begun_at"]),
         ]
     });
-    table(&["OF", "MODELS", "KEPT FOR", "PRICE", "ANSWERS", "SINCE"], rows)
+    table(&["SCOPE", "MODELS", "TTL", "HIT PRICE", "RESPONSES", "SINCE"], rows)
 }

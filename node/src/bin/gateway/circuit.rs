@@ -1,39 +1,42 @@
-//! `gateway circuit`: which upstream targets are called; and `gateway route`: where a model's requests go.
+//! `gateway model circuit` and `gateway model explain`: circuit breakers and routing decisions.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::table;
+use admin::{CircuitView, RouteView};
+use base::format::duration;
 use clap::Subcommand;
-use operator::{CircuitView, RouteView};
 use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CircuitCommand {
-    /// Show the circuit of every target.
+    /// List the circuit breaker state of every target.
     List,
-    /// Show the circuit of a target.
+    /// Show a target's circuit breaker state.
     Show {
-        /// The target.
+        /// Target name, as shown by `gateway model target list`.
         target: String,
     },
-    /// Call a target no more, until it is closed again.
+    /// Open a target's circuit breaker. The target receives no requests until you close the circuit breaker.
+    #[command(after_help = "Examples:\n  gateway model circuit open gpu-2")]
     Open {
-        /// The target.
+        /// Target name, as shown by `gateway model target list`.
         target: String,
     },
-    /// Call a target again at once.
+    /// Close a target's circuit breaker to resume sending requests to the target immediately.
+    #[command(after_help = "Examples:\n  gateway model circuit close gpu-2")]
     Close {
-        /// The target.
+        /// Target name, as shown by `gateway model target list`.
         target: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RouteCommand {
-    /// Say what would happen to a request for a model now, and why.
+    /// Explain how a request for a model would be routed right now.
     Explain {
-        /// The model, as a client would name it.
+        /// Model name or alias, as a client would request it.
         model: String,
     },
 }
@@ -47,7 +50,7 @@ impl CircuitCommand {
             CircuitCommand::List => {
                 let all: Value = context.client.json(Call::get(&["circuits"])).await?;
                 let rows: Vec<CircuitView> = serde_json::from_value(all["circuits"].clone())
-                    .map_err(|error| Failure::Unhealthy(format!("the list of circuits cannot be read: {error}")))?;
+                    .map_err(|error| Failure::unexpected_response(&error))?;
                 return context.output.show(&all, |_| circuits(&rows));
             }
             CircuitCommand::Show { target } => context.client.json(Call::get(&["circuits", &target])).await?,
@@ -61,34 +64,51 @@ impl CircuitCommand {
 impl RouteCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let RouteCommand::Explain { model } = self;
-        let route: RouteView = context.client.json(Call::get(&["routes", &model])).await?;
-        context.output.show(&route, explained)
+        explain(context, &model).await
     }
+}
+
+/// Shows how a request for a model would be routed.
+pub(super) async fn explain(context: &Context, model: &str) -> Result<(), Failure> {
+    let route: RouteView = context.client.json(Call::get(&["routes", model])).await?;
+    context.output.show(&route, explained)
+}
+
+/// Returns the circuit breaker of every target.
+pub(super) async fn all(context: &Context) -> Result<Vec<CircuitView>, Failure> {
+    let mut listed: Value = context.client.json(Call::get(&["circuits"])).await?;
+    let circuits = listed.get_mut("circuits").map(Value::take).unwrap_or_default();
+    serde_json::from_value(circuits).map_err(|error| Failure::unexpected_response(&error))
+}
+
+/// Formats the state of a circuit breaker.
+pub(super) fn state(circuit: &CircuitView) -> String {
+    if circuit.by_hand { format!("{} (manual)", circuit.state) } else { circuit.state.clone() }
 }
 
 fn circuits(circuits: &[CircuitView]) -> String {
     let rows = circuits.iter().map(|circuit| {
-        let seconds = |ms: Option<u64>| ms.map_or_else(|| "-".to_owned(), |ms| format!("{:.1} s", ms as f64 / 1_000.0));
+        let seconds = |ms: Option<u64>| ms.map_or_else(|| "-".to_owned(), |ms| duration(ms.saturating_mul(1_000)));
         let probe = match circuit.probe_node {
-            Some(node) => format!("by node {node}"),
+            Some(node) => format!("running on node {node}"),
             None => circuit.probe_in_ms.map_or_else(|| "-".to_owned(), |ms| format!("in {}", seconds(Some(ms)))),
         };
-        let state = if circuit.by_hand { format!("{} by hand", circuit.state) } else { circuit.state.clone() };
-        [circuit.target.clone(), state, circuit.failures.to_string(), seconds(circuit.open_ms), probe]
+        [circuit.target.clone(), state(circuit), circuit.failures.to_string(), seconds(circuit.open_ms), probe]
     });
-    table(&["TARGET", "STATE", "FAILURES", "SINCE", "PROBE"], rows)
+    table(&["TARGET", "STATE", "FAILURES", "OPEN FOR", "NEXT PROBE"], rows)
 }
 
 fn explained(route: &RouteView) -> String {
     let mut lines: Vec<String> = route.steps.iter().map(|step| format!("- {step}")).collect();
     let rows = route.targets.iter().map(|target| {
-        let percent = format!("{:.0} %", target.share_percent);
+        let percent = format!("{:.0}%", target.share_percent);
         let why = target.why.clone().unwrap_or_else(|| "-".to_owned());
-        let place = if target.computes_in.is_empty() { "anywhere".to_owned() } else { target.computes_in.join(", ") };
+        let place = if target.computes_in.is_empty() { "any".to_owned() } else { target.computes_in.join(", ") };
         let target = target.clone();
         [target.pool, target.name, target.dialect, percent, target.upstream_model, place, why]
     });
-    lines.push(table(&["POOL", "TARGET", "DIALECT", "SHARE", "MODEL", "COMPUTES IN", "NOT CALLED BECAUSE"], rows));
+    lines
+        .push(table(&["MODEL", "TARGET", "API FORMAT", "SHARE", "UPSTREAM MODEL", "REGIONS", "SKIPPED BECAUSE"], rows));
     lines.join("\n")
 }
 
@@ -97,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_circuit_is_one_line() {
+    fn a_circuit_is_formatted_as_one_line() {
         let open = CircuitView {
             target: "east".into(),
             state: "open".into(),
@@ -108,6 +128,6 @@ mod tests {
         };
         let shown = circuits(&[open]);
         let cells: Vec<_> = shown.lines().nth(1).unwrap().split_whitespace().collect();
-        assert_eq!(cells, ["east", "open", "3", "1.2", "s", "in", "28.8", "s"]);
+        assert_eq!(cells, ["east", "open", "3", "1.3", "s", "in", "28.8", "s"]);
     }
 }

@@ -1,6 +1,6 @@
-//! The HTTP side of the command line: endpoints tried in order, JSON in and out, and what became of a call.
+//! The CLI's HTTP client. It tries endpoints in order, exchanges JSON, and classifies the outcome of each request.
 
-use super::failure::Failure;
+use super::failure::{CHECK_FIRST, Failure};
 use reqwest::{Method, Response, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Where `gatewayd dev` keeps its keys, seen from the working directory.
+/// The directory in which `gatewayd dev` stores its keys, relative to the working directory.
 const DEV_DIR: &str = "data/dev";
 
 /// The maximum time that one endpoint can take to return its metrics. A new TLS connection and the request take three round trips, 1.2 s at
@@ -21,25 +21,27 @@ const SCRAPE_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub(super) struct Scraped {
     pub(super) url: String,
-    /// None when it does not answer.
+    /// The metrics text, or `None` if the endpoint did not respond.
     pub(super) text: Option<String>,
 }
 
-/// Where the gateway may be reached.
+/// The base URLs of the gateway.
 #[derive(Clone, Debug)]
 pub(super) struct Endpoints(Vec<Url>);
 
 impl Endpoints {
-    /// Reads addresses with commas between them.
+    /// Parses a comma-separated list of URLs.
     pub(super) fn parse(text: &str) -> Result<Self, Failure> {
         let parse = |text: &str| {
             let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
-            url.ok_or_else(|| Failure::Usage(format!("--endpoint: `{text}` is not an http:// or https:// address")))
+            url.ok_or_else(|| {
+                Failure::Usage(format!("`--endpoint` must be an http:// or https:// URL, but it is \"{text}\"."))
+            })
         };
         Ok(Self(text.split(',').map(|text| parse(text.trim())).collect::<Result<_, _>>()?))
     }
 
-    /// Reads a key that dev mode keeps in the working directory; only for a gateway on this machine.
+    /// Reads a key that dev mode stores in the working directory. Returns `None` unless all endpoints are on loopback.
     pub(super) fn dev_file(&self, name: &str) -> Option<String> {
         if !self.0.iter().all(is_loopback) {
             return None;
@@ -58,70 +60,72 @@ fn is_loopback(url: &Url) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// A call to the admin routes.
+/// A request to the admin API.
 #[derive(Clone, Debug)]
 pub(super) struct Call<'a> {
     method: Method,
     path: &'a [&'a str],
     query: Vec<(&'a str, String)>,
     body: Option<serde_json::Value>,
-    /// A body that is no JSON, and headers beside the key.
+    /// A non-JSON request body.
     bytes: Option<bytes::Bytes>,
     headers: Vec<(&'static str, String)>,
-    /// It may take so long, whatever `--timeout` says.
+    /// The minimum timeout for this request, regardless of `--timeout`.
     patience: Duration,
 }
 
 impl<'a> Call<'a> {
-    /// Reads; the path stands below `/api/v1/admin`, unless it begins with `v1`, as those of clients do.
+    /// Creates a GET request. The path is relative to `/api/v1/admin`, unless it starts with `v1` like the client
+    /// routes.
     pub(super) fn get(path: &'a [&'a str]) -> Self {
-        let (query, headers) = (Vec::new(), Vec::new());
+        let query = Vec::new();
+        let headers = Vec::new();
         Self { method: Method::GET, path, query, body: None, bytes: None, headers, patience: Duration::ZERO }
     }
 
-    /// Removes.
+    /// Creates a DELETE request.
     pub(super) fn delete(path: &'a [&'a str]) -> Self {
         Self { method: Method::DELETE, ..Self::get(path) }
     }
 
-    /// Makes.
+    /// Creates a POST request.
     pub(super) fn post(path: &'a [&'a str], body: &impl Serialize) -> Self {
         Self { method: Method::POST, body: Some(json(body)), ..Self::get(path) }
     }
 
-    /// Sends a file.
+    /// Creates a POST request that uploads a file.
     pub(super) fn upload(path: &'a [&'a str], content_type: &str, bytes: Vec<u8>) -> Self {
         let call = Self { method: Method::POST, bytes: Some(bytes.into()), ..Self::get(path) };
         call.header("content-type", Some(content_type)).patient()
     }
 
-    /// Adds a header, when there is one.
+    /// Adds a header if `value` is present.
     pub(super) fn header(mut self, name: &'static str, value: Option<impl ToString>) -> Self {
         self.headers.extend(value.map(|value| (name, value.to_string())));
         self
     }
 
-    /// Changes.
+    /// Creates a PATCH request.
     pub(super) fn patch(path: &'a [&'a str], body: &impl Serialize) -> Self {
         Self { method: Method::PATCH, body: Some(json(body)), ..Self::get(path) }
     }
 
-    /// Sets.
+    /// Creates a PUT request.
     pub(super) fn put(path: &'a [&'a str], body: &impl Serialize) -> Self {
         Self { method: Method::PUT, body: Some(json(body)), ..Self::get(path) }
     }
 
-    /// Whether it may change something; a preview is posted, and does not.
+    /// Returns whether the request can change state. A preview uses POST but changes nothing.
     fn writes(&self) -> bool {
         self.method != Method::GET && self.path != ["preview"]
     }
 
-    /// Goes over many usage rows.
+    /// Extends the timeout for a slow request, such as one that scans many usage records.
     pub(super) fn patient(self) -> Self {
         Self { patience: Duration::from_secs(600), ..self }
     }
 
-    /// Adds a parameter, when there is one.
+    /// Adds a query parameter if `value` is present.
     pub(super) fn query(mut self, name: &'a str, value: Option<impl ToString>) -> Self {
         self.query.extend(value.map(|value| (name, value.to_string())));
         self
@@ -145,68 +149,69 @@ impl<'a> Call<'a> {
     }
 }
 
-/// What everybody may ask: of their own key, and to sign in.
+/// The routes that need no admin role: information about the caller's own key, and sign-in.
 const OPEN: [&str; 2] = ["me", "sign-in"];
 
 fn json(body: &impl Serialize) -> serde_json::Value {
     serde_json::to_value(body).expect("request bodies are plain structs")
 }
 
-/// Calls the admin routes.
+/// A client for the admin API.
 #[derive(Clone, Debug)]
 pub(super) struct Client {
     http: reqwest::Client,
     endpoints: Endpoints,
     admin_key: Option<String>,
     timeout: Duration,
-    /// Where the first call that would change something is put, instead of being sent.
+    /// If set, the slot that records the first mutating request, which is then not sent.
     kept: Option<Arc<OnceLock<Value>>>,
 }
 
 impl Client {
-    /// Makes a client; `timeout` bounds each answer.
+    /// Creates a client. `timeout` applies to each response.
     pub(super) fn new(endpoints: Endpoints, admin_key: Option<String>, timeout: Duration) -> Result<Self, Failure> {
-        let failed = |why: String| Failure::Refused(format!("the HTTP client cannot start: {why}"));
+        let failed = |why: String| Failure::Refused(format!("Could not start the HTTP client: {why}."));
         let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config().map_err(failed)?);
         let http = http.no_proxy().connect_timeout(timeout).build().map_err(|error| failed(error.to_string()))?;
-        // Out of a file or a mounted secret it comes with a line break.
+        // A key from a file or a mounted secret ends with a line break.
         let admin_key = admin_key.map(|key| key.trim().to_owned()).filter(|key| !key.is_empty());
         Ok(Self { http, endpoints, admin_key, timeout, kept: None })
     }
 
-    /// Its endpoints, for messages.
+    /// Formats the endpoints for messages.
     pub(super) fn shown(&self) -> String {
         self.endpoints.shown()
     }
 
-    /// The key of the admin routes, if there is one.
+    /// Returns the admin key, if any.
     pub(super) fn admin_key(&self) -> Option<&str> {
         self.admin_key.as_deref()
     }
 
-    /// How long an answer may take.
+    /// Returns the response timeout.
     pub(super) fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// The same, which waits at least so long for an answer.
+    /// Returns a copy of the client that waits at least `timeout` for a response.
     pub(super) fn patient(&self, timeout: Duration) -> Self {
         Self { timeout: self.timeout.max(timeout), ..self.clone() }
     }
 
-    /// The same, which changes nothing: it keeps the first call that would, as a preview takes it, and fails.
+    /// Returns a copy of the client that changes nothing. It records the first mutating request in the preview format,
+    /// and fails that request.
     pub(super) fn keeping_changes(&self) -> (Self, Arc<OnceLock<Value>>) {
         let kept = Arc::new(OnceLock::new());
         (Self { kept: Some(kept.clone()), ..self.clone() }, kept)
     }
 
-    /// Reads all pages of a list, which stands in each under `name`.
+    /// Fetches all pages of a list. Each page contains its items in the field `name`.
     pub(super) async fn pages<'a>(&self, name: &str, call: impl Fn() -> Call<'a>) -> Result<Vec<Value>, Failure> {
         let (mut all, mut after): (Vec<Value>, Option<String>) = (Vec::new(), None);
         loop {
             let mut page: Value = self.json(call().query("after", after)).await?;
             let Some(Value::Array(rows)) = page.get_mut(name).map(Value::take) else {
-                return Err(Failure::Unhealthy(format!("the list of {name} cannot be read")));
+                return Err(Failure::unexpected_response(&format!("missing field `{name}`")));
             };
             all.extend(rows);
             after = page["next"].as_str().map(str::to_owned);
@@ -216,26 +221,26 @@ impl Client {
         }
     }
 
-    /// Calls, and reads the answer as JSON.
+    /// Sends a request and parses the response as JSON.
     pub(super) async fn json<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, Failure> {
-        let (writes, path) = (call.writes(), call.path);
+        let writes = call.writes();
+        let path = call.path;
         let within = self.timeout.max(call.patience);
         let answer = tokio::time::timeout(within, async {
             let answer = self.send(call).await?;
             answer.bytes().await.map_err(|error| broken_off(writes, &error))
         });
         let body = match answer.await.unwrap_or_else(|_| Err(timed_out(within, writes))) {
-            Err(Failure::Refused(said)) if said.ends_with(" not found") => {
+            Err(Failure::Refused(said)) if said.ends_with(" not found") || said.contains(" was not found. Run ") => {
                 return Err(Failure::Refused(Box::pin(self.not_found(path, said)).await));
             }
             answer => answer?,
         };
         let body: &[u8] = if body.is_empty() { b"null" } else { &body };
-        serde_json::from_slice(body)
-            .map_err(|error| Failure::Unhealthy(format!("the answer cannot be read, is this a gateway? {error}")))
+        serde_json::from_slice(body).map_err(|error| Failure::unexpected_response(&error))
     }
 
-    /// Names what was not found, and the nearest that there is.
+    /// Returns the "not found" message, with the closest existing name as a suggestion.
     async fn not_found(&self, path: &[&str], said: String) -> String {
         let (list, name) = match path {
             [list @ ("keys" | "users" | "teams"), name, ..] => ((*list).to_owned(), *name),
@@ -249,20 +254,19 @@ impl Client {
         let Ok(answer) = self.send(Call::get(&path)).await else { return said };
         let known: serde_json::Value = answer.json().await.unwrap_or_default();
         let names = known[&list].as_array().into_iter().flatten().filter_map(|row| row["name"].as_str());
-        let what = said.trim_end_matches(" not found");
-        match store::nearest(name, names) {
-            Some(near) => format!("{said}: none is called `{name}`; the nearest is `{near}`"),
-            None => format!("{said}: none is called `{name}`; `gateway {what} list` shows all"),
-        }
+        // If the name exists, the missing object is another one, such as a team that the request body refers to.
+        let Some(near) = store::nearest(name, names).filter(|near| *near != name) else { return said };
+        let missing = said.split_once(". Run ").map_or(said.as_str(), |(missing, _)| missing);
+        format!("{missing}. Did you mean \"{near}\"?")
     }
 
-    /// Calls, and leaves the body to be read in pieces.
+    /// Sends a request and returns the response so that its body can be streamed.
     pub(super) async fn stream(&self, call: Call<'_>) -> Result<Response, Failure> {
         let answer = tokio::time::timeout(self.timeout, self.send(call)).await;
         answer.unwrap_or_else(|_| Err(timed_out(self.timeout, false)))
     }
 
-    /// The metrics of every endpoint that was named; without a text where none came.
+    /// Fetches the metrics of every endpoint. The text is `None` for endpoints that do not respond.
     pub(super) async fn scrape(&self) -> Vec<Scraped> {
         let all = self.endpoints.0.iter().map(|endpoint| async {
             let read = async { self.http.get(endpoint.join("/metrics").ok()?).send().await.ok()?.text().await.ok() };
@@ -272,28 +276,33 @@ impl Client {
         futures_util::future::join_all(all).await
     }
 
-    /// What the key of this client is, and may.
+    /// Returns the identity and permissions of this client's key.
     pub(super) async fn own(&self) -> Result<serde_json::Value, Failure> {
         self.json(Call::get(&["me"])).await
     }
 
-    /// A client of each endpoint alone.
+    /// Returns a separate client for each endpoint.
     pub(super) fn each(&self) -> impl Iterator<Item = Self> + '_ {
         self.endpoints.0.iter().map(|url| Self { endpoints: Endpoints(vec![url.clone()]), ..self.clone() })
     }
 
-    /// Tries one endpoint after the other until one takes the connection, and can do what is asked: a node may be cut off from the
-    /// others. A call that may have been done is never sent again.
+    /// Tries each endpoint in order until one accepts the connection and can handle the request.
+    ///
+    /// A node may be unable to handle it because it is partitioned from the cluster. A request that may have been
+    /// applied is never resent.
     async fn send(&self, call: Call<'_>) -> Result<Response, Failure> {
         if let Some(kept) = self.kept.as_ref().filter(|_| call.method != Method::GET) {
             let path: String = call.path.iter().map(|part| format!("/{}", part.replace('%', "%25"))).collect();
             kept.get_or_init(|| serde_json::json!({ "method": call.method.as_str(), "path": path, "body": call.body }));
-            return Err(Failure::Refused("nothing was changed".to_owned()));
+            return Err(Failure::Refused("Nothing was changed.".to_owned()));
         }
         let key = self.admin_key.as_deref().ok_or_else(|| {
-            Failure::NotAllowed("no admin key: give --admin-key or set TOKLIGENCE_ADMIN_KEY".to_owned())
+            let why =
+                "An admin key is required. Pass `--admin-key`, set `TOKLIGENCE_ADMIN_KEY`, or run `gateway login`.";
+            Failure::NotAllowed(why.to_owned())
         })?;
-        let (mut last, mut unavailable) = (String::new(), None);
+        let mut last = String::new();
+        let mut unavailable = None;
         for endpoint in &self.endpoints.0 {
             let mut request = self.http.request(call.method.clone(), call.url(endpoint)).bearer_auth(key);
             if let Some(body) = &call.body {
@@ -321,28 +330,30 @@ impl Client {
             return Err(failure);
         }
         let shown = self.endpoints.shown();
-        Err(Failure::Unreachable(format!("no gateway at {shown} ({last}); is it running? --endpoint names another")))
+        Err(Failure::Unreachable(format!(
+            "Could not connect to the gateway at {shown}: {last}. Check that it is running, or use `--endpoint` to \
+             specify another address."
+        )))
     }
 }
 
 fn timed_out(after: Duration, writes: bool) -> Failure {
-    let said = format!("no answer within {}", humantime::format_duration(after));
+    let said = format!(
+        "The request timed out after {}.",
+        base::format::duration(after.as_micros().try_into().unwrap_or(u64::MAX))
+    );
     if writes {
-        return Failure::OutcomeUnknown(format!("{said}; look before you try again"));
+        return Failure::OutcomeUnknown(format!("{said} {CHECK_FIRST}"));
     }
-    Failure::Unreachable(format!("{said}; --timeout waits longer"))
+    Failure::Unreachable(format!("{said} Use `--timeout` to wait longer."))
 }
 
 fn broken_off(writes: bool, error: &reqwest::Error) -> Failure {
-    let said = format!("the connection broke off ({})", root(error));
-    if writes {
-        Failure::OutcomeUnknown(format!("{said}; look before you try again"))
-    } else {
-        Failure::Unreachable(said)
-    }
+    let said = format!("The connection to the gateway was interrupted: {}.", root(error));
+    if writes { Failure::OutcomeUnknown(format!("{said} {CHECK_FIRST}")) } else { Failure::Unreachable(said) }
 }
 
-/// The innermost cause, which is what people can act on.
+/// Returns the innermost cause of an error, which is the part that users can act on.
 fn root(error: &reqwest::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(inner) = cause.source() {
@@ -369,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_that_is_no_address_is_a_usage_error() {
+    fn an_invalid_endpoint_is_a_usage_error() {
         assert_eq!(Endpoints::parse("127.0.0.1:8081").unwrap_err().exit_code(), 2);
         assert_eq!(Endpoints::parse("http://a,http://b").unwrap().0.len(), 2);
     }
@@ -382,7 +393,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_there_is_unreachable_and_no_key_is_not_allowed() {
+    async fn no_server_is_unreachable_and_a_missing_key_is_not_allowed() {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let endpoints = Endpoints::parse("http://127.0.0.1:9").unwrap();
         let client = Client::new(endpoints.clone(), Some("k".into()), Duration::from_secs(5)).unwrap();

@@ -1,97 +1,117 @@
-//! `gateway cluster`: the group of nodes.
+//! `gateway cluster`: inspects and manages the cluster.
 
 mod backup;
 mod leave;
-mod notes;
 mod recover;
 mod restore;
-mod trial;
+mod trial_restore;
 mod upgrade;
 mod verify;
+mod warnings;
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{number, table};
+use admin::{ClusterNode, ClusterStatus};
 use clap::Subcommand;
 use node::daemon::FileArgs;
-pub(super) use notes::notes;
-use operator::{ClusterNode, ClusterStatus};
 use std::path::PathBuf;
 use std::time::Duration;
+pub(super) use warnings::notes;
+
+const BACKUP_EXAMPLES: &str = "Examples:
+  gateway cluster backup gateway.backup
+  gateway cluster backup gateway.backup --passphrase-file passphrase.txt";
+
+const RESTORE_EXAMPLES: &str = "Examples:
+  gateway cluster restore gateway.backup --try
+  gateway cluster restore gateway.backup --config gateway.toml";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show the nodes and their leader; exit 5 without a leader, 3 when a node is down.
+    /// Show the cluster's nodes and its current leader. Exits with code 5 if there is no leader, or code 3 if a node is
+    /// unhealthy.
     Status,
-    /// List the members.
+    /// List the cluster's members.
     Members,
-    /// Take in a node that was started with `cluster.join = true`; it hears everything and has no vote yet.
+    /// Add a node to the cluster as a non-voting member. Start the node with `cluster.join = true` first.
+    #[command(after_help = "Examples:\n  gateway cluster add 4 10.0.0.4:7081")]
     Add {
-        /// The node's id; never one that was used before.
+        /// ID of the new node. It must not have been used in this cluster before.
         id: u64,
-        /// Where the members reach it: HOST:PORT of its peer listener.
+        /// Peer address of the new node, as HOST:PORT.
         addr: String,
     },
-    /// Give a member a vote.
+    /// Promote a non-voting member to a voting member.
     Promote {
-        /// The node's id.
+        /// Node ID.
         id: u64,
     },
-    /// Take a member out, alive or dead; its id is never used again.
+    /// Remove a node from the cluster, whether it is running or not. Its ID cannot be reused.
     Remove {
-        /// The node's id.
+        /// Node ID.
         id: u64,
     },
-    /// Have another node lead.
+    /// Transfer leadership to another node.
     TransferLeader {
-        /// Which; any other voter when not given.
+        /// ID of the new leader. Defaults to any other voting member.
         id: Option<u64>,
     },
-    /// Have a node give back what it holds and take nothing new to keep, and wait until it has; then it can be stopped or
-    /// removed without loss. What still reaches it is served.
+    /// Drain a node so that you can safely stop or remove it.
+    ///
+    /// The node releases the capacity and budget that it has reserved. The command waits until draining is complete. A
+    /// drained node still serves any requests that it receives.
+    #[command(after_help = "Examples:\n  gateway cluster drain 2\n  gateway cluster drain 2 --undo")]
     Drain {
-        /// The node's id.
+        /// Node ID.
         id: u64,
-        /// Have it take part again.
+        /// Return a drained node to normal service.
         #[arg(long)]
         undo: bool,
-        /// How long to wait for its last requests; 0s does not.
+        /// Maximum time to wait for the node's in-flight requests to finish. Use 0s to return immediately.
         #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = humantime::parse_duration)]
         wait: Duration,
     },
-    /// Free at once what a dead node held: permits and shares that else wait for it. Refused while the node answers.
+    /// Immediately release the capacity reserved by a failed node. The command fails if the node is still responding.
     Fence {
-        /// The node's id.
+        /// Node ID.
         id: u64,
     },
-    /// Compare the ledgers of all nodes, row by row; exit 3 when one differs or does not answer.
+    /// Verify that all nodes have the same cluster state. Exits with code 3 if a node differs or does not respond.
     Verify,
-    /// The version gate: what the group uses, and what its builds know.
+    /// Check and finalize a rolling upgrade.
     Upgrade {
         #[command(subcommand)]
         run: upgrade::UpgradeCommand,
     },
-    /// Write all that a cluster needs to come back to a file, while everything runs: its ledger, people, keys, prices and settings.
-    /// Usage, the audit and conversations are for the database's own backups.
+    /// Back up a running cluster to a file.
+    ///
+    /// The backup contains the cluster state, users, teams, API keys, prices and settings. It does not contain usage
+    /// records, the audit log or stored conversations, so back up the database separately.
+    #[command(after_help = BACKUP_EXAMPLES)]
     Backup {
-        /// The file to write; it must not be there yet.
+        /// Path of the backup file to create. The file must not already exist.
         file: PathBuf,
-        /// Seal it with the passphrase that stands in this file.
+        /// Encrypt the backup with the passphrase in this file.
         #[arg(long, value_name = "PATH")]
         passphrase_file: Option<PathBuf>,
     },
-    /// Make the first node of a new cluster from a backup, on a data directory of this machine that is empty, or try one.
+    /// Restore a backup into an empty data directory on this machine. The restored node becomes the first node of a new
+    /// cluster.
+    #[command(after_help = RESTORE_EXAMPLES)]
     Restore(restore::RestoreArgs),
-    /// After the loss of a majority for good: show what the disk of a survivor holds, then make a cluster of it. Works on
-    /// this machine's disk, of a node that does not run.
+    /// Rebuild a cluster from a surviving node after a majority of the nodes is permanently lost.
+    ///
+    /// Stop the surviving node, then run this command on the same machine. Unless you pass `--apply`, the command only
+    /// shows the recovery plan.
     Recover {
         #[command(flatten)]
         node: FileArgs,
-        /// Do it; without this, only the plan is shown.
+        /// Perform the recovery instead of only showing the plan.
         #[arg(long)]
         apply: bool,
-        /// Go on although other nodes of the cluster answer.
+        /// Continue even if other nodes of the old cluster are still running.
         #[arg(long)]
         beside: bool,
     },
@@ -117,7 +137,7 @@ impl ClusterCommand {
             }
             ClusterCommand::Remove { id } => {
                 let id = id.to_string();
-                context.confirm(&format!("This takes node {id} out of the group"), &id)?;
+                context.confirm(&format!("This permanently removes node {id} from the cluster"), &id)?;
                 changed(context, Call::delete(&["cluster", "members", &id])).await
             }
             ClusterCommand::TransferLeader { id } => {
@@ -137,7 +157,7 @@ impl ClusterCommand {
     }
 }
 
-/// The state as a node sees it that has contact with a majority, else as the first does that answers.
+/// Returns the cluster status from a node that reaches a majority, or else from the first node that responds.
 pub(super) async fn status(context: &Context) -> Result<ClusterStatus, Failure> {
     let mut first = None;
     for client in context.client.each() {
@@ -149,7 +169,7 @@ pub(super) async fn status(context: &Context) -> Result<ClusterStatus, Failure> 
             first = Some(status);
         }
     }
-    // There is always an endpoint; this has the words for when none answers.
+    // There is always an endpoint. The repeated request produces the error message if none responds.
     match first {
         Some(Ok(status)) => Ok(status),
         _ => context.client.json(Call::get(&["cluster"])).await,
@@ -174,30 +194,34 @@ async fn changed(context: &Context, call: Call<'_>) -> Result<(), Failure> {
     context.output.show(&status, show)
 }
 
-/// A leader that lost its majority leads on for some seconds, in its own view: who answers decides.
-fn health(status: &ClusterStatus) -> Result<(), Failure> {
+/// Checks the cluster's health, based on which nodes respond. A leader that has lost its majority still considers
+/// itself the leader for a few seconds.
+pub(super) fn health(status: &ClusterStatus) -> Result<(), Failure> {
     if !status.reaches_majority() {
         let id = status.node_id;
         return Err(Failure::NoQuorum(format!(
-            "no leader: node {id} cannot reach a majority of the nodes. Either they are down or node {id} is cut off. Put every node in \
-             --endpoint to find out"
+            "The cluster has no leader, because node {id} cannot reach a majority of the nodes. Either they are down \
+             or node {id} is cut off from them. List every node in `--endpoint` to find out which."
         )));
     }
     if status.leader_id.is_none() {
-        return Err(Failure::NoQuorum("no leader: a majority of the nodes must be up and reach each other".into()));
+        let message =
+            "The cluster has no leader. A majority of the nodes must be running and able to reach each other.";
+        return Err(Failure::NoQuorum(message.to_owned()));
     }
     let named = |is_so: fn(&ClusterNode) -> bool| {
         let nodes = status.nodes.iter().filter(|node| is_so(node));
         nodes.map(|node| node.id.to_string()).collect::<Vec<_>>().join(", node ")
     };
-    let (down, off) = (named(|node| !node.alive), named(notes::is_far_off));
+    let down = named(|node| !node.alive);
+    let off = named(warnings::is_far_off);
     match (down.is_empty(), off.is_empty()) {
-        (false, _) => {
-            Err(Failure::Unhealthy(format!("does not answer: node {down}; start it again, or restore its network")))
-        }
-        (true, false) => {
-            Err(Failure::Unhealthy(format!("has another time than the others: node {off}; set its clock")))
-        }
+        (false, _) => Err(Failure::Unhealthy(format!(
+            "No response from node {down}. Restart each affected node or check its network."
+        ))),
+        (true, false) => Err(Failure::Unhealthy(format!(
+            "The clock is off by more than 5 minutes on node {off}. Synchronize it with NTP."
+        ))),
         (true, true) => Ok(()),
     }
 }
@@ -208,20 +232,22 @@ fn show(status: &ClusterStatus) -> String {
     let waits: Vec<String> = status.change_waits_for.iter().map(u64::to_string).collect();
     let waits = match waits.is_empty() {
         true => String::new(),
-        false => format!("\n\nA change of members has begun and waits for node {}: start it", waits.join(" or node ")),
+        false => {
+            format!("\n\nA membership change is in progress. Start node {} to complete it.", waits.join(" or node "))
+        }
     };
     let notes = [notes(&status.nodes), status.file_differences.join("\n")];
     let notes = notes.into_iter().filter(|notes| !notes.is_empty()).collect::<Vec<_>>().join("\n");
     let notes = if notes.is_empty() { notes } else { format!("\n\n{notes}") };
     let newest = status.newest_version.as_deref().filter(|newest| is_newer(newest, env!("CARGO_PKG_VERSION")));
-    let newest = newest.map_or_else(String::new, |newest| format!("\n\nVersion {newest} of the gateway is out"));
+    let newest = newest.map_or_else(String::new, |newest| format!("\n\nGateway version {newest} is available."));
     format!(
-        "leader {leader}, term {}, committed {}, applied {} (seen by node {}){waits}\n\n{nodes}{notes}{newest}",
+        "leader {leader}, term {}, committed {}, applied {} (reported by node {}){waits}\n\n{nodes}{notes}{newest}",
         status.term, status.committed_index, status.applied_index, status.node_id
     )
 }
 
-/// Whether a version, in numbers between dots, comes after another.
+/// Returns whether a dotted version number is newer than another.
 fn is_newer(version: &str, than: &str) -> bool {
     let parts = |text: &str| text.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u64>>();
     parts(version) > parts(than)
@@ -234,7 +260,8 @@ fn standing(status: &ClusterStatus) -> String {
             let role = if status.leader_id == Some(node.id) { "leader" } else { node.role.as_str() };
             let state = [node_state(status, node), node.part.as_deref().unwrap_or_default()];
             let state = state.join(" ").trim_end().replace(' ', ", ");
-            let (applied, matched) = (number(node.applied_index), number(node.matched_index));
+            let applied = number(node.applied_index);
+            let matched = number(node.matched_index);
             let version = node.version.clone().unwrap_or_else(|| "-".to_owned());
             [node.id.to_string(), node.addr.clone(), role.to_owned(), state, applied, matched, version]
         }),

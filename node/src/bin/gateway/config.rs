@@ -1,44 +1,52 @@
-//! `gateway config`: what admins set beside the nodes' files, as one file that can stand in git.
+//! `gateway config`: manages the settings that admins make outside the node files as one file for version control.
 
 mod access;
 mod omissions;
-mod parts;
+mod sections;
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, table};
 use clap::Subcommand;
-use parts::{Change, Entries, Part};
+use sections::{Change, Entries, Part};
 use serde_json::{Map, Value, json};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Show what changed, the latest first.
+    /// List changes to models and aliases, newest first.
     History,
-    /// Export added models, aliases, limits, team access settings, prices, schedules and firewall rules as TOML. The file contains no
-    /// secrets, and starts with a list of what it omits.
+    /// Export models, aliases, limits, team access settings, prices, schedules and guardrail rules as TOML. Secrets are
+    /// never exported. The output starts with a list of what is not included.
     Export,
-    /// Say what `apply` would change; exit 3 when it would change anything.
+    /// Show what `gateway config apply` would change. Exits with code 3 if there are differences.
+    #[command(after_help = "Examples:\n  \
+                            gateway config diff cluster.toml")]
     Diff {
-        /// The file, as `export` writes it; `-` for standard input.
+        /// TOML file in the format of `gateway config export`. Use `-` to read from standard input.
         file: PathBuf,
     },
-    /// Put a file in force in the place of all that was added, as a whole or not at all. Keys that it does not have stay.
+    /// Replace the cluster's settings with the contents of an exported configuration file. If any change fails, all
+    /// changes are rolled back. API keys that are not listed in the file are not affected.
+    #[command(after_help = "Examples:\n  \
+                            gateway config apply cluster.toml --dry-run\n  \
+                            gateway config apply cluster.toml")]
     Apply {
-        /// The file, as `export` writes it; `-` for standard input.
+        /// TOML file in the format of `gateway config export`. Use `-` to read from standard input.
         file: PathBuf,
-        /// Only say what would change.
+        /// Show what would change without applying it.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Go back to a version of `gateway config history`.
+    /// Restore models and aliases to an earlier version.
+    #[command(after_help = "Examples:\n  \
+                            gateway config rollback 7 --dry-run")]
     Rollback {
-        /// The version that is to be in force again.
+        /// Version to restore, as shown by `gateway config history`.
         version: u64,
-        /// Only say what would change.
+        /// Show what would change without applying it.
         #[arg(long)]
         dry_run: bool,
     },
@@ -59,7 +67,7 @@ impl ConfigCommand {
                             what.collect::<Vec<_>>().join(", "),
                         ]
                     });
-                    table(&["VERSION", "AT", "BY", "CHANGED"], rows)
+                    table(&["VERSION", "TIME", "CHANGED BY", "CHANGES"], rows)
                 })
             }
             ConfigCommand::Export => {
@@ -80,7 +88,7 @@ impl ConfigCommand {
                 let changed = apply(context, &file, true).await?;
                 match changed["changes"].as_array().is_some_and(Vec::is_empty) {
                     true => Ok(()),
-                    false => Err(Failure::Unhealthy(format!("{} and the cluster differ", file.display()))),
+                    false => Err(Failure::Unhealthy(format!("The cluster's settings differ from {}.", file.display()))),
                 }
             }
             ConfigCommand::Apply { file, dry_run } => apply(context, &file, dry_run).await.map(drop),
@@ -94,15 +102,19 @@ impl ConfigCommand {
 }
 
 async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<Value, Failure> {
-    let text = if file.as_os_str() == "-" {
-        let mut text = String::new();
-        std::io::stdin().read_to_string(&mut text).map_err(Failure::io)?;
-        text
+    let unreadable = |why: String| Failure::Refused(format!("Cannot read {}: {why}.", file.display()));
+    let bytes = if file.as_os_str() == "-" {
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes).map_err(Failure::io)?;
+        bytes
     } else {
-        let read = std::fs::read_to_string(file);
-        read.map_err(|error| Failure::Refused(format!("{}: {error}", file.display())))?
+        std::fs::read(file).map_err(|error| unreadable(error.to_string()))?
     };
-    let wanted = read(&text).map_err(|why| Failure::Refused(format!("{}: {why}", file.display())))?;
+    let text = crate::sheet::decoded(&bytes).map_err(unreadable)?;
+    let invalid = |why: String| {
+        Failure::Refused(format!("Invalid settings in {}: {}.", file.display(), why.trim_end().trim_end_matches('.')))
+    };
+    let wanted = read(&text).map_err(invalid)?;
     let client = &context.client;
     let mut changes = Vec::new();
     for (part, entries) in &wanted.parts {
@@ -131,12 +143,12 @@ async fn apply(context: &Context, file: &Path, dry_run: bool) -> Result<Value, F
     Ok(changed)
 }
 
-/// Makes changes one after another. When one is refused, those before it are taken back, the models of the same file among them.
+/// Applies changes in order. If a change is rejected, rolls back the earlier changes, including the file's models.
 async fn make(context: &Context, changes: &[Change], models_before: Option<u64>) -> Result<(), Failure> {
     for (place, change) in changes.iter().enumerate() {
         let Err(refused) = change.make(&context.client).await else { continue };
         let mut left = Vec::new();
-        // The refused one may be half done.
+        // The rejected change may have been partially applied.
         for made in changes[..=place].iter().rev() {
             if made.clone().undone().make(&context.client).await.is_err() && made.name != change.name {
                 left.push(format!("{} {}", made.part.section(), made.name));
@@ -147,25 +159,30 @@ async fn make(context: &Context, changes: &[Change], models_before: Option<u64>)
             let back: Result<Value, Failure> = context.client.json(Call::post(&["config", "rollback"], &body)).await;
             left.extend(back.err().map(|_| "models".to_owned()));
         }
-        let what = format!("{} `{}`: {refused}", change.part.section(), change.name);
+        let what = format!(
+            "Cannot apply \"{}\" in section `{}`. {}",
+            change.name,
+            change.part.section(),
+            refused.to_string().trim_end_matches('.')
+        );
         return Err(Failure::Refused(match left.is_empty() {
-            true => format!("{what}. Nothing was changed"),
-            false => format!("{what}. These could not be taken back: {}", left.join(", ")),
+            true => format!("{what}. Nothing was changed."),
+            false => format!("{what}. These changes could not be rolled back: {}.", left.join(", ")),
         }));
     }
     Ok(())
 }
 
-/// What a file says.
+/// The desired state that a file describes.
 #[derive(Debug, Default, PartialEq)]
 struct Wanted {
     models: Map<String, Value>,
     aliases: Map<String, Value>,
-    /// Sections that it has.
+    /// The sections that are present in the file.
     parts: Vec<(Part, Entries)>,
 }
 
-/// Reads a file; sections beside these are those of one node.
+/// Parses a file. Sections other than those read here are specific to one node.
 fn read(text: &str) -> Result<Wanted, String> {
     let mut all: Map<String, Value> =
         toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| store::redact::text(&error.to_string()))?;
@@ -181,20 +198,21 @@ fn read(text: &str) -> Result<Wanted, String> {
     for part in Part::ALL {
         if let Some(section) = all.remove(part.section()) {
             let entries = serde_json::from_value(section);
-            parts.push((part, entries.map_err(|_| format!("`{}` must have a table for each name", part.section()))?));
+            parts.push((part, entries.map_err(|_| format!("each entry in `{}` must be a table", part.section()))?));
         }
     }
     let others = all.keys().chain(provider.keys()).cloned().collect::<Vec<_>>();
     match others.is_empty() {
         true => Ok(Wanted { models, aliases, parts }),
         false => Err(format!(
-            "`{}` belongs into the file of a node: here stands what `gateway config export` writes",
+            "`{}` can only be set in a node's configuration file. This command accepts only the sections that \
+             `gateway config export` writes",
             others.join("`, `")
         )),
     }
 }
 
-/// All that was added, as a file.
+/// Formats all settings that admins added as a TOML file.
 fn written(all: &Value) -> String {
     let models = all["models"].as_object().cloned().unwrap_or_default();
     let aliases = all["aliases"].as_object().cloned().unwrap_or_default();
@@ -221,6 +239,9 @@ fn written(all: &Value) -> String {
 fn named(change: &Value) -> String {
     let (kind, name) = match (change.get("alias"), change["kind"].as_str()) {
         (Some(alias), _) => ("alias ".to_owned(), alias),
+        // These types keep their former names in JSON.
+        (None, Some("rule by time")) => ("schedule ".to_owned(), &change["name"]),
+        (None, Some("firewall")) => ("guardrail ".to_owned(), &change["name"]),
         (None, Some(kind)) => (format!("{kind} "), &change["name"]),
         (None, None) => (String::new(), &change["model"]),
     };
@@ -235,13 +256,14 @@ fn named(change: &Value) -> String {
 fn shown(changed: &Value) -> String {
     let changes = changed["changes"].as_array().cloned().unwrap_or_default();
     if changes.is_empty() {
-        return "nothing differs".to_owned();
+        return "No changes.".to_owned();
     }
     let mut lines = Vec::new();
     for change in &changes {
         lines.push(named(change));
         let table = |side: &str| change[side].as_object().cloned().unwrap_or_default();
-        let (before, after) = (table("before"), table("after"));
+        let before = table("before");
+        let after = table("after");
         for (key, value) in before.iter().filter(|(key, value)| after.get(*key) != Some(value)) {
             lines.push(format!("  - {key} = {}", cell(value)));
         }
@@ -249,18 +271,21 @@ fn shown(changed: &Value) -> String {
             lines.push(format!("  + {key} = {}", cell(value)));
         }
         if change["other_key"] == true {
-            lines.push("  the provider's key".to_owned());
+            lines.push("  provider API key changed".to_owned());
         }
     }
     let end = match changed["dry_run"] == true {
-        true => "nothing was changed yet".to_owned(),
-        false => format!("in force as version {}; `gateway config rollback` goes back", changed["version"]),
+        true => "Nothing was changed. This is a preview.".to_owned(),
+        false => format!(
+            "Applied as version {}. To restore earlier models and aliases, run `gateway config rollback VERSION`.",
+            changed["version"]
+        ),
     };
     for owner in changed["missing_keys"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         lines.push(format!(
-            "Warning: the export omitted the provider API key of {owner}, and this cluster's entry has none. \
-             Set it with `gateway target key set {}`.",
-            store::written::word(owner)
+            "Warning: the export omitted the provider API key for \"{owner}\", and this cluster has none for it. \
+             Set it with `gateway model target key set {}`.",
+            store::format::word(owner)
         ));
     }
     format!("{}\n\n{end}", lines.join("\n"))
@@ -271,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_exported_is_read_again_and_sections_of_a_node_are_named() {
+    fn an_export_round_trips_and_node_sections_are_reported() {
         let models = json!({ "gpt-5.1": { "base_url": "http://a/v1", "targets": [{ "name": "east", "weight": 2 }] } });
         let all = json!({ "version": 7, "models": models, "aliases": { "best": "gpt-5.1" }, "teams": { "search": { "rps": 5 } } });
         let text = written(&all);
@@ -283,6 +308,8 @@ mod tests {
         );
         assert_eq!(wanted.parts[0].1["search"]["rps"], 5);
         assert_eq!(read(&written(&json!({ "version": 0 }))).unwrap(), Wanted::default());
-        assert!(read("[node]\nid = 1\n").unwrap_err().contains("`node` belongs into the file of a node"));
+        assert!(
+            read("[node]\nid = 1\n").unwrap_err().contains("`node` can only be set in a node's configuration file")
+        );
     }
 }

@@ -1,17 +1,17 @@
-//! How corrections by a past price are shown: before they are made, while they are, and in the books.
+//! Displays cost corrections for backdated prices: their preview, their progress and their recorded results.
 
 use super::Context;
 use super::client::Call;
 use super::describe::{label, scope};
 use super::failure::Failure;
 use super::output::{cell, table};
+use base::format::signed_money;
 use serde_json::Value;
 use std::time::Duration;
-use store::identity::Amount;
 
-const HEAD: [&str; 6] = ["MONTH", "CALLS", "BEFORE", "AFTER", "DIFFERENCE", "BOOKED IN"];
+const HEAD: [&str; 6] = ["MONTH", "REQUESTS", "BEFORE", "AFTER", "DIFFERENCE", "RECORDED IN"];
 const AGAIN: Duration = Duration::from_millis(250);
-/// How far it has come is told with every so many looks; after so many without any progress nobody waits any longer.
+/// The number of polls between progress messages. Waiting stops after `STILL_MAX` polls without progress.
 const TOLD_EVERY: u32 = 20;
 const STILL_MAX: u32 = 240;
 
@@ -21,36 +21,40 @@ fn entries<'a>(of: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
 
 fn cells(month: &Value) -> [String; 6] {
     let [before, after] = ["before_nano_usd", "after_nano_usd"].map(|name| month[name].as_i64().unwrap_or(0));
-    let [before, after, difference] = [before, after, after - before].map(|nano| Amount(nano).to_string());
+    let [before, after, difference] = [before, after, after - before].map(signed_money);
     let estimated =
         if month["estimated"] == 0 { String::new() } else { format!(" ({} estimated)", month["estimated"]) };
     [cell(&month["month"]), cell(&month["calls"]) + &estimated, before, after, difference, cell(&month["booked_in"])]
 }
 
-/// What one correction does to each month.
+/// Formats the effect of a correction on each month.
 pub(super) fn months(correction: &Value) -> String {
     match entries(correction, "months").next() {
-        None => "no past call gets another cost".to_owned(),
+        None => "No past requests are affected.".to_owned(),
         Some(_) => table(&HEAD, entries(correction, "months").map(cells)),
     }
 }
 
 pub(super) fn preview(preview: &Value) -> String {
     let ended = entries(preview, "ended_budgets").map(|budget| {
-        let amounts =
-            ["limit", "used", "used_after"].map(|name| Amount(budget[name].as_i64().unwrap_or(0)).to_string());
+        let amounts = ["limit", "used", "used_after"].map(|name| signed_money(budget[name].as_i64().unwrap_or(0)));
         [scope(budget), label(&cell(&budget["quota"]))].into_iter().chain(amounts)
     });
     let ended = match entries(preview, "ended_budgets").next() {
-        None => "it ends no budget".to_owned(),
-        Some(_) => table(&["IT ENDS THE BUDGET OF", "QUOTA", "LIMIT", "USED", "THEN"], ended),
+        None => "No budget would be exhausted.".to_owned(),
+        Some(_) => format!(
+            "These budgets would be exhausted:\n{}",
+            table(&["SCOPE", "BUDGET", "LIMIT", "USED NOW", "USED AFTER"], ended)
+        ),
     };
-    format!("{}\n\n{ended}\n\nnothing was changed: without --dry-run it is", months(preview))
+    format!("{}\n\n{ended}\n\nNothing was changed. Run the command without `--dry-run` to apply it.", months(preview))
 }
 
-/// Waits until a correction has gone over all calls; none where it is not known to have. It goes on without this.
+/// Waits until a correction has processed all requests. Returns `None` if completion cannot be confirmed, in which case
+/// the correction continues in the background.
 pub(super) async fn follow(context: &Context, id: &Value) -> Result<Option<Value>, Failure> {
-    let (mut last, mut still) = (Value::Null, 0);
+    let mut last = Value::Null;
+    let mut still = 0;
     for look in 1.. {
         let Ok(all) = context.client.json::<Value>(Call::get(&["usage", "corrections"])).await else { break };
         let Some(one) = entries(&all, "corrections").find(|one| one["id"] == *id).filter(|_| still < STILL_MAX) else {
@@ -61,13 +65,14 @@ pub(super) async fn follow(context: &Context, id: &Value) -> Result<Option<Value
         }
         still = if std::mem::replace(&mut last, one["has_come_to"].clone()) == last { still + 1 } else { 0 };
         if look % TOLD_EVERY == 0 {
-            context.output.say(&format!("correcting: at the calls of {}", cell(&last)))?;
+            context.output.say(&format!("Recalculating past costs (now at {})...", cell(&last)))?;
         }
         tokio::time::sleep(AGAIN).await;
     }
-    context
-        .output
-        .say("the price is set, and past calls are being corrected: `gateway usage corrections` shows how far")?;
+    context.output.say(
+        "The price is set. Past costs are being recalculated in the background. Run `gateway usage \
+              corrections` to see the progress.",
+    )?;
     Ok(None)
 }
 
@@ -80,11 +85,18 @@ pub(super) async fn list(context: &Context) -> Result<(), Failure> {
         });
         let running = entries(all, "corrections").filter(|one| one["done"] != true);
         let running: String = running
-            .map(|one| format!("\n{} is being corrected: at {}", cell(&one["model"]), cell(&one["has_come_to"])))
+            .map(|one| {
+                format!(
+                    "\nRecalculating costs for model \"{}\" (now at {}).",
+                    cell(&one["model"]),
+                    cell(&one["has_come_to"])
+                )
+            })
             .collect();
-        let closed = all["closed_through"]
-            .as_str()
-            .map_or_else(|| "no month is closed".to_owned(), |month| format!("closed through {month}"));
-        format!("{}\n\n{closed}{running}", table(&[&["AT", "BY", "MODEL"], &HEAD[..]].concat(), rows))
+        let closed = all["closed_through"].as_str().map_or_else(
+            || "No months are closed.".to_owned(),
+            |month| format!("All months through {month} are closed."),
+        );
+        format!("{}\n\n{closed}{running}", table(&[&["TIME", "CHANGED BY", "MODEL"], &HEAD[..]].concat(), rows))
     })
 }

@@ -1,10 +1,11 @@
-//! `gateway database`: which database the nodes use, and the way from one to another.
+//! `gateway database`: shows which database the nodes use, and migrates data to another database.
 
 use super::Context;
 use super::client::Call;
-use super::failure::Failure;
+use super::failure::{Failure, sentence};
 use super::output::{cell, pairs, table};
 use base::clock::{boot, boot_us};
+use base::format::{count, plural};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use node::daemon::FileArgs;
@@ -12,26 +13,28 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use store::db::{Database, Moved, Mover, NotMoved, Progress};
 
-/// How often changes are carried over, and the nodes are asked which database they use.
+/// The interval at which changes are copied and the nodes are polled for the database that they use.
 const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DatabaseCommand {
     /// Show which database each node uses.
     Status,
-    /// Move all that the nodes' database has into another one, while they go on working.
+    /// Migrate all data to another database while the gateway continues to serve requests.
+    #[command(after_help = "Examples:\n  gateway database move --to env:NEW_DATABASE_URL --config gateway.toml")]
     Move(MoveArgs),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct MoveArgs {
-    /// Where to: postgres://USER:PASSWORD@HOST/NAME or sqlite:PATH; env:NAME reads it from a variable.
+    /// Destination database: `postgres://USER:PASSWORD@HOST/NAME`, `sqlite:PATH`, or `env:NAME` to read the URL from an
+    /// environment variable.
     #[arg(long, value_name = "URL")]
     to: String,
-    /// Where from, when it is not the database of the node's file.
+    /// Source database. Defaults to the database in the node's configuration file.
     #[arg(long, value_name = "URL")]
     from: Option<String>,
-    /// End once all is there, and leave out what changes later.
+    /// Exit after the initial copy instead of continuing to copy new changes.
     #[arg(long)]
     once: bool,
     #[command(flatten)]
@@ -60,18 +63,21 @@ impl MoveArgs {
             Some(from) => address(&from)?,
             None => {
                 let loaded = self.node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
-                let dir = raft::rescue::Place::of(&loaded.config.raft).data_dir;
+                let dir = raft::recovery::Place::of(&loaded.config.raft).data_dir;
                 node::database_address(&loaded.config.api, &dir).map_err(|error| Failure::Usage(error.to_string()))?
             }
         };
         if let Some(path) = from.strip_prefix("sqlite:").filter(|path| !std::path::Path::new(path).exists()) {
             let why = format!(
-                "there is no database {path}: name the node's file (--config FILE), or the database (--from URL)"
+                "The source database \"{path}\" does not exist. Pass the node's configuration file with `--config`, or \
+                 the database URL with `--from`."
             );
             return Err(Failure::Refused(why));
         }
-        let (from, to) = (opened(&from).await?, opened(&to).await?);
-        let (from_id, name) = (from.id().await.map_err(|error| unhealthy(&error))?, to.name().to_owned());
+        let from = opened(&from).await?;
+        let to = opened(&to).await?;
+        let from_id = from.id().await.map_err(|error| unhealthy(&error))?;
+        let name = to.name().to_owned();
         let mover = Mover::begin(from, to).await.map_err(refused)?;
         let mut moved = copy(context, &mover).await?;
         let shown = json!({ "to": name, "rows": moved.rows });
@@ -80,33 +86,36 @@ impl MoveArgs {
             return Ok(());
         }
         context.output.say(&format!(
-            "\nNow have each node use it, one after another: under [identity] of its file set `database_url`, and start it again.\n\
-             What changes until then comes along; this ends by itself once all nodes use {name}."
+            "\nNext, switch the nodes one at a time: set `identity.database_url` and restart the node.\n\
+             This command keeps copying new changes, and exits when all nodes use {name}."
         ))?;
         self::follow(context, &mover, &mut moved, &from_id).await
     }
 }
 
-/// Carries changes over until no node uses the old database.
+/// Copies changes until no node uses the old database.
 async fn follow(context: &Context, mover: &Mover, moved: &mut Moved, from: &str) -> Result<(), Failure> {
-    let (mut carried, mut told) = (0, Vec::new());
+    let mut carried: usize = 0;
+    let mut told = Vec::new();
     loop {
         carried += mover.follow(&mut moved.followed).await.map_err(refused)?;
         let nodes: Option<Value> = context.client.json(Call::get(&["database"])).await.ok();
-        // A node that starts does not answer, or has not heard of the others: it may use either.
+        // A starting node may not respond or may not know its peers yet, so it could be using either database.
         let nodes = nodes.and_then(|all| all["nodes"].as_array().cloned()).unwrap_or_default();
         let left: Vec<String> =
             nodes.iter().filter(|node| node["id"] == from).map(|node| cell(&node["node"])).collect();
         let knows_all = !nodes.is_empty() && nodes.iter().all(|node| node["id"].is_string());
         if knows_all && left.is_empty() {
-            // What the last one wrote while it stopped.
+            // Copy anything that the last node wrote while it was stopping.
             carried += mover.follow(&mut moved.followed).await.map_err(refused)?;
-            return context
-                .output
-                .say(&format!("All nodes use it. {carried} changes came along; the old database is as it was."));
+            return context.output.say(&format!(
+                "All nodes use the new database. Copied {} after the initial copy. \
+                 The old database still has its data.",
+                plural(carried as u64, "change")
+            ));
         }
         if knows_all && left != told {
-            context.output.say(&format!("still with the old one: node {}", left.join(", ")))?;
+            context.output.say(&format!("Still using the old database: node {}", left.join(", ")))?;
             told = left;
         }
         tokio::time::sleep(FOLLOW_EVERY).await;
@@ -115,8 +124,8 @@ async fn follow(context: &Context, mover: &Mover, moved: &mut Moved, from: &str)
 
 async fn copy(context: &Context, mover: &Mover) -> Result<Moved, Failure> {
     let bar = if context.output.is_table() { ProgressBar::new(0) } else { ProgressBar::hidden() };
-    // A template that cannot be read only costs its looks.
-    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} usage rows  {elapsed} (eta {eta})  {msg}");
+    // An invalid template only affects the appearance.
+    let style = ProgressStyle::with_template("{bar:30} {pos}/{len} usage records  {elapsed} (eta {eta})  {msg}");
     bar.set_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
     let tell = |progress: Progress| {
         bar.set_length(progress.of);
@@ -126,28 +135,28 @@ async fn copy(context: &Context, mover: &Mover) -> Result<Moved, Failure> {
     let began_us = boot_us();
     let moved = mover.copy(tell).await.map_err(refused);
     bar.finish_and_clear();
-    tracing::debug!(took_us = boot_us() - began_us, at = ?boot(), "the rows are there");
+    tracing::debug!(took_us = boot_us() - began_us, at = ?boot(), "finished copying the rows");
     moved
 }
 
 fn text(name: &str, moved: &Moved) -> String {
     let shown = [
         ("teams", "teams"),
-        ("users", "people"),
-        ("api_keys", "keys"),
+        ("users", "users"),
+        ("api_keys", "API keys"),
         ("prices", "prices"),
-        ("usage_entries", "usage rows"),
-        ("audit_events", "changes in the audit"),
+        ("usage_entries", "usage records"),
+        ("audit_events", "audit log entries"),
         ("responses", "conversations"),
     ];
-    let counts = shown.map(|(table, name)| (name, moved.rows.get(table).copied().unwrap_or(0).to_string()));
-    format!("All rows are in {name}, and were compared:\n\n{}", pairs(counts))
+    let counts = shown.map(|(table, name)| (name, count(moved.rows.get(table).copied().unwrap_or(0))));
+    format!("Copied all data to {name} and verified it:\n\n{}", pairs(counts))
 }
 
-/// An address, or the variable that has it.
+/// Resolves a database URL, given directly or through an environment variable.
 fn address(text: &str) -> Result<String, Failure> {
     let secret = store::config::Secret::new(text.to_owned());
-    secret.reveal_address().map_err(|error| Failure::Usage(error.to_string()))
+    secret.reveal_address().map_err(|error| Failure::Usage(sentence(&format!("Invalid database URL: {error}"))))
 }
 
 async fn opened(address: &str) -> Result<Database, Failure> {
@@ -157,14 +166,14 @@ async fn opened(address: &str) -> Result<Database, Failure> {
 }
 
 fn unhealthy(error: &dyn std::error::Error) -> Failure {
-    Failure::Unhealthy(error.to_string())
+    Failure::Unhealthy(sentence(&format!("Could not access the database: {error}")))
 }
 
 fn refused(why: NotMoved) -> Failure {
     match why {
         NotMoved::Database(error) => Failure::Unhealthy(format!(
-            "a database broke off ({error}): type the command again, and it goes on where it was"
+            "The migration was interrupted by a database error ({error}). Run the command again to resume."
         )),
-        why => Failure::Refused(why.to_string()),
+        why => Failure::Refused(sentence(&format!("Could not migrate the database: {why}"))),
     }
 }

@@ -1,48 +1,55 @@
-//! `gateway doctor`: what is wrong, since when, whom it hits, and what to type next; the worst first. Every endpoint is asked, since a node
-//! sees its own faults best. `gateway refusals` lists requests that were refused, `gateway audit` who changed what.
+//! `gateway doctor`: lists active issues with their start time, impact and next step, most severe first.
+//!
+//! Every endpoint is queried, because each node detects its own faults best. `gateway rejections` lists rejected
+//! requests, and `gateway audit` lists who changed what.
 
 use super::Context;
 use super::client::{Call, Client};
 use super::failure::Failure;
-use super::output::{cell, plain, table};
+use super::output::{cell, plain, table, time_text};
+use admin::{Finding, merge_reports};
 use clap::Args;
-use operator::{Finding, merge_reports};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
+const REJECTIONS_EXAMPLES: &str = "Examples:
+  gateway rejections --key my-app
+  gateway rejections --reason rate_limit_exceeded --last 200";
+
 #[derive(Debug, Args)]
+#[command(after_help = REJECTIONS_EXAMPLES)]
 pub(super) struct RefusalsArgs {
-    /// The request, by the id that its client got (`x-request-id`).
+    /// Request ID to look up, from the `x-request-id` response header.
     #[arg(value_name = "REQUEST")]
     id: Option<String>,
-    /// Those of one key, by its id or name.
+    /// Show only requests made with this API key (name or ID).
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Those with this code, as `rate_limit_exceeded`.
+    /// Show only rejections with this error code, e.g. `rate_limit_exceeded`.
     #[arg(long, value_name = "CODE")]
     reason: Option<String>,
-    /// How many at the most; each node remembers 10,000.
+    /// Maximum number of rejections to show. Each node stores its 10,000 most recent rejections.
     #[arg(long, value_name = "N", default_value_t = 50)]
     last: u64,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct AuditArgs {
-    /// How many of the latest changes.
+    /// Number of entries to show.
     #[arg(long, value_name = "N", default_value_t = 50)]
     last: usize,
 }
 
 #[derive(Debug, Default, Deserialize)]
 struct Findings {
-    /// Earlier releases do not report their ID.
+    /// The ID of the reporting node. Earlier releases do not report it.
     node_id: Option<u64>,
     findings: Vec<Finding>,
 }
 
-/// Exits 3 when anything is wrong.
-pub(super) async fn run(context: &Context) -> Result<(), Failure> {
+/// Returns the active issues that the endpoints report, most severe first.
+pub(super) async fn findings(context: &Context) -> Result<Vec<Finding>, Failure> {
     let clients: Vec<Client> = context.client.each().collect();
     let asked = clients.iter().map(|client| client.json::<Findings>(Call::get(&["doctor"])));
     let answers = futures_util::future::join_all(asked).await;
@@ -63,24 +70,30 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
             Err(failure) => all.push(Finding {
                 kind: "node_unreachable".to_owned(),
                 severity: "critical".to_owned(),
-                what: format!("{}: {failure}", client.shown()),
-                hits: "clients of that address".to_owned(),
-                next: "start the node, or mend the way to it".to_owned(),
+                what: format!("The node at {} could not be checked. {failure}", client.shown()),
+                hits: "Requests to this address may fail.".to_owned(),
+                next: "Start the node, or check the network connection to it.".to_owned(),
                 ..Finding::default()
             }),
         }
     }
-    let all = merge_reports(all, &running);
+    Ok(merge_reports(all, &running))
+}
+
+/// Prints the active issues, and fails with exit code 3 if there are any.
+pub(super) async fn run(context: &Context) -> Result<(), Failure> {
+    let all = findings(context).await?;
     let notes = if context.output.is_table() { notes(context).await } else { String::new() };
     context.output.show(&all, |all| format!("{}{notes}", described(all)))?;
     match all.len() {
         0 => Ok(()),
-        1 => Err(Failure::Unhealthy("one thing is wrong".to_owned())),
-        many => Err(Failure::Unhealthy(format!("{many} things are wrong; the worst stands first"))),
+        1 => Err(Failure::Unhealthy("Found 1 active issue.".to_owned())),
+        many => Err(Failure::Unhealthy(format!("Found {many} active issues. The most severe is listed first."))),
     }
 }
 
-/// What was set by command and differs from the nodes' files: nothing is wrong with that, and whoever reads the files should know.
+/// Lists the settings that were made by command and differ from the node files. They are not problems, but anyone who
+/// reads the files should know about them.
 async fn notes(context: &Context) -> String {
     let list = async |path: &str, list: &str| {
         let all: Value = context.client.json(Call::get(&[path])).await.unwrap_or_default();
@@ -92,24 +105,28 @@ async fn notes(context: &Context) -> String {
         list("models", "models").await.into_iter().filter(|model| model["from"] == "cluster_over_file").collect();
     let keys = list("target-keys", "target_keys").await;
     let all = [
-        (names(pools, "model"), "limits", "gateway pool list"),
-        (names(models, "name"), "models", "gateway model show MODEL"),
-        (names(keys, "target"), "keys of targets", "gateway target key list"),
+        (names(pools, "model"), "Limits", "gateway model limits list"),
+        (names(models, "name"), "Model settings", "gateway model show MODEL"),
+        (names(keys, "target"), "Provider API keys", "gateway model target key list"),
     ];
     let said = all.into_iter().filter(|(names, ..)| !names.is_empty());
-    said.map(|(names, what, shown)| format!("\n\n{what} set by command, over the nodes' files: {names} (`{shown}`)"))
-        .collect()
+    said.map(|(names, what, shown)| {
+        format!("\n\n{what} changed at runtime override the configuration file for: {names}. See `{shown}`.")
+    })
+    .collect()
 }
 
 fn described(all: &[Finding]) -> String {
     if all.is_empty() {
-        return "nothing is wrong that the nodes know of".to_owned();
+        return "No active issues.".to_owned();
     }
     let texts = all.iter().map(|finding| {
         let Finding { kind, severity, since, what, hits, next, .. } = finding;
-        let since = cell(&Value::from(since.as_str()));
-        let (what, hits, next) = (plain(what), plain(hits), plain(next));
-        format!("{severity}  {kind}, since {since}\n  {what}\n  hits  {hits}\n  next  {next}")
+        let since = if since.is_empty() { String::new() } else { format!(", since {}", time_text(since)) };
+        let what = plain(what);
+        let hits = plain(hits);
+        let next = plain(next);
+        format!("{severity}  {kind}{since}\n  {what}\n  Impact: {hits}\n  Next step: {next}")
     });
     texts.collect::<Vec<_>>().join("\n\n")
 }
@@ -133,7 +150,7 @@ impl RefusalsArgs {
             Value::Array(refusals) => Some(refusals),
             _ => None,
         });
-        // Each node that was asked has asked the others.
+        // Each queried node has also queried its peers, so remove duplicates.
         let mut seen = std::collections::HashSet::new();
         let mut all: Vec<Value> =
             found.flatten().filter(|one| seen.insert((one["node"].to_string(), one["id"].to_string()))).collect();
@@ -141,7 +158,7 @@ impl RefusalsArgs {
         all.truncate(usize::try_from(self.last).unwrap_or(usize::MAX));
         context.output.show(&all, |all| {
             let columns = ["at", "id", "key", "status", "reason", "limit_of", "model", "message"];
-            let head = ["AT", "REQUEST", "KEY", "STATUS", "REASON", "LIMIT OF", "MODEL", "TOLD"];
+            let head = ["TIME", "REQUEST", "KEY", "STATUS", "REASON", "LIMIT SCOPE", "MODEL", "MESSAGE"];
             table(&head, all.iter().map(|row| columns.map(|column| cell(&row[column]))))
         })
     }
@@ -153,7 +170,7 @@ impl AuditArgs {
         while all.len() < self.last {
             let mut page: Value = context.client.json(Call::get(&["audit"]).query("before", before)).await?;
             let Some(Value::Array(events)) = page.get_mut("events").map(Value::take) else {
-                return Err(Failure::Unhealthy("the list of changes cannot be read".to_owned()));
+                return Err(Failure::unexpected_response(&"missing field `events`"));
             };
             all.extend(events);
             before = page["next"].as_u64();
@@ -168,7 +185,7 @@ impl AuditArgs {
                 [&row["at"], &row["actor"], &row["action"], row.get("name").unwrap_or(&row["target_name"]), &detail]
                     .map(cell)
             });
-            table(&["AT", "WHO", "DID", "TO", "DETAIL"], rows)
+            table(&["TIME", "ACTOR", "ACTION", "OBJECT", "DETAILS"], rows)
         })
     }
 }
@@ -178,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_finding_says_whom_it_hits_and_what_to_do() {
+    fn each_finding_shows_its_impact_and_next_step() {
         let finding = Finding {
             kind: "database_down".into(),
             severity: "critical".into(),
@@ -188,7 +205,8 @@ mod tests {
             next: "start it".into(),
             ..Finding::default()
         };
-        let text = "critical  database_down, since 2026-12-21T08:00:00Z\n  the database does not answer\n  hits  new keys\n  next  start it";
+        let text = "critical  database_down, since 2026-12-21 08:00:00 UTC\n  the database does not answer\n  \
+                    Impact: new keys\n  Next step: start it";
         assert_eq!(described(&[finding]), text);
     }
 }

@@ -1,46 +1,51 @@
-//! `gateway events`: the log as it grows, and the ledger as it was at an index.
+//! `gateway events`: follows the log, and shows the ledger state at a given index.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
-use super::output::{cell, pairs, table};
+use super::output::{cell, pairs, table, time_text};
 use super::pool;
+use admin::{EventPage, EventView, LedgerAt};
 use clap::Subcommand;
-use operator::{EventPage, EventView, LedgerAt};
 use serde_json::Value;
 use std::time::Duration;
 
-/// The longest that a request waits for something to happen.
+/// The maximum time that a request waits for new events.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How often, and how soon, the log is asked for again when nobody answers: the next endpoint, or the same one restarted.
+/// The number of retries, `AGAIN` apart, when no endpoint responds. Another endpoint or a restarted node may respond.
 const TRIES: u32 = 30;
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// The most of an operation that a line of a table shows.
+/// The maximum number of characters of an operation's details in a table row.
 const DETAIL_CHARS: usize = 140;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum EventsCommand {
-    /// Show what happens, as it happens, and the last that did. Any node tells the same; JSON comes in lines.
+    /// Show recent cluster events and stream new events as they occur. With `--output json`, the command prints one
+    /// JSON object per line.
+    #[command(after_help = "Examples:\n  gateway events tail\n  gateway events tail --only set_pool --last 100 --once")]
     Tail {
-        /// Begin with this index: where an earlier tail ended, and one.
+        /// Index of the first log entry to show. To continue where an earlier run stopped, pass the last index that it
+        /// printed plus one.
         #[arg(long, value_name = "INDEX")]
         from: Option<u64>,
-        /// Begin with so many entries that are there already.
+        /// Number of recent log entries to show before streaming new events.
         #[arg(long, value_name = "N", default_value_t = 10, conflicts_with = "from")]
         last: u64,
-        /// Only these operations, as set_pool,revoke.
-        #[arg(long, value_name = "OP,..", value_delimiter = ',')]
+        /// Comma-separated list of operation types to show, e.g. set_pool,revoke.
+        #[arg(long, value_name = "OPERATIONS", value_delimiter = ',')]
         only: Vec<String>,
-        /// End where the log ends now.
+        /// Exit at the end of the log instead of waiting for new events.
         #[arg(long)]
         once: bool,
     },
-    /// Show the ledger as it was at a moment.
+    /// Show the cluster state (limits, quotas, nodes and circuit breakers) as it was at an earlier point in time.
+    #[command(after_help = "Examples:\n  gateway events at 2026-12-23T09:00:00Z")]
     At {
-        /// The moment, as 2026-12-23T10:00 where quotas begin anew or 2026-12-23T09:00:00Z, or a place in the log.
-        #[arg(value_name = "MOMENT")]
+        /// Time or log index, e.g. 2026-12-23T09:00:00Z or 1500. If you omit the time zone, the `quotas.time_zone`
+        /// setting is used.
+        #[arg(value_name = "TIME_OR_INDEX")]
         index: String,
     },
 }
@@ -65,7 +70,7 @@ impl EventsCommand {
 
 struct Tail<'a> {
     context: &'a Context,
-    /// Where to go on.
+    /// The log index from which to resume.
     from: Option<u64>,
     last: u64,
     only: Vec<String>,
@@ -86,7 +91,7 @@ impl Tail<'_> {
                         return Ok(());
                     }
                 }
-                // It goes on where it was, at whatever node answers.
+                // Resume from the same position on whichever node responds.
                 Err(Failure::Unreachable(_)) if self.from.is_some() && !once && failed < TRIES => {
                     failed += 1;
                     tokio::time::sleep(AGAIN).await;
@@ -117,10 +122,10 @@ impl Tail<'_> {
     }
 }
 
-/// One operation: index, time, what, and its fields.
+/// Formats one operation: its index, time, name and fields.
 fn line(event: &EventView, op: &Value) -> String {
     let time = event.time.as_deref().unwrap_or("-");
-    let name = cell(&op["op"]) + if event.void { " (void)" } else { "" };
+    let name = cell(&op["op"]) + if event.void { " (no effect)" } else { "" };
     let fields = op.as_object().into_iter().flatten().filter(|(name, value)| *name != "op" && !is_nothing(value));
     let fields: Vec<String> = fields.map(|(name, value)| format!("{name}={}", short(value))).collect();
     let mut detail: String = fields.join(" ");
@@ -139,7 +144,7 @@ fn is_nothing(value: &Value) -> bool {
     }
 }
 
-/// A value without its quotes, and without what is nothing.
+/// Formats a value without quotes or empty fields.
 fn short(value: &Value) -> String {
     match value {
         Value::Object(map) => {
@@ -156,32 +161,34 @@ fn was(ledger: &LedgerAt) -> String {
     let head = pairs([
         ("index", ledger.index.to_string()),
         ("digest", ledger.digest.clone()),
-        ("time", ledger.time.clone()),
+        ("time", time_text(&ledger.time)),
         ("replayed from", ledger.snapshot_index.map_or("the first entry".to_owned(), |at| format!("snapshot {at}"))),
-        ("revoked", ledger.revoked.to_string()),
+        ("revocations", ledger.revoked.to_string()),
     ]);
     let mut parts = vec![head, pool::show(&ledger.pools)];
     let nodes = ledger
         .nodes
         .iter()
         .map(|node| [node.id.to_string(), node.incarnation.to_string(), node.epoch.to_string(), node.part.clone()]);
-    parts.push(table(&["NODE", "UP SINCE", "EPOCH", "PART"], nodes));
+    parts.push(table(&["NODE", "START INDEX", "EPOCH", "STATE"], nodes));
     if !ledger.quotas.is_empty() {
         let quotas = ledger.quotas.iter().map(|quota| {
-            let (limit, used, held) = (quota.limit.to_string(), quota.used.to_string(), quota.pending.to_string());
+            let limit = quota.limit.to_string();
+            let used = quota.used.to_string();
+            let held = quota.pending.to_string();
             [quota.scope.clone(), quota.quota.clone(), limit, used, held]
         });
-        parts.push(table(&["SCOPE", "QUOTA", "LIMIT", "USED", "HELD"], quotas));
+        parts.push(table(&["SCOPE", "QUOTA", "LIMIT", "USED", "RESERVED"], quotas));
     }
     if ledger.more_quotas {
-        parts.push("There were more quotas than these.".to_owned());
+        parts.push("Some quotas are not shown.".to_owned());
     }
     if !ledger.circuits.is_empty() {
         let circuits = ledger
             .circuits
             .iter()
             .map(|circuit| [circuit.target.clone(), circuit.state.clone(), circuit.failures.to_string()]);
-        parts.push(table(&["TARGET", "CIRCUIT", "FAILURES"], circuits));
+        parts.push(table(&["TARGET", "CIRCUIT BREAKER", "FAILURES"], circuits));
     }
     parts.join("\n\n")
 }
@@ -192,7 +199,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_operation_is_one_line_with_what_it_says() {
+    fn an_operation_is_formatted_as_one_line_with_its_details() {
         let op = json!({ "op": "grant", "who": { "node": 3, "epoch": 0 }, "amounts": { "tokens": 40, "permits": 0 } });
         let event = EventView { index: 7, time: Some("now".into()), ..EventView::default() };
         let cells: Vec<_> = line(&event, &op).split_whitespace().map(str::to_owned).collect();

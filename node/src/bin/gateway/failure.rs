@@ -1,37 +1,44 @@
-//! Why a command did not do its work: one variant per exit code, each with what to do next.
+//! CLI errors. Each variant has its own exit code, and its message includes the next step.
 
 use serde_json::Value;
 use std::fmt;
+use std::path::Path;
 
-/// How the gateway itself begins to say so, too.
-const UNKNOWN: &str = "the outcome is unknown";
+/// The opening sentence for an unknown outcome. The gateway uses the same wording.
+const UNKNOWN: &str = "The change may or may not have been applied.";
 
-/// Parts that a gateway may lack while its group is whole.
+/// The advice after a change whose outcome is unknown.
+pub(super) const CHECK_FIRST: &str = "Check the current state before you try again.";
+
+const INVALID_KEY: &str = "The gateway rejected the key as invalid. Check that it is correct and has not expired or \
+                           been revoked. If you use SSO, run `gateway login` again.";
+
+/// The components that can be unavailable while the cluster is healthy.
 const STORES: [&str; 2] = ["the database", "the key store"];
 
-/// Why a command did not do its work.
+/// The reason that a command failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// The gateway said no, or there was nothing to do it to.
+    /// The gateway rejected the request, or the resource does not exist.
     Refused(String),
-    /// The arguments make no sense together.
+    /// The arguments are invalid or inconsistent.
     Usage(String),
-    /// It answers, and it is not well.
+    /// The gateway responds but is unhealthy.
     Unhealthy(String),
-    /// Nobody answers.
+    /// No endpoint responds.
     Unreachable(String),
-    /// It answers, and cannot decide without a majority.
+    /// The gateway responds but cannot proceed without a majority.
     NoQuorum(String),
-    /// It would clash with what is there.
+    /// The change conflicts with the current state.
     Conflict(String),
-    /// The key is missing, wrong, or not enough.
+    /// The key is missing, is invalid, or lacks permission.
     NotAllowed(String),
-    /// It may or may not have happened.
+    /// The change may or may not have been applied.
     OutcomeUnknown(String),
 }
 
 impl Failure {
-    /// The process's exit code.
+    /// Returns the process exit code.
     pub(super) fn exit_code(&self) -> u8 {
         match self {
             Failure::Refused(_) => 1,
@@ -45,36 +52,86 @@ impl Failure {
         }
     }
 
-    /// A local read or write failed.
+    /// Reports a failed local read or write.
     #[expect(clippy::needless_pass_by_value, reason = "stands in map_err")]
     pub(super) fn io(error: std::io::Error) -> Self {
-        Failure::Refused(error.to_string())
+        Failure::Refused(format!("An I/O operation failed on this machine: {error}."))
     }
 
-    /// Reads an answer that is not a success.
+    /// Reports a failed operation on a file, e.g. `Could not read "a.key": permission denied.`
+    pub(super) fn file(verb: &str, path: &Path, cause: &dyn fmt::Display) -> Self {
+        Failure::Refused(sentence(&format!("Could not {verb} \"{}\": {cause}", path.display())))
+    }
+
+    /// Reports a successful response that does not have the expected form.
+    pub(super) fn unexpected_response(cause: &dyn fmt::Display) -> Self {
+        Failure::Unhealthy(format!(
+            "Could not parse the response ({cause}). Check that `--endpoint` points to a gateway of a \
+             compatible version."
+        ))
+    }
+
+    /// Puts a sentence before the message, and keeps the exit code.
+    pub(super) fn prefixed(mut self, first: &str) -> Self {
+        let message = format!("{first} {self}");
+        *self.message_mut() = message;
+        self
+    }
+
+    /// Puts a sentence after the message, and keeps the exit code.
+    pub(super) fn followed_by(mut self, last: &str) -> Self {
+        let message = self.message_mut();
+        *message = format!("{} {last}", sentence(message));
+        self
+    }
+
+    fn message_mut(&mut self) -> &mut String {
+        match self {
+            Failure::Refused(message)
+            | Failure::Usage(message)
+            | Failure::Unhealthy(message)
+            | Failure::Unreachable(message)
+            | Failure::NoQuorum(message)
+            | Failure::Conflict(message)
+            | Failure::NotAllowed(message)
+            | Failure::OutcomeUnknown(message) => message,
+        }
+    }
+
+    /// Converts an error response to a failure.
     pub(super) fn of_answer(status: u16, body: &str) -> Self {
         let json: Value = serde_json::from_str(body).unwrap_or(Value::Null);
         let error = &json["error"];
         let said = error["message"].as_str().or_else(|| error.as_str()).unwrap_or_else(|| body.trim());
         let code = error["code"].as_str().unwrap_or("");
-        let said = if said.is_empty() { format!("status {status}") } else { said.to_owned() };
+        let said = if said.is_empty() { format!("The server returned status {status}.") } else { said.to_owned() };
         match status {
-            401 | 403 => {
-                Failure::NotAllowed(format!("{said}; give the admin key with --admin-key or TOKLIGENCE_ADMIN_KEY"))
-            }
+            // The CLI always sends a key, so advice to send one would mislead.
+            401 if code == "unauthorized" => Failure::NotAllowed(INVALID_KEY.to_owned()),
+            401 | 403 => Failure::NotAllowed(said),
             409 | 412 => Failure::Conflict(said),
             _ if status == 504 || ["outcome_unknown", "indeterminate"].contains(&code) => {
-                Failure::OutcomeUnknown(format!("{said}; look before you try again"))
+                let has_advice = said.contains("before you try again");
+                let failure = Failure::OutcomeUnknown(said);
+                if has_advice { failure } else { failure.followed_by(CHECK_FIRST) }
             }
             503 if code == "busy" => Failure::Refused(said),
             503 if STORES.contains(&error["part"].as_str().unwrap_or_default()) => {
-                Failure::Unhealthy(format!("{said} when it is; the nodes go on. `gateway doctor` says what to do"))
+                Failure::Unhealthy(said).followed_by("The nodes are still running. Run `gateway doctor` for details.")
             }
-            503 => Failure::NoQuorum(format!("{said}; `gateway cluster status` shows who is there")),
-            500.. => Failure::Unhealthy(format!("{said} (status {status}); the node's log says more")),
+            503 => Failure::NoQuorum(said).followed_by("Run `gateway cluster status` to see which nodes are up."),
+            500.. if code == "internal" => Failure::Unhealthy(said),
+            500.. => {
+                Failure::Unhealthy(said).followed_by(&format!("Check the gateway's log for details (HTTP {status})."))
+            }
             _ => Failure::Refused(said),
         }
     }
+}
+
+/// Ends text with a period, unless it already ends like a sentence.
+pub(super) fn sentence(text: &str) -> String {
+    if text.ends_with(['.', '?', '!']) { text.to_owned() } else { format!("{text}.") }
 }
 
 impl fmt::Display for Failure {
@@ -87,8 +144,8 @@ impl fmt::Display for Failure {
             | Failure::NoQuorum(said)
             | Failure::Conflict(said)
             | Failure::NotAllowed(said) => f.write_str(said),
-            Failure::OutcomeUnknown(said) if said.starts_with(UNKNOWN) => f.write_str(said),
-            Failure::OutcomeUnknown(said) => write!(f, "{UNKNOWN}: {said}"),
+            Failure::OutcomeUnknown(said) if said.contains(UNKNOWN) => f.write_str(said),
+            Failure::OutcomeUnknown(said) => write!(f, "{UNKNOWN} {said}"),
         }
     }
 }
@@ -98,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_answer_has_its_exit_code() {
+    fn each_response_maps_to_its_exit_code() {
         let envelope = r#"{"error":{"message":"no such key","type":"x","code":"y"}}"#;
         let codes = [(412, 6), (404, 1), (400, 1), (401, 7), (403, 7), (409, 6), (503, 5), (504, 8), (500, 3)];
         for (status, code) in codes {
@@ -109,7 +166,14 @@ mod tests {
     }
 
     #[test]
-    fn a_database_that_is_away_is_no_lack_of_nodes() {
+    fn a_wrong_key_is_reported_as_invalid() {
+        let failure = Failure::of_answer(401, r#"{"error":{"message":"Send the admin key.","code":"unauthorized"}}"#);
+        assert!(failure.to_string().starts_with("The gateway rejected the key as invalid."), "{failure}");
+        assert_eq!(failure.exit_code(), 7);
+    }
+
+    #[test]
+    fn a_database_outage_is_not_reported_as_missing_nodes() {
         let body = |code: &str, part: &str| {
             format!(r#"{{"error":{{"message":"{part} is not available, try again","code":"{code}","part":"{part}"}}}}"#)
         };
@@ -125,8 +189,8 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_no_json_is_shown_as_it_is() {
+    fn a_non_json_response_is_shown_verbatim() {
         assert_eq!(Failure::of_answer(404, "not here\n"), Failure::Refused("not here".into()));
-        assert_eq!(Failure::of_answer(404, ""), Failure::Refused("status 404".into()));
+        assert_eq!(Failure::of_answer(404, ""), Failure::Refused("The server returned status 404.".into()));
     }
 }

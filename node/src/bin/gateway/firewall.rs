@@ -1,7 +1,7 @@
-//! `gateway firewall`: rules on what may pass to models and back, and what they have found.
+//! `gateway guardrail`: rules for what can pass to and from models, and their matches.
 
+mod display;
 mod set;
-mod shown;
 mod word_list;
 
 use super::Context;
@@ -13,53 +13,65 @@ use std::io::Read;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FirewallCommand {
-    /// List the rules, with those that are built in.
+    /// List guardrail rules, including the built-in ones.
     List,
-    /// Set what a rule does, or make a rule; what is not named stays. `all` stands for all rules.
+    /// Create or update a guardrail rule. Only the settings that you specify are changed.
     ///
-    /// `gateway firewall set all monitor` counts what would be found and changes no request.
+    /// To try guardrails safely, run `gateway guardrail set all monitor`. Monitor mode counts matches without modifying
+    /// requests.
+    #[command(after_help = "Examples:\n  \
+                            gateway guardrail set all monitor\n  \
+                            gateway guardrail set email redact --team support\n  \
+                            gateway guardrail set codenames enforce --words codenames.txt")]
     Set(Box<set::SetArgs>),
-    /// Remove a rule, or what was set of a built-in one; `all` removes everything.
-    Remove {
-        /// The rule.
+    /// Delete a custom rule, or reset a built-in rule to its default.
+    #[command(alias = "remove")]
+    Delete {
+        /// Rule name, or `all` for every rule.
         rule: String,
     },
-    /// Go back to the rules before the last change; once more, and that change holds again.
+    /// Undo the last change to the guardrail rules. Run it again to redo the change.
     Undo,
-    /// Show what the rules find in a text. Nothing of it is kept.
+    /// Test the guardrail rules against sample text. The text is not stored.
+    #[command(after_help = "Examples:\n  \
+                            gateway guardrail test ann@example.com --team support")]
     Test(Box<TestArgs>),
-    /// Show how much the rules have found, with masked examples.
+    /// Show match counts for each rule, with masked examples.
     Stats {
-        /// From this day or moment on, as 2026-11-23 or 2026-11-23T10:00:00Z.
-        #[arg(long)]
+        /// Start of the period, e.g. 2026-11-23 or 2026-11-23T10:00:00Z.
+        #[arg(long = "from", alias = "since", value_name = "TIME")]
         since: Option<String>,
-        /// Up to this day or moment.
-        #[arg(long)]
+        /// End of the period, as a date or time.
+        #[arg(long = "to", alias = "until", value_name = "TIME")]
         until: Option<String>,
-        /// Whose texts it was: of each key, or each team. Refused requests are in `gateway refusals`.
+        /// Group the counts by API key or by team. To list blocked requests, run `gateway rejections`.
         #[arg(long, value_parser = ["key", "team"])]
         by: Option<String>,
     },
-    /// Say whose requests are those of coding agents, so that the files that they write are right.
+    /// Enable coding agent mode for an API key, team or model. This mode prevents redaction from corrupting the files
+    /// that an agent writes.
     ///
-    /// Their requests are looked at as all others. What the model makes up itself stays as it is, and their own keys, cards and ids come back
-    /// in the arguments of every tool.
+    /// Requests are still scanned as usual. Text that the model generates is not redacted. In tool call arguments, the
+    /// gateway replaces placeholders with the original secrets, card numbers and national IDs, for every tool.
     CodingAgent {
         #[command(flatten)]
         scope: Scope,
-        /// Take it back.
+        /// Disable coding agent mode for this API key, team or model.
         #[arg(long)]
         off: bool,
     },
-    /// Set what concerns all rules.
+    /// Change settings that apply to all guardrail rules.
     Settings {
-        /// What becomes of requests with pictures, PDFs and files that nobody can read, where a rule in `enforce` covers them.
+        /// Whether to allow (`pass`) or reject (`refuse`) requests with content that cannot be scanned, such as images
+        /// and PDFs. This setting applies only when a rule is in `enforce` mode.
         #[arg(long, value_parser = ["pass", "refuse"])]
         unreadable: Option<String>,
-        /// Tools that get secrets, cards and national ids back in their arguments; those of before are forgotten.
+        /// Name of a tool to trust with sensitive data. Calls to a trusted tool contain the original secrets, card
+        /// numbers and national IDs instead of placeholders. Can be repeated. Replaces the existing list of trusted
+        /// tools.
         #[arg(long = "trust-tool", value_name = "TOOL")]
         trusted_tools: Vec<String>,
-        /// Trust no tool.
+        /// Clear the list of trusted tools.
         #[arg(long, conflicts_with = "trusted_tools")]
         trust_none: bool,
     },
@@ -67,11 +79,11 @@ pub(super) enum FirewallCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct TestArgs {
-    /// The text; `-` reads it from standard input.
+    /// Text to scan. Use `-` to read from standard input.
     text: String,
     #[command(flatten)]
     scope: Scope,
-    /// Try a rule with this pattern, too, before it is made.
+    /// Also test this regular expression, without creating a rule for it.
     #[arg(long)]
     pattern: Option<String>,
 }
@@ -80,13 +92,13 @@ pub(super) struct TestArgs {
 #[derive(Clone, Debug, Default, Args)]
 #[group(multiple = false)]
 pub(super) struct Scope {
-    /// Those of a team.
+    /// Apply to requests from this team.
     #[arg(long)]
     team: Option<String>,
-    /// Those of a key.
+    /// Apply to requests made with this API key.
     #[arg(long)]
     key: Option<String>,
-    /// Those for a model.
+    /// Apply to requests for this model.
     #[arg(long)]
     model: Option<String>,
 }
@@ -104,19 +116,20 @@ impl FirewallCommand {
         match self {
             FirewallCommand::List => {
                 let rules: Value = client.json(Call::get(&["firewall"])).await?;
-                context.output.show(&rules, shown::listed)
+                context.output.show(&rules, display::listed)
             }
             FirewallCommand::Set(args) => set::run(context, *args).await,
-            FirewallCommand::Remove { rule } => {
+            FirewallCommand::Delete { rule } => {
                 if rule == set::ALL {
-                    context.confirm("This removes all rules of the firewall", set::ALL)?;
+                    context
+                        .confirm("This deletes all custom guardrail rules and disables the built-in ones", set::ALL)?;
                 }
                 let left: Value = client.json(Call::delete(&["firewall", "rules", &rule])).await?;
-                context.output.show(&left, |left| shown::removed(&rule, left))
+                context.output.show(&left, |left| display::removed(&rule, left))
             }
             FirewallCommand::Undo => {
                 let rules: Value = client.json(Call::post(&["firewall", "undo"], &json!({}))).await?;
-                context.output.show(&rules, shown::listed)
+                context.output.show(&rules, display::listed)
             }
             FirewallCommand::Test(args) => {
                 let TestArgs { text, scope, pattern } = *args;
@@ -125,22 +138,26 @@ impl FirewallCommand {
                     pattern.iter().map(|pattern| json!({ "name": "tried", "pattern": pattern })).collect();
                 let body = json!({ "text": text, "as": scope.text(), "rules": tried });
                 let found: Value = client.json(Call::post(&["firewall", "test"], &body)).await?;
-                context.output.show(&found, shown::found)
+                context.output.show(&found, display::found)
             }
             FirewallCommand::Stats { since, until, by } => {
                 let call =
                     Call::get(&["firewall", "stats"]).query("since", since).query("until", until).query("by", by);
                 let stats: Value = client.json(call).await?;
-                context.output.show(&stats, shown::stats)
+                context.output.show(&stats, display::stats)
             }
             FirewallCommand::CodingAgent { scope, off } => {
                 let unnamed = || {
-                    Failure::Usage("say whose requests they are: --key NAME, --team NAME or --model NAME".to_owned())
+                    Failure::Usage(
+                        "Specify which requests come from coding agents with `--key NAME`, `--team NAME` or \
+                         `--model NAME`."
+                            .to_owned(),
+                    )
                 };
                 let body =
                     json!({ if off { "no_coding_agent" } else { "coding_agent" }: scope.text().ok_or_else(unnamed)? });
                 let set: Value = client.json(Call::put(&["firewall", "settings"], &body)).await?;
-                context.output.show(&set, shown::settings)
+                context.output.show(&set, display::settings)
             }
             FirewallCommand::Settings { unreadable, trusted_tools, trust_none } => {
                 let tools = (trust_none || !trusted_tools.is_empty()).then_some(trusted_tools);
@@ -149,7 +166,7 @@ impl FirewallCommand {
                     body["trusted_tools"] = json!(tools);
                 }
                 let set: Value = client.json(Call::put(&["firewall", "settings"], &body)).await?;
-                context.output.show(&set, shown::settings)
+                context.output.show(&set, display::settings)
             }
         }
     }
@@ -158,6 +175,6 @@ impl FirewallCommand {
 fn standard_input() -> Result<String, Failure> {
     let mut text = String::new();
     std::io::stdin().lock().read_to_string(&mut text).map_err(Failure::io)?;
-    // The line break with which a terminal or a file ends.
+    // Remove the trailing line break that a terminal or file adds.
     Ok(text.strip_suffix('\n').map(str::to_owned).unwrap_or(text))
 }

@@ -1,30 +1,33 @@
-//! `gateway damage`: who was refused or charged under a limit, and giving budgets back.
+//! `gateway impact`: which keys a limit rejected or charged, and refunds.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, table};
-use super::recorded_time::{RecordedTime, awaited, entries, money, span, time_of};
+use super::time_range::{RecordedTime, awaited, entries, money, span, time_of};
+use base::format::{count, plural};
 use clap::Args;
 use serde_json::Value;
 
-/// Keys that have a line in the table.
+/// The maximum number of keys in the table.
 const LINES_MAX: usize = 20;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  gateway damage --limit team:search --from 'yesterday at 22:00' --to 6:00\n  \
-                        gateway damage --limit team:search --key looper --last 8h --repair")]
+#[command(after_help = "Examples:\n  \
+                        gateway impact --limit team:search --from 22:00 --to 23:30\n  \
+                        gateway impact --limit team:search --key looper --last 8h --refund")]
 pub(super) struct DamageArgs {
-    /// Whose limits: a model, key:NAME, user:NAME or team:NAME.
-    #[arg(long, value_name = "OF")]
+    /// Analyze the limits of this model, API key, user or team. Specify it as MODEL, key:NAME, user:NAME or team:NAME.
+    #[arg(long, value_name = "SCOPE")]
     limit: String,
     #[command(flatten)]
     time: RecordedTime,
-    /// Give back the calls of this key alone.
+    /// Refund only the requests made with this API key.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Give back what these calls were charged to every quota that counts them and is still open; never twice. Reports stay as they are.
-    #[arg(long)]
+    /// Credit the usage of the matching requests back to all budgets and quotas that have not reset since. Each request
+    /// can be refunded only once. Refunds do not change usage reports.
+    #[arg(long = "refund", alias = "repair")]
     repair: bool,
 }
 
@@ -32,16 +35,16 @@ impl DamageArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let call =
             self.time.of(Call::get(&["damage"])).query("limit", Some(&self.limit)).query("key", self.key.as_ref());
-        let found = awaited(context, call, "reading what was decided").await?;
+        let found = awaited(context, call, "Analyzing recorded requests").await?;
         if !self.repair || entries(&found, "gives_back").next().is_none() {
             return context.output.show(&found, shown);
         }
         context.output.say(&shown(&found))?;
-        context.confirm("This gives that back", &self.limit)?;
-        // The very time that was shown.
+        context.confirm("This refunds the amounts listed above", &self.limit)?;
+        // Use exactly the time range that was shown.
         let body =
             serde_json::json!({ "limit": self.limit, "key": self.key, "from": found["from"], "to": found["to"] });
-        let done = awaited(context, Call::post(&["damage"], &body), "giving back").await?;
+        let done = awaited(context, Call::post(&["damage"], &body), "Refunding").await?;
         context.output.show(&done, given_back)
     }
 }
@@ -49,29 +52,26 @@ impl DamageArgs {
 fn shown(damage: &Value) -> String {
     let row = |one: &Value| {
         let waited = span(one["wait_total_ms"].as_u64().unwrap_or(0).saturating_mul(1_000));
-        [
-            cell(&one["key"]),
-            cell(&one["refused"]),
-            waited,
-            cell(&one["calls"]),
-            cell(&one["tokens"]),
-            money(&one["cost_nano_usd"]),
-        ]
+        let number = |field: &str| one[field].as_u64().map_or_else(|| cell(&one[field]), count);
+        [cell(&one["key"]), number("refused"), waited, number("calls"), number("tokens"), money(&one["cost_nano_usd"])]
     };
     let keys = table(
-        &["KEY", "REFUSED", "WAITED", "CALLS", "TOKENS", "COST"],
+        &["KEY", "REJECTED", "QUEUE TIME", "REQUESTS", "TOKENS", "COST"],
         entries(damage, "keys").take(LINES_MAX).map(row),
     );
     let more = entries(damage, "keys").skip(LINES_MAX).count() as u64 + damage["more_keys"].as_u64().unwrap_or(0);
-    let more = if more > 0 { format!("\n{more} more keys; --output json has more of them.") } else { String::new() };
+    let more = match more {
+        0 => String::new(),
+        more => format!("\n{} not shown. Use `--output json` for a longer list.", plural(more, "more key")),
+    };
     format!("{}\n{}\n\n{keys}{more}\n\n{}", time_of(damage), cell(&damage["summary"]), given_back(damage))
 }
 
 fn given_back(damage: &Value) -> String {
     if entries(damage, "gives_back").next().is_none() {
-        return "No open quota counts any of it: there is nothing to give back.".to_owned();
+        return "There is nothing to refund. None of these requests count toward a current budget or quota.".to_owned();
     }
     let row = |one: &Value| [cell(&one["limit"]["of"]), cell(&one["limit"]["in_words"]), cell(&one["in_words"])];
-    let title = if damage["is_repaired"] == true { "Given back:" } else { "--repair gives back:" };
-    format!("{title}\n{}", table(&["TO", "QUOTA", "AMOUNT"], entries(damage, "gives_back").map(row)))
+    let title = if damage["is_repaired"] == true { "Refunded:" } else { "Add `--refund` to refund these amounts:" };
+    format!("{title}\n{}", table(&["SCOPE", "QUOTA", "AMOUNT"], entries(damage, "gives_back").map(row)))
 }

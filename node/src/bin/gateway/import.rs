@@ -1,51 +1,56 @@
-//! `gateway import`: takes over what another gateway has.
+//! `gateway import`: imports the configuration and data of another gateway.
 
 mod models;
-mod people;
 mod providers;
+mod report;
 mod secrets;
 mod source;
-mod verdicts;
+mod tenants;
 mod yaml_limits;
 
 use super::Context;
 use super::client::{Call, Client};
 use super::failure::Failure;
 use super::output::{cell, table};
+use base::format::plural;
 use clap::{Args, Subcommand};
 use models::Models;
-use people::People;
+use report::Verdicts;
 use serde_json::{Map, Value, json};
 use source::Source;
 use std::path::PathBuf;
 use std::time::Duration;
-use verdicts::Verdicts;
+use tenants::People;
 
-/// How often it is read what was spent there.
+/// The interval at which spend is read from the other gateway.
 const FOLLOW_EVERY: Duration = Duration::from_secs(60);
-/// Thousands of people are written in one transaction.
+/// The timeout for the import, which writes thousands of users in one transaction.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ImportCommand {
-    /// Take over what a LiteLLM proxy has: models, teams, people, budgets, and keys, which go on working unchanged.
+    /// Import models, teams, users, budgets and API keys from a LiteLLM proxy. Existing API keys keep working.
+    #[command(after_help = "Examples:\n  \
+                            gateway import litellm config.yaml --dry-run\n  \
+                            gateway import litellm config.yaml --database postgres://localhost/litellm --follow")]
     Litellm(LitellmArgs),
 }
 
 #[derive(Debug, Args)]
 pub(super) struct LitellmArgs {
-    /// The proxy's config.yaml.
+    /// Path to LiteLLM's config.yaml.
     file: PathBuf,
-    /// The proxy's database, which is only read; without it that of the file, as far as its address is known here.
+    /// URL of the LiteLLM database. The import never writes to this database. Defaults to `database_url` in LiteLLM's
+    /// configuration file.
     #[arg(long, env = "LITELLM_DATABASE_URL", hide_env_values = true, value_name = "URL")]
     database: Option<String>,
-    /// The key that seals what was made in the proxy's pages; without it the master key does.
+    /// LiteLLM's salt key, used to decrypt credentials stored in its database [default: LiteLLM's master key].
     #[arg(long, env = "LITELLM_SALT_KEY", hide_env_values = true, value_name = "KEY")]
     salt_key: Option<String>,
-    /// Only say what would become of each field, and what would change.
+    /// Show how each setting would be imported, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Go on, and count every minute what is spent there: as long as both run, nobody has two budgets.
+    /// Keep running and sync spend from LiteLLM every minute, so that budgets cover both gateways during the migration.
     #[arg(long, conflicts_with = "dry_run")]
     follow: bool,
 }
@@ -71,7 +76,7 @@ impl LitellmArgs {
             said.by_hand(
                 "the proxy",
                 "database_url",
-                "its address is not known here: teams, people and keys come with --database URL",
+                "No database URL was found. Add `--database URL` to import teams, users and API keys",
             );
         }
         let client = context.client.patient(WRITTEN_WITHIN);
@@ -90,25 +95,29 @@ impl LitellmArgs {
         let refused = done.people["refused"].as_u64().unwrap_or(0);
         if refused > 0 {
             return Err(Failure::Refused(format!(
-                "teams, people and keys were left out: {refused} of them are refused, see above"
+                "No teams, users or API keys were imported because {} failed validation. Fix the errors listed \
+                 above and import again.",
+                plural(refused, "record")
             )));
         }
         match (self.follow, database) {
             (true, Some(url)) => follow(context, &self.file, (&url, self.salt_key)).await,
-            (true, None) => Err(Failure::Usage("--follow needs the proxy's database: --database URL".to_owned())),
+            (true, None) => {
+                Err(Failure::Usage("`--follow` requires LiteLLM's database. Add `--database URL`.".to_owned()))
+            }
             (false, _) => Ok(()),
         }
     }
 }
 
-/// What was changed, or would be.
+/// The changes that were applied, or that a dry run would apply.
 struct Done {
     models: Value,
     people: Value,
 }
 
 async fn take_over(client: &Client, models: &Models, people: &People, dry_run: bool) -> Result<Done, Failure> {
-    // What others have added stays.
+    // Keep the entries that others have added.
     let now: Value = client.json(Call::get(&["config"])).await?;
     let with = |part: &str, ours: Map<String, Value>| {
         let mut all = now[part].as_object().cloned().unwrap_or_default();
@@ -147,7 +156,7 @@ async fn take_over(client: &Client, models: &Models, people: &People, dry_run: b
     if dry_run || planned["refused"].as_u64() > Some(0) {
         return Ok(Done { models: changed, people: planned });
     }
-    // A key that was deleted there ends here, too; its name may be that of its successor.
+    // Revoke keys that were deleted in LiteLLM, because a replacement key may reuse the name.
     for gone in planned["missing_keys"].as_array().into_iter().flatten() {
         client.json::<Value>(Call::delete(&["keys", gone["id"].as_str().unwrap_or_default()])).await?;
     }
@@ -157,7 +166,7 @@ async fn take_over(client: &Client, models: &Models, people: &People, dry_run: b
     Ok(Done { models: changed, people: done })
 }
 
-/// A key as a trial takes it: its profile is not there yet.
+/// Inlines a key's profile for a dry run, in which the profile does not exist yet.
 fn in_trial(key: &Value, people: &People, dry_run: bool) -> Value {
     let mut key = key.clone();
     let profile = key["profile"].as_str().and_then(|name| people.profiles.get(name)).filter(|_| dry_run).cloned();
@@ -168,7 +177,7 @@ fn in_trial(key: &Value, people: &People, dry_run: bool) -> Value {
     key
 }
 
-/// What was used there by the day.
+/// Returns the daily usage that LiteLLM recorded.
 fn days(source: &Source) -> Vec<Value> {
     let rows = source.rows("LiteLLM_DailyUserSpend").iter().filter(|row| row["api_requests"].as_u64() > Some(0));
     let day = |row: &Value| {
@@ -182,27 +191,31 @@ fn days(source: &Source) -> Vec<Value> {
     rows.map(day).collect()
 }
 
-/// Reads every minute what was spent there, and has it count here.
+/// Reads spend from LiteLLM every minute and counts it against the gateway's budgets.
 async fn follow(context: &Context, file: &std::path::Path, (url, salt): (&str, Option<String>)) -> Result<(), Failure> {
-    context.output.say(
-        "\nWhat is spent there counts here from now on. End this (Ctrl-C) when nobody calls the proxy any more.",
-    )?;
+    context
+        .output
+        .say("\nSyncing spend from LiteLLM every minute. Press Ctrl-C to stop once no clients use LiteLLM.")?;
     loop {
         tokio::time::sleep(FOLLOW_EVERY).await;
         let read = async {
             let mut source = Source::of_file(file)?;
             source.read_database(url, salt.clone()).await?;
-            let (mut said, mut models) = (Verdicts::default(), Models::default());
+            let mut said = Verdicts::default();
+            let mut models = Models::default();
             let people = People::read(&source, &mut models, &mut said);
             let client = context.client.patient(WRITTEN_WITHIN);
             client.json::<Value>(Call::put(&["spent-elsewhere"], &json!({ "rows": people.spent }))).await
         };
         match read.await {
             Ok(spent) if spent["counted"].as_u64() > Some(0) => {
-                context.output.say(&format!("{} budgets have spent more there", spent["counted"]))?;
+                let budgets = plural(spent["counted"].as_u64().unwrap_or(0), "budget");
+                context.output.say(&format!("Synced new LiteLLM spend for {budgets}."))?;
             }
             Ok(_) => {}
-            Err(why) => context.output.say(&format!("not counted, and tried again in a minute: {why}"))?,
+            Err(why) => context
+                .output
+                .say(&format!("Failed to sync spend from LiteLLM. Retrying in one minute. Cause: {why}"))?,
         }
     }
 }
@@ -215,18 +228,23 @@ fn text(said: &Verdicts, done: &Done, dry_run: bool) -> String {
     let refused: Vec<[String; 3]> =
         refused.map(|step| [cell(&step["kind"]), cell(&step["name"]), cell(&step["why"])]).collect();
     if !refused.is_empty() {
-        parts.push(table(&["", "NAME", "REFUSED"], refused));
+        parts.push(table(&["TYPE", "NAME", "ERROR"], refused));
     }
     let skipped = done.people["skipped"].as_array().into_iter().flatten();
     let skipped: Vec<[String; 3]> =
         skipped.map(|step| ["kind", "name", "why"].map(|field| cell(&step[field]))).collect();
     if !skipped.is_empty() {
-        parts.push(table(&["", "NAME", "SKIPPED"], skipped));
+        parts.push(table(&["TYPE", "NAME", "REASON SKIPPED"], skipped));
     }
     let gone = done.people["missing_keys"].as_array().map_or(0, Vec::len);
-    let gone = if gone > 0 { format!("; {gone} keys that are gone there end here") } else { String::new() };
+    let gone = if gone > 0 {
+        format!(", {} revoked (deleted in LiteLLM)", plural(gone as u64, "API key"))
+    } else {
+        String::new()
+    };
     let sums = format!(
-        "models and aliases: {changes} changes\nteams, people, keys: {} made, {} changed, {} as they were, {} refused{gone}",
+        "Models and aliases: {}\nTeams, users and API keys: {} created, {} updated, {} unchanged, {} rejected{gone}",
+        plural(changes as u64, "change"),
         count("made"),
         count("changed"),
         count("same"),
@@ -236,14 +254,16 @@ fn text(said: &Verdicts, done: &Done, dry_run: bool) -> String {
     let unpriced: Vec<_> = done.models["without_price"].as_array().into_iter().flatten().map(cell).collect();
     if !unpriced.is_empty() {
         parts.push(format!(
-            "These models have no price, so budgets do not limit them: {}.\nRun `gateway price import FILE` with LiteLLM's \
-             catalog, `gateway price builtin`, or `gateway price set MODEL`.",
+            "These models have no price, so budgets do not limit them: {}.\nRun `gateway model price import FILE` \
+             with LiteLLM's catalog, `gateway model price builtin`, or `gateway model price set MODEL`.",
             unpriced.join(", ")
         ));
     }
     parts.push(match dry_run {
-        true => "Nothing was changed yet: without --dry-run this is done.".to_owned(),
-        false => "Keys work here as they do there. `gateway model test MODEL` asks a provider, `gateway key list --taken-over` shows who still uses the old keys.".to_owned(),
+        true => "Nothing was changed. Run the command without `--dry-run` to import.".to_owned(),
+        false => "Your LiteLLM API keys now work with this gateway. Run `gateway model test MODEL` to check a \
+                  provider, and `gateway key list --imported` to see which keys are in use."
+            .to_owned(),
     });
     parts.join("\n\n")
 }

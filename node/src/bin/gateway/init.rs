@@ -1,13 +1,13 @@
-//! `gateway init`: writes the configuration of one node, with an admin key, and says what to do next.
+//! `gateway init`: writes a node's configuration and admin key, and prints the next steps.
 //!
-//! The file and its certificates are checked as by `gatewayd config check` before the file is written.
+//! The file and its certificates are validated as in `gatewayd config check` before the file is written.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
+use admin::ClusterStatus;
 use clap::Args;
 use node::config::{self, Sources};
-use operator::ClusterStatus;
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -16,51 +16,67 @@ use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-/// Random bytes of an admin key.
+/// The number of random bytes in an admin key.
 const KEY_BYTES: usize = 24;
 
+const NETWORK: &str = "Network";
+const CLUSTER: &str = "Cluster";
+const STORAGE: &str = "Storage";
+
+const EXAMPLES: &str = r"Examples:
+  gateway init
+  gateway init --listen 0.0.0.0:8081 --database-url env:DATABASE_URL
+  gateway init --join --file n2/gateway.toml --like gateway.toml \
+    --listen 127.0.0.1:8082 --peer-listen 127.0.0.1:7082";
+
 #[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
 pub(super) struct InitArgs {
-    /// The file to write; it must not be there yet. The admin key goes beside it, into `admin-key`.
+    /// Path of the configuration file to create. The admin key is saved as `admin-key` in the same directory.
     #[arg(long, value_name = "FILE", default_value = "gateway.toml")]
     file: PathBuf,
-    /// The node's id [default: that in the name of --cert; else 1, or with --join one that was never used].
-    #[arg(long)]
+    /// Node ID. Defaults to the ID in the `--cert` certificate. Otherwise, defaults to an unused ID if you pass
+    /// `--join`, or to 1 if you do not.
+    #[arg(long, help_heading = CLUSTER)]
     id: Option<u64>,
-    /// The file of another node: models, limits, databases and all that is not of that node alone are as there.
+    /// Copy shared settings, such as models, limits and databases, from another node's configuration file.
     #[arg(long, value_name = "FILE")]
     like: Option<PathBuf>,
-    /// Where its data goes [default: data/nID].
-    #[arg(long, value_name = "DIR")]
+    /// Data directory of the node. Defaults to `data/n` followed by the node ID, e.g. `data/n1`.
+    #[arg(long, value_name = "DIR", help_heading = STORAGE)]
     data_dir: Option<PathBuf>,
-    /// Where it listens for clients.
-    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:8081")]
+    /// Address to listen on for client requests.
+    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:8081", help_heading = NETWORK)]
     listen: String,
-    /// Where it listens for other nodes.
-    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:7081")]
+    /// Address to listen on for connections from other nodes.
+    #[arg(long, value_name = "ADDR:PORT", default_value = "127.0.0.1:7081", help_heading = NETWORK)]
     peer_listen: String,
-    /// The first members of a new cluster, this node among them, the same on each: ID=HOST:PORT,.. [default: this node alone].
-    #[arg(long, value_name = "MEMBERS", value_delimiter = ',', conflicts_with = "join")]
+    /// Initial members of a new cluster, including this node, as comma-separated ID=HOST:PORT entries. Use the same
+    /// list on every node. Defaults to a single-node cluster.
+    #[arg(long, value_name = "MEMBERS", value_delimiter = ',', conflicts_with = "join", help_heading = CLUSTER)]
     members: Vec<String>,
-    /// Join the running cluster at --endpoint, with its --admin-key.
-    #[arg(long)]
+    /// Configure the node to join the running cluster at `--endpoint`. Requires that cluster's admin key.
+    #[arg(long, help_heading = CLUSTER)]
     join: bool,
-    /// Certificate, key and authority (PEM) of this node, for all but loopback.
-    #[arg(long, value_name = "FILE", requires_all = ["key", "ca"])]
+    /// TLS certificate (PEM) for connections between nodes. Required unless the peer address is on localhost.
+    #[arg(long, value_name = "FILE", requires_all = ["key", "ca"], help_heading = NETWORK)]
     cert: Option<PathBuf>,
-    #[arg(long, value_name = "FILE", requires = "cert")]
+    /// Private key (PEM) for the TLS certificate.
+    #[arg(long, value_name = "FILE", requires = "cert", help_heading = NETWORK)]
     key: Option<PathBuf>,
-    #[arg(long, value_name = "FILE", requires = "cert")]
+    /// CA certificate (PEM) that signed the node certificates.
+    #[arg(long, value_name = "FILE", requires = "cert", help_heading = NETWORK)]
     ca: Option<PathBuf>,
-    /// `postgres://..` or `sqlite:PATH`, or `env:NAME` that holds it [default: SQLite in the data directory].
-    #[arg(long, value_name = "URL", default_value = "")]
+    /// Database URL: `postgres://...`, `sqlite:PATH`, or `env:NAME` to read it from an environment variable. Defaults
+    /// to SQLite in the data directory.
+    #[arg(long, value_name = "URL", default_value = "", hide_default_value = true, help_heading = STORAGE)]
     database_url: String,
-    /// `redis://..`, or `env:NAME` that holds it.
-    #[arg(long, value_name = "URL", default_value = "")]
+    /// Redis URL: `redis://...`, or `env:NAME` to read it from an environment variable.
+    #[arg(long, value_name = "URL", default_value = "", hide_default_value = true, help_heading = STORAGE)]
     redis_url: String,
 }
 
-/// What was written, and what to do next.
+/// The files that were written, and the next steps.
 #[derive(Debug, Serialize)]
 struct Written {
     file: String,
@@ -75,7 +91,10 @@ struct Written {
 impl InitArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         if self.file.exists() {
-            return Err(Failure::Conflict(format!("{} is there already", self.file.display())));
+            return Err(Failure::Conflict(format!(
+                "The file \"{}\" already exists. Use `--file` to choose another path.",
+                self.file.display()
+            )));
         }
         let named = self.cert.as_deref().and_then(raft::node_named_in);
         let id = match (self.id.or(named), self.join) {
@@ -87,7 +106,7 @@ impl InitArgs {
         let (key, is_new) = admin_key(context, &key_file, self.join)?;
         let models = if self.join && self.like.is_none() { models(context).await } else { Vec::new() };
         let seal_file = self.file.with_file_name("seal-key");
-        // A node that joins has that of the others: somebody copies it.
+        // A joining node uses the cluster's encryption key, which the operator copies.
         let is_new_seal = !self.join && self.like.is_none() && !seal_file.exists();
         let seals = is_new_seal || seal_file.exists();
         let text = self.text(id, &key_file, seals.then_some(&*seal_file));
@@ -96,10 +115,10 @@ impl InitArgs {
             None => text,
         };
         let sources =
-            // What the file refers to as `env:NAME` is looked up when the node starts; nothing else of the environment counts.
+            // `env:NAME` references are resolved when the node starts. The rest of the environment is ignored.
             Sources { file: Some((self.file.clone(), text.clone())), environment: Vec::new(), flags: Vec::new() };
         let put = |path: &Path, text: &str, mode: u32| {
-            write(path, text, mode).map_err(|error| Failure::Refused(format!("{}: {error}", path.display())))
+            write(path, text, mode).map_err(|error| Failure::file("write", path, &error))
         };
         if is_new {
             put(&key_file, &format!("{key}\n"), 0o600)?;
@@ -125,19 +144,22 @@ impl InitArgs {
         };
         context.output.show(&written, |written| {
             let next: String = written.next.iter().map(|line| format!("  {line}\n")).collect();
-            let warnings = written.warnings.iter().map(|warning| format!("\nwarning: {warning}"));
+            let warnings = written.warnings.iter().map(|warning| format!("\nWarning: {warning}"));
             let warnings = warnings.collect::<Vec<_>>().concat();
-            format!("wrote {} and {}{warnings}\n\n{next}", written.file, written.admin_key_file)
+            format!(
+                "Created {}. The admin key is in {}.{warnings}\n\nNext steps:\n{next}",
+                written.file, written.admin_key_file
+            )
         })
     }
 
     fn text(&self, id: u64, key_file: &Path, seal_file: Option<&Path>) -> String {
         let quoted = |text: &str| toml::Value::from(text).to_string();
         let shown = |path: &Path| toml::Value::from(path.display().to_string()).to_string();
-        // Whoever starts the node may do so from another folder.
+        // The node may be started from a different directory.
         let data_dir = self.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("data/n{id}")));
         let data_dir = std::path::absolute(&data_dir).unwrap_or(data_dir);
-        let mut text = "# Written by `gateway init`. `gatewayd config default` prints every key.\n".to_owned();
+        let mut text = "# Generated by `gateway init`. Run `gatewayd config default` to see all settings.\n".to_owned();
         let mut section = |name: &str, lines: &[(&str, String)]| {
             let _ = write!(text, "\n[{name}]\n");
             for (key, value) in lines {
@@ -170,19 +192,20 @@ impl InitArgs {
         if let Some(file) = seal_file {
             section("seal", &[("key", quoted(&format!("file:{}", file.display())))]);
         }
-        text.push_str("\n# One table per model; this one answers by itself, without an upstream.\n");
+        text.push_str("\n# Add one table per model. This built-in test model needs no provider.\n");
         text.push_str("[provider.local.loopback]\ndialect = \"loopback\"\nmax_rps = 100\nmax_concurrent = 50\n");
         text
     }
 
     fn next(&self, id: u64, key_file: &Path, models: &[String]) -> Vec<String> {
-        let path = |path: &Path| store::written::word(&path.display().to_string()).into_owned();
+        let path = |path: &Path| store::format::word(&path.display().to_string()).into_owned();
         let mut next = vec![format!("gatewayd serve --config {}", path(&self.file))];
         if !models.is_empty() {
-            let (file, models) = (self.file.display(), models.join(", "));
+            let file = self.file.display();
+            let models = models.join(", ");
             next.insert(
                 0,
-                format!("# first copy the cluster's models into {file}, from another node's file: {models}"),
+                format!("# First copy these models from another node's configuration file into {file}: {models}"),
             );
         }
         if self.join {
@@ -197,13 +220,13 @@ impl InitArgs {
     }
 }
 
-/// A node's file like that of another one: its own place, and everything else as there.
+/// Builds a configuration from another node's file, replacing only the node-specific settings.
 fn like(other: &Path, own: &str) -> Result<String, Failure> {
-    let refused = |error: &dyn std::fmt::Display| Failure::Refused(format!("{}: {error}", other.display()));
+    let refused = |error: &dyn std::fmt::Display| Failure::file("copy settings from", other, error);
     let text = std::fs::read_to_string(other).map_err(|error| refused(&error))?;
     let mut file: toml::Table = toml::from_str(&text).map_err(|error| refused(&error))?;
     let own: toml::Table = toml::from_str(own).map_err(|error| refused(&error))?;
-    // Who it is and whom it knows is each node's own.
+    // The identity and the peers are specific to each node.
     file.remove("peer");
     if let Some(cluster) = file.get_mut("cluster").and_then(toml::Value::as_table_mut) {
         cluster.remove("initial_members");
@@ -213,30 +236,32 @@ fn like(other: &Path, own: &str) -> Result<String, Failure> {
         let toml::Value::Table(table) = table else { continue };
         let into = file.entry(section.clone()).or_insert_with(|| toml::Table::new().into());
         let Some(into) = into.as_table_mut().filter(|_| section != "provider") else { continue };
-        // What was not said is as there.
+        // Unspecified settings keep the other node's values.
         into.extend(table.into_iter().filter(|(_, value)| value.as_str() != Some("")));
     }
     let text = toml::to_string_pretty(&file).map_err(|error| refused(&error))?;
-    Ok(format!("# Written by `gateway init`, like {}.\n{text}", other.display()))
+    Ok(format!("# Generated by `gateway init` from {}.\n{text}", other.display()))
 }
 
-/// The models that the cluster has limits for: each node serves those of its own file. None where nobody says.
+/// Returns the models for which the cluster has limits, or an empty list if the request fails. Each node serves the
+/// models in its own file.
 async fn models(context: &Context) -> Vec<String> {
     let pools: Value = context.client.json(Call::get(&["pools"]).query("stale", Some(true))).await.unwrap_or_default();
     let pools = pools.as_array().or_else(|| pools["pools"].as_array()).cloned().unwrap_or_default();
     let names = pools.iter().filter_map(|pool| pool["model"].as_str());
-    // A target's own limits stand behind its pool's.
+    // Skip the per-target limits, whose names consist of the pool name and an `@` suffix.
     names.filter(|name| !name.contains('@') && *name != "loopback").map(str::to_owned).collect()
 }
 
-/// An id that was never used: the log's present end, since every node that joins makes the log longer.
+/// Returns a node ID that was never used. The current end of the log qualifies, because every join extends the log.
 async fn unused(context: &Context) -> Result<u64, Failure> {
     let status: ClusterStatus = context.client.json(Call::get(&["cluster"])).await?;
     let highest = status.nodes.iter().map(|node| node.id).max().unwrap_or(0);
     Ok(status.committed_index.max(highest + 1))
 }
 
-/// The admin key: that of the cluster to be joined, the one that stands there, or a new one, which is then to be written.
+/// Returns the admin key and whether it must be written. The key comes from the existing file or from the cluster being
+/// joined, or is generated.
 fn admin_key(context: &Context, file: &Path, join: bool) -> Result<(String, bool), Failure> {
     if let Ok(text) = std::fs::read_to_string(file) {
         return Ok((text.trim().to_owned(), false));
@@ -254,7 +279,7 @@ fn random_digits() -> Result<String, Failure> {
     Ok(bytes.iter().fold(String::new(), |digits, byte| format!("{digits}{byte:02x}")))
 }
 
-/// Writes a new file, whole or not at all.
+/// Writes a new file atomically.
 fn write(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir)?;

@@ -12,7 +12,7 @@ const FIELDS: [&str; 7] = ["node", "name", "leader_only", "last_success", "failu
 
 #[derive(Debug, Deserialize)]
 struct Report {
-    /// Nodes of earlier releases do not report their jobs.
+    /// The node's jobs. Nodes of earlier releases do not report them.
     jobs: Option<Vec<Value>>,
 }
 
@@ -24,7 +24,8 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
         match client.json::<Report>(Call::get(&["doctor"])).await {
             Ok(Report { jobs: Some(listed) }) => jobs.extend(listed),
             Ok(Report { jobs: None }) => {
-                let message = format!("{} runs an earlier release, which does not list its jobs", client.shown());
+                let message =
+                    format!("The node at {} runs an older version that cannot list its jobs.", client.shown());
                 outcome = Err(Failure::Unhealthy(message));
             }
             Err(failure) => outcome = Err(failure),

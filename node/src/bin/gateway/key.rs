@@ -1,11 +1,18 @@
 //! `gateway key`: API keys.
 
+mod name;
+#[cfg(test)]
+mod spelling_tests;
+
+pub(super) use name::NewName;
+
 use super::Context;
 use super::client::Call;
 use super::describe::{amount, described, limits};
 use super::failure::Failure;
 use super::limits::Limits;
 use super::output::{cell, table};
+use base::format::plural;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::Value;
@@ -13,56 +20,76 @@ use std::str::FromStr;
 use std::time::Duration;
 use store::priority_names;
 
+/// The help heading of the options that restrict access.
+pub(super) const ACCESS: &str = "Access options";
+const PRIORITY: &str = "Priority options";
+const END_USERS: &str = "End user options";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
-    /// Make a key; it is shown once.
+    /// Create an API key. The secret is shown only once.
+    #[command(after_help = "Examples:\n  \
+                            gateway key create support-bot --team support --budget-usd 50\n  \
+                            gateway key create ci --rpm 60 --tpm 100k --models gpt-5-mini --expires 30d")]
     Create(Box<NewKey>),
-    /// List the keys.
+    /// List API keys.
     List {
-        /// Revoked ones too.
+        /// Include revoked keys.
         #[arg(long)]
         revoked: bool,
-        /// Only those that were taken over from another gateway, with the last day on which each was used.
-        #[arg(long)]
+        /// Show only keys imported from another gateway, along with the date each key was last used.
+        #[arg(long = "imported", alias = "taken-over")]
         taken_over: bool,
-        /// Only those with this in their names.
+        /// Show only keys whose name contains this text.
         #[arg(long, value_name = "TEXT")]
         find: Option<String>,
     },
-    /// Have all keys end on a day that were taken over from another gateway.
-    EndTakenOver {
-        /// Their last day, as 2027-03-31.
+    /// Set an expiration date on all API keys imported from another gateway.
+    #[command(after_help = "Examples:\n  \
+                            gateway key expire-imported --on 2027-03-31")]
+    #[command(alias = "end-taken-over")]
+    ExpireImported {
+        /// Last day on which the imported keys are valid, e.g. 2027-03-31.
         #[arg(long, value_name = "DAY", value_parser = day)]
         on: String,
     },
-    /// Refuse a key until it is resumed.
+    /// Suspend an API key. Its requests are rejected until you resume it.
     Suspend {
-        /// Its id, its first 12 characters or its name.
+        /// API key name, ID or prefix (the first 12 characters of the secret).
         key: String,
     },
-    /// Let a suspended key in again.
+    /// Resume a suspended API key.
     Resume {
-        /// Its id, its first 12 characters or its name.
+        /// API key name, ID or prefix (the first 12 characters of the secret).
         key: String,
     },
-    /// Show a key.
+    /// Show an API key's details and limits.
     Show {
-        /// Its id, its first 12 characters or its name.
+        /// API key name, ID or prefix (the first 12 characters of the secret).
         key: String,
     },
-    /// Change a key; what is not named stays.
+    /// Update an API key. Only the settings that you specify are changed.
+    #[command(after_help = "Examples:\n  \
+                            gateway key update support-bot --rpm 120 --budget-usd 100\n  \
+                            gateway key update support-bot --tpm none")]
     Update(Box<ChangedKey>),
-    /// Give a key a new secret, shown once; the one before is good for a while.
+    /// Generate a new secret for an API key. The old secret remains valid for a grace period, which you can set with
+    /// `--overlap`.
+    #[command(after_help = "Examples:\n  \
+                            gateway key rotate support-bot\n  \
+                            gateway key rotate support-bot --overlap 0s")]
     Rotate {
-        /// Its id, its first 12 characters or its name.
+        /// API key name, ID or prefix (the first 12 characters of the secret).
         key: String,
-        /// How long the secret before is good, as in 24h; 0s ends it now.
+        /// How long the old secret remains valid, e.g. 24h. Use 0s to invalidate it immediately.
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = humantime::parse_duration)]
         overlap: Duration,
     },
-    /// Take a key back, for ever.
+    /// Permanently revoke an API key.
+    #[command(after_help = "Examples:\n  \
+                            gateway key revoke support-bot")]
     Revoke {
-        /// Its id, its first 12 characters or its name.
+        /// API key name, ID or prefix (the first 12 characters of the secret).
         key: String,
     },
 }
@@ -70,58 +97,62 @@ pub(super) enum KeyCommand {
 /// A key that is to be made. What is not given is the gateway's default.
 #[derive(Debug, Args, Serialize)]
 pub(super) struct NewKey {
-    /// Its name.
-    #[arg(long)]
-    name: String,
-    /// Its class, which gives its priority: internal 1 (urgent), partner 3 (elevated), standard 5 (normal), external 7 (low).
-    #[arg(long, value_enum)]
+    #[command(flatten)]
+    name: NewName,
+    /// Service tier, which sets the default priority: internal is 1 (urgent), partner is 3 (elevated), standard is 5
+    /// (normal) and external is 7 (low).
+    #[arg(long, value_enum, help_heading = PRIORITY)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tier: Option<Tier>,
-    /// Its priority when it is not its class's: 0 (first) to 9, or critical, urgent, high, elevated, above_normal, normal, below_normal,
-    /// low, bulk, background.
-    #[arg(long, value_name = "P", value_parser = priority)]
+    /// Request priority, which overrides the tier's default. Use a number from 0 (highest) to 9 (lowest), or one of
+    /// these names: critical, urgent, high, elevated, above_normal, normal, below_normal, low, bulk or background.
+    #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY)]
     #[serde(skip_serializing_if = "Option::is_none")]
     priority: Option<u8>,
-    /// How far its requests may raise themselves.
-    #[arg(long, value_name = "P", value_parser = priority)]
+    /// Highest priority that a client can request with the X-Tokligence-Priority header.
+    #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY)]
     #[serde(skip_serializing_if = "Option::is_none")]
     priority_ceiling: Option<u8>,
-    /// Its user, by id, name or e-mail address.
+    /// Name, ID or email address of the user who owns the key.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
-    /// Its team, by id or name, where it is not its user's.
+    /// Name or ID of the team that the key belongs to [default: the user's team].
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     team: Option<String>,
     #[command(flatten)]
     #[serde(flatten)]
     limits: Limits,
-    /// What it may be used for: chat, embeddings, images, audio, models, admin, own (makes keys of its user). Without any: the first five.
-    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
+    /// Comma-separated list of scopes: chat, embeddings, images, audio, models, admin or own. The `own` scope lets the
+    /// key create other keys for the same user. By default, a key has every scope except `admin` and `own`.
+    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', help_heading = ACCESS)]
     #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
     scopes: Vec<String>,
-    /// The models that it may use: names, or patterns with one `*`.
-    #[arg(long, value_name = "PATTERN,..", value_delimiter = ',')]
+    /// Comma-separated list of models that the key can use. Each name can contain one `*` wildcard. Defaults to all
+    /// models.
+    #[arg(long, value_name = "PATTERN,..", value_delimiter = ',', help_heading = ACCESS)]
     #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
     models: Vec<String>,
-    /// What its calls are reported under (`usage export --by tag`) where their requests say nothing.
+    /// Default tag for requests that do not specify a tag. To group usage by tag, run `gateway usage export --by tag`.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tag: Option<String>,
-    /// The profile that gives it limits.
+    /// Limit profile to apply (see `gateway profile list`).
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     profile: Option<String>,
-    /// Addresses or networks that its requests must come from, e.g. 10.0.0.0/8,192.0.2.7; none allows any.
-    #[arg(long, value_name = "CIDR,..", value_delimiter = ',')]
+    /// Allow requests only from these IP addresses or CIDR ranges, e.g. 10.0.0.0/8,192.0.2.7. Use `none` to allow any
+    /// address.
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',', help_heading = ACCESS)]
     #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
     allowed_ips: Vec<String>,
     #[command(flatten)]
     #[serde(flatten)]
     people: People,
-    /// When it ends: from now on, as 30d, or its last day, as 2027-01-31, where its team is.
-    #[arg(long, value_name = "DURATION|DAY")]
+    /// When the key expires, as a duration (e.g. 30d) or a date (e.g. 2027-01-31). If you specify a date, the key is
+    /// valid through the end of that day in the team's time zone.
+    #[arg(long, value_name = "DURATION|DAY", help_heading = ACCESS)]
     #[serde(flatten)]
     expires: Option<End>,
 }
@@ -129,68 +160,74 @@ pub(super) struct NewKey {
 /// What is to change of a key; what is not given stays.
 #[derive(Debug, Args, Serialize)]
 pub(super) struct ChangedKey {
-    /// Its id, its first 12 characters or its name.
+    /// API key name, ID or prefix (the first 12 characters of the secret).
     #[serde(skip)]
     key: String,
-    /// Its new name.
+    /// New name for the key.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
-    /// Its class.
-    #[arg(long, value_enum)]
+    /// Service tier, which sets the default priority: internal is 1 (urgent), partner is 3 (elevated), standard is 5
+    /// (normal) and external is 7 (low).
+    #[arg(long, value_enum, help_heading = PRIORITY)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tier: Option<Tier>,
-    /// Its priority: 0 (first) to 9, or its name.
-    #[arg(long, value_name = "P", value_parser = priority)]
+    /// Request priority: 0 (highest) to 9 (lowest), or a name such as `high`.
+    #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY)]
     #[serde(skip_serializing_if = "Option::is_none")]
     priority: Option<u8>,
-    /// How far its requests may raise themselves.
-    #[arg(long, value_name = "P", value_parser = priority)]
+    /// Highest priority that a client can request with the X-Tokligence-Priority header.
+    #[arg(long, value_name = "PRIORITY", value_parser = priority, help_heading = PRIORITY)]
     #[serde(skip_serializing_if = "Option::is_none")]
     priority_ceiling: Option<u8>,
-    /// Its user, by id, name or e-mail address; empty for none.
+    /// Name, ID or email address of the user who owns the key. Pass an empty string to remove the owner.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     user: Option<String>,
-    /// Its team, by id or name; empty for its user's.
+    /// Name or ID of the team that the key belongs to. Pass an empty string to inherit the user's team.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     team: Option<String>,
     #[command(flatten)]
     #[serde(flatten)]
     limits: Limits,
-    /// Rules by time leave these limits and the priority until they are set again, and not only until the next change.
+    /// Prevent schedules from overriding the limits and priority that you set, until you update them again. By default,
+    /// your change lasts only until the next scheduled change.
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     keep: bool,
-    /// What it may be used for; none lifts the restriction.
-    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
+    /// Comma-separated list of scopes: chat, embeddings, images, audio, models, admin or own. The `own` scope lets the
+    /// key create other keys for the same user. Use `none` to restore the default.
+    #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',', help_heading = ACCESS)]
     #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
     scopes: Vec<String>,
-    /// The models that it may use; none lifts the restriction.
-    #[arg(long, value_name = "PATTERN,..", value_delimiter = ',')]
+    /// Comma-separated list of models that the key can use. Each name can contain one `*` wildcard. Use `none` to allow
+    /// all models.
+    #[arg(long, value_name = "PATTERN,..", value_delimiter = ',', help_heading = ACCESS)]
     #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
     models: Vec<String>,
-    /// What its calls are reported under where their requests say nothing; empty for nothing.
+    /// Default tag for requests that do not specify a tag. Pass an empty string to remove the tag.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tag: Option<String>,
-    /// The profile that gives it limits; none takes it off, with its limits.
+    /// Limit profile to apply. Use `none` to remove the profile and its limits.
     #[arg(long)]
     #[serde(serialize_with = "some", skip_serializing_if = "Option::is_none")]
     profile: Option<String>,
-    /// Addresses or networks that its requests must come from, e.g. 10.0.0.0/8,192.0.2.7; none allows any.
-    #[arg(long, value_name = "CIDR,..", value_delimiter = ',')]
+    /// Allow requests only from these IP addresses or CIDR ranges, e.g. 10.0.0.0/8,192.0.2.7. Use `none` to allow any
+    /// address.
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',', help_heading = ACCESS)]
     #[serde(serialize_with = "names", skip_serializing_if = "Vec::is_empty")]
     allowed_ips: Vec<String>,
     #[command(flatten)]
     #[serde(flatten)]
     people: People,
-    /// When it ends: from now on, as 30d, or its last day, as 2027-01-31, where its team is; none for never.
-    #[arg(long, value_name = "DURATION|DAY")]
+    /// When the key expires, as a duration (e.g. 30d) or a date (e.g. 2027-01-31). If you specify a date, the key is
+    /// valid through the end of that day in the team's time zone. Use `none` to remove the expiration.
+    #[arg(long, value_name = "DURATION|DAY", help_heading = ACCESS)]
     #[serde(flatten)]
     expires: Option<End>,
-    /// Change this version only; exit 6 when it is not the present one.
+    /// Update the key only if its current version matches this number. Exits with code 6 if the versions differ.
     #[arg(long, value_name = "VERSION")]
     #[serde(rename = "version", skip_serializing_if = "Option::is_none")]
     if_version: Option<u64>,
@@ -199,12 +236,13 @@ pub(super) struct ChangedKey {
 /// The people behind the key of a chat server.
 #[derive(Debug, Args, Serialize)]
 struct People {
-    /// Where its requests name the person who asks: a header, as X-OpenWebUI-User-Email, or `user` for the body; none for nowhere.
-    #[arg(long, value_name = "HEADER|user")]
+    /// Request header that identifies the end user, e.g. X-OpenWebUI-User-Email. Pass `user` to read the `user` field
+    /// in the request body instead. Use `none` to stop tracking end users.
+    #[arg(long = "end-user-from", alias = "people-by", value_name = "HEADER|user", help_heading = END_USERS)]
     #[serde(serialize_with = "some", skip_serializing_if = "Option::is_none")]
     people_by: Option<String>,
-    /// The profile that gives each new person limits; none for none.
-    #[arg(long, value_name = "PROFILE")]
+    /// Limit profile to apply to each new end user. Use `none` to stop applying a profile.
+    #[arg(long = "end-user-profile", alias = "people-profile", value_name = "PROFILE", help_heading = END_USERS)]
     #[serde(serialize_with = "some", skip_serializing_if = "Option::is_none")]
     people_profile: Option<String>,
 }
@@ -219,18 +257,18 @@ pub(super) enum Tier {
     External,
 }
 
-/// A key's priority, by its number or its name.
+/// Parses a key's priority from a number or a name.
 pub(super) fn priority(text: &str) -> Result<u8, String> {
     priority_names::parse(text, 9).map(|priority| priority.0)
 }
 
-/// When a key ends, by the field that says so.
+/// The expiration of a key, with one variant per request field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) enum End {
-    /// So many seconds from now on, or never.
+    /// The key expires after this many seconds, or never.
     #[serde(rename = "expires_in_s")]
     In(Option<u64>),
-    /// With this day.
+    /// The key expires on this date.
     #[serde(rename = "expires_on")]
     On(String),
 }
@@ -248,17 +286,19 @@ impl FromStr for End {
         let after = humantime::parse_duration(text);
         after
             .map(|after| Self::In(Some(after.as_secs())))
-            .map_err(|_| "must be like 30d, or a day like 2027-01-31".to_owned())
+            .map_err(|_| "expected a duration such as 30d, or a date such as 2027-01-31".to_owned())
     }
 }
 
-/// A day, as the gateway reads it.
+/// Validates a date in the format that the gateway accepts.
 fn day(text: &str) -> Result<String, String> {
     let format = time::macros::format_description!("[year]-[month]-[day]");
-    time::Date::parse(text, format).map(|_| text.to_owned()).map_err(|_| "must be a day like 2027-01-31".to_owned())
+    time::Date::parse(text, format)
+        .map(|_| text.to_owned())
+        .map_err(|_| "expected a date such as 2027-01-31".to_owned())
 }
 
-/// Lifts a restriction, as it lifts a limit.
+/// The value that removes a restriction, as it does for a limit.
 const NONE: &str = "none";
 
 fn names<S: serde::Serializer>(names: &Vec<String>, serializer: S) -> Result<S::Ok, S::Error> {
@@ -272,7 +312,7 @@ pub(super) fn allowed_ips(entries: Vec<String>) -> Value {
     if is_removed { Value::Array(Vec::new()) } else { entries.into() }
 }
 
-/// A name, where `none` is none.
+/// Serializes a name, with `none` as the empty string.
 #[expect(clippy::ref_option, reason = "serde gives a reference to the field")]
 pub(super) fn some<S: serde::Serializer>(name: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
     name.as_deref().filter(|name| *name != NONE).unwrap_or_default().serialize(serializer)
@@ -296,7 +336,7 @@ impl KeyCommand {
                 }
                 context.output.show(&keys, |keys| listed(keys))
             }
-            KeyCommand::EndTakenOver { on } => {
+            KeyCommand::ExpireImported { on } => {
                 let keys = context.client.pages("keys", || Call::get(&["keys"])).await?;
                 let old: Vec<&str> =
                     keys.iter().filter(|key| key["origin"].is_string()).filter_map(|key| key["id"].as_str()).collect();
@@ -306,7 +346,7 @@ impl KeyCommand {
                 }
                 let count = old.len();
                 context.output.show(&serde_json::json!({ "keys": count, "last_day": on }), |_| {
-                    format!("{count} keys end with {on}")
+                    format!("Set {} to expire at the end of {on}.", plural(count as u64, "imported API key"))
                 })
             }
             KeyCommand::Suspend { key } => suspended(context, "keys", &key, true).await,
@@ -326,39 +366,44 @@ impl KeyCommand {
                 context.output.show(&rotated, created)
             }
             KeyCommand::Revoke { key } => {
-                context.confirm("This takes the key back for ever", &key)?;
+                context.confirm(&format!("This permanently revokes API key \"{key}\""), &key)?;
                 let revoked: Value = context.client.json(Call::delete(&["keys", &key])).await?;
-                context.output.show(&revoked, |_| format!("{key}: revoked"))
+                context.output.show(&revoked, |_| format!("Revoked API key \"{key}\"."))
             }
         }
     }
 }
 
-/// Refuses a key, or those of a user or a team, until they are resumed.
+/// Suspends or resumes a key, user or team. Requests with suspended keys are rejected.
 pub(super) async fn suspended(context: &Context, list: &str, name: &str, on: bool) -> Result<(), Failure> {
     let body = serde_json::json!({ "suspended": on });
     let changed: Value = context.client.json(Call::patch(&[list, name], &body)).await?;
-    let what = if on { "suspended: refused until it is resumed" } else { "let in again" };
-    context.output.show(&changed, |_| format!("{name}: {what}"))
+    let noun = if list == "keys" { "API key" } else { list.trim_end_matches('s') };
+    context.output.show(&changed, |_| match on {
+        true => format!("Suspended {noun} \"{name}\". Requests will be rejected until you resume it."),
+        false => format!("Resumed {noun} \"{name}\"."),
+    })
 }
 
 fn taken_over_listed(keys: &[Value]) -> String {
     let rows = keys.iter().map(|key| {
-        let used = if key["last_used_on"].is_null() { "never here".to_owned() } else { cell(&key["last_used_on"]) };
-        // Behind the colon stands its id there, which JSON has.
+        let used =
+            if key["last_used_on"].is_null() { "not since import".to_owned() } else { cell(&key["last_used_on"]) };
+        // The part after the colon is the key's ID in the source system, which only the JSON output shows.
         let from = cell(&key["origin"]).split(':').next().unwrap_or_default().to_owned();
         [cell(&key["name"]), cell(&key["prefix"]), from, used, cell(&key["expires_at"])]
     });
-    table(&["NAME", "KEY", "FROM", "LAST USED", "EXPIRES"], rows)
+    table(&["NAME", "PREFIX", "IMPORTED FROM", "LAST USED", "EXPIRES"], rows)
 }
 
 pub(super) fn created(made: &Value) -> String {
     let secret = cell(&made["key"]);
-    format!("{}\n\nkey  {secret}\n\nKeep it now: it is not shown again.", described(made))
+    format!("{}\n\nkey  {secret}\n\nSave this key now. It will not be shown again.", described(made))
 }
 
 fn listed(keys: &[Value]) -> String {
-    let columns = ["id", "prefix", "name", "tier", "priority", "user", "limits", "models", "expires_at", "revoked_at"];
+    let columns =
+        ["id", "prefix", "name", "tier", "priority", "user", "team", "limits", "models", "expires_at", "revoked_at"];
     let head = columns.map(|name| name.trim_end_matches("_at").to_uppercase());
     let rows = keys
         .iter()
@@ -379,8 +424,8 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_given_is_sent() {
-        let line = "key create --name app --tier partner --rps 10 --models gpt-*,a --expires 30d";
+    fn only_specified_fields_are_sent() {
+        let line = "key create app --tier partner --rps 10 --models gpt-*,a --expires 30d";
         let KeyCommand::Create(new) = Line::try_parse_from(line.split(' ')).unwrap().run else { panic!("not create") };
         let expected =
             json!({ "name": "app", "tier": "partner", "rps": 10, "models": ["gpt-*", "a"], "expires_in_s": 2_592_000 });
@@ -394,7 +439,7 @@ mod tests {
         let expected = json!({ "name": "app", "priority": 9, "priority_ceiling": 4 });
         assert_eq!(serde_json::to_value(new).unwrap(), expected);
         let error = Line::try_parse_from("key update app --priority hihg".split(' ')).unwrap_err().to_string();
-        assert!(error.contains("the nearest one is `high`"), "{error}");
+        assert!(error.contains("such as `high`"), "{error}");
         assert!(listed(&[json!({ "name": "app", "priority": 0 })]).contains("0 critical"));
     }
 
@@ -409,14 +454,14 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_nothing_is_refused() {
+    fn a_zero_limit_is_rejected() {
         let error = Line::try_parse_from("key create --name app --rps 0".split(' ')).unwrap_err().to_string();
-        assert!(error.contains("must be above 0; without a limit, leave the option out, or say none"), "{error}");
+        assert!(error.contains("must be greater than 0; use `none` for no limit"), "{error}");
     }
 
     #[test]
-    fn the_key_itself_stands_apart() {
+    fn the_secret_is_shown_separately() {
         let text = created(&json!({ "id": "0a", "key": "tok_x", "name": "app", "rps": 0 }));
-        assert_eq!(text, "name  app\nid    0a\n\nkey  tok_x\n\nKeep it now: it is not shown again.");
+        assert_eq!(text, "name  app\nid    0a\n\nkey  tok_x\n\nSave this key now. It will not be shown again.");
     }
 }

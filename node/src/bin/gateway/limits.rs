@@ -1,4 +1,4 @@
-//! Limits as arguments, of keys, users and teams alike.
+//! The limit options that keys, users and teams share.
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Args, Command, FromArgMatches};
@@ -6,7 +6,13 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use store::identity::{LIMITS, LimitRow, quota_rows};
 
-/// Limits that are to be set; what is not given stays, or is none. There is an option for each row of [`LIMITS`].
+const RATE_LIMITS: &str = "Rate limits (use `none` to remove a limit)";
+const BUDGETS: &str = "Budgets (use `none` to remove a budget)";
+const QUOTAS: &str = "Token and request quotas";
+const QUOTA_OPTIONS: &str = "Budget and quota options";
+const SESSIONS: &str = "Agent session limits";
+
+/// The limits to set, with one option per row of [`LIMITS`]. Omitted limits stay unchanged or unset.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Limits {
     values: Vec<(&'static str, u64)>,
@@ -14,13 +20,14 @@ pub(super) struct Limits {
     time_zone: Option<String>,
 }
 
-/// Quotas that are to be set, one at least.
+/// The quotas to set. At least one is required.
 #[derive(Clone, Debug)]
 pub(super) struct Quotas(Limits);
 
 impl Args for Limits {
     fn augment_args(command: Command) -> Command {
-        command.args(LIMITS.iter().map(option)).arg(soft()).arg(zone())
+        let command = command.args(options_under(RATE_LIMITS));
+        with_quota_options(command).args(options_under(SESSIONS))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -62,7 +69,7 @@ impl Serialize for Limits {
 impl Args for Quotas {
     fn augment_args(command: Command) -> Command {
         let group = ArgGroup::new("quotas").args(quota_rows().map(|row| row.name)).args([SOFT, ZONE]);
-        command.args(quota_rows().map(option)).arg(soft()).arg(zone()).group(group.required(true).multiple(true))
+        with_quota_options(command).group(group.required(true).multiple(true))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -86,70 +93,93 @@ impl Serialize for Quotas {
     }
 }
 
-/// The member of a request that names the quotas which only warn.
+/// The request field that lists the quotas that only warn.
 const SOFT: &str = "soft_quotas";
 
-/// The member that says where days begin.
+/// The request field for the time zone in which days start.
 const ZONE: &str = "time_zone";
 
 fn zone() -> Arg {
-    let help = "Where its hours, days, weeks and months begin, as Europe/Berlin; none: as for all, in quotas.time_zone";
-    Arg::new(ZONE).long("time-zone").value_name("ZONE").help(help)
+    let help = "Time zone that determines when budgets and quotas reset, e.g. Europe/Berlin. Use `none` to revert to \
+                the `quotas.time_zone` setting";
+    Arg::new(ZONE).long("time-zone").value_name("ZONE").help(help).help_heading(QUOTA_OPTIONS)
+}
+
+fn with_quota_options(command: Command) -> Command {
+    command.args(options_under(BUDGETS)).args(options_under(QUOTAS)).arg(soft()).arg(zone())
+}
+
+/// Returns the options of one section of the help.
+fn options_under(heading: &'static str) -> impl Iterator<Item = Arg> {
+    let rows: &'static [LimitRow] = &LIMITS;
+    rows.iter().filter(move |row| heading_of(row) == heading).map(move |row| option(row).help_heading(heading))
+}
+
+fn heading_of(row: &LimitRow) -> &'static str {
+    match row.quota() {
+        Some(_) if row.is_money() => BUDGETS,
+        Some(_) => QUOTAS,
+        None if row.option.starts_with("session") => SESSIONS,
+        None => RATE_LIMITS,
+    }
 }
 
 fn option(row: &'static LimitRow) -> Arg {
     let arg = Arg::new(row.name).long(row.option).help(row.help);
     let arg = if row.name == "rps" { arg.conflicts_with("rpm") } else { arg };
-    if row.is_money() { arg.value_name("X").value_parser(nano_usd) } else { arg.value_name("N").value_parser(limit) }
+    if row.is_money() { arg.value_name("USD").value_parser(nano_usd) } else { arg.value_name("N").value_parser(limit) }
 }
 
 fn soft() -> Arg {
-    let options = quota_rows().map(|row| row.option).collect::<Vec<_>>().join(", ");
-    let help = format!("All quotas that only warn, by their options: {options}; or none");
-    let arg = Arg::new(SOFT).long("soft").value_name("QUOTA,..").help(help);
+    let help = "Budgets and quotas to treat as soft limits, e.g. budget-usd,tokens-per-day. Exceeding a soft limit \
+                triggers a warning instead of blocking requests. Replaces the existing list of soft limits. Use \
+                `none` to enforce all budgets and quotas";
+    let arg = Arg::new(SOFT).long("soft").value_name("QUOTA,..").help(help).help_heading(QUOTA_OPTIONS);
     arg.value_delimiter(',').action(ArgAction::Append).value_parser(soft_quota)
 }
 
-/// A quota by the option that sets it.
+/// Returns a parser that selects a quota by the name of its option.
 pub(super) fn quota() -> impl TypedValueParser<Value = &'static LimitRow> {
     let options = PossibleValuesParser::new(quota_rows().map(|row| row.option));
     options.map(|option| quota_rows().find(|row| row.option == option).expect("it is one of them"))
 }
 
-/// A quota that only warns, by its name in JSON; `none` is no name.
+/// Parses a warn-only quota into its JSON name. `none` yields an empty name.
 fn soft_quota(text: &str) -> Result<&'static str, String> {
     let known = || quota_rows().map(|row| row.option).collect::<Vec<_>>().join(", ");
     let named = quota_rows().find(|row| row.option == text).map(|row| row.name);
-    named.or((text == "none").then_some("")).ok_or_else(|| format!("must be one of {}, or none", known()))
+    named.or((text == "none").then_some("")).ok_or_else(|| format!("expected `none` or one of: {}", known()))
 }
 
-/// A limit, or `none`. One of 0 would read like "nothing at all" and mean "no limit".
+/// Parses a limit or `none`. Rejects 0, which would read as "allow nothing" but mean "no limit".
 fn limit(text: &str) -> Result<u64, String> {
     match count(text) {
         _ if text == "none" => Ok(0),
-        Ok(0) => Err("must be above 0; without a limit, leave the option out, or say none".to_owned()),
+        Ok(0) => Err("must be greater than 0; use `none` for no limit".to_owned()),
         Ok(limit) => Ok(limit),
-        Err(_) => Err("must be a whole number above 0, as 500, 20k or 2M, or none".to_owned()),
+        Err(_) => Err("expected a positive whole number such as 500, 20k or 2M, or `none` for no limit".to_owned()),
     }
 }
 
-/// A whole number, also in thousands or millions: `20k`, `1.5M`.
+/// Parses a whole number with an optional suffix for thousands or millions, e.g. `20k` or `1.5M`.
 pub(super) fn count(text: &str) -> Result<u64, String> {
     let units = [('k', 3), ('K', 3), ('M', 6)];
     let (number, zeros) =
         units.into_iter().find_map(|(unit, zeros)| Some((text.strip_suffix(unit)?, zeros))).unwrap_or((text, 0));
     let (whole, part) = number.split_once('.').filter(|_| zeros > 0).unwrap_or((number, ""));
-    // `1.500k` is 1,500 to some and 1,500,000 to others.
+    // `1.500k` is ambiguous: depending on the locale, it means 1,500 or 1,500,000.
     let digits = (!whole.is_empty() && part.len() < 3).then(|| format!("{whole}{part:0<zeros$}"));
-    digits.and_then(|digits| digits.parse().ok()).ok_or_else(|| "must be a whole number, as 500, 20k or 2M".to_owned())
+    digits
+        .and_then(|digits| digits.parse().ok())
+        .ok_or_else(|| "expected a whole number such as 500, 20k or 2M".to_owned())
 }
 
-/// Dollars in billionths, exactly; `none` is no budget.
+/// Parses dollars exactly into nano-USD. `none` means no budget.
 pub(super) fn nano_usd(text: &str) -> Result<u64, String> {
     if text == "none" {
         return Ok(0);
     }
-    let wrong = || "must be dollars above 0 with at most nine decimals, or none".to_owned();
+    let wrong = || "expected a positive amount in US dollars with at most nine decimal places, or `none`".to_owned();
     store::identity::nano_usd(text).ok_or_else(wrong)
 }
 
@@ -168,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn thousands_and_millions_have_a_letter() {
+    fn thousands_and_millions_use_a_suffix() {
         assert_eq!(["0", "+7", "20k", "2M", "1.25M"].map(count), [0, 7, 20_000, 2_000_000, 1_250_000].map(Ok));
         for wrong in ["", "M", "2m", "1.5", "1.500k", "1,5k", "-1k", "1.-1k", "99999999999999999M"] {
             assert!(count(wrong).is_err(), "{wrong}");
@@ -176,8 +206,8 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_nothing_is_refused_and_none_takes_it_away() {
-        assert!(limit("0").unwrap_err().starts_with("must be above 0"));
+    fn a_zero_limit_is_rejected_and_none_removes_the_limit() {
+        assert!(limit("0").unwrap_err().starts_with("must be greater than 0"));
         assert_eq!((limit("none"), limit("7")), (Ok(0), Ok(7)));
     }
 }

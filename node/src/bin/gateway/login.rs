@@ -1,6 +1,6 @@
-//! `gateway login`: signs in at the company, in the browser, and keeps the key that it gives until the sign-in ends.
+//! `gateway login`: signs in with SSO in the browser, and stores the resulting key until the sign-in expires.
 //!
-//! Source: RFC 8252 (a program listens on loopback for the answer), RFC 7636 (PKCE).
+//! Sources: RFC 8252 (loopback redirects), RFC 7636 (PKCE).
 
 use super::Context;
 use super::client::{Call, Client, Endpoints};
@@ -21,23 +21,25 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-/// Where sign-ins are kept, below the home directory; only its owner may read it.
+/// The file that stores sign-ins, relative to the home directory. Only its owner can read it.
 const KEPT: &str = ".config/tokligence/sign-ins.json";
-/// Somebody may look for a password for so long.
+/// The sign-in timeout, which leaves the user time to look up a password.
 const WITHIN: Duration = Duration::from_secs(900);
 
 #[derive(Debug, Args)]
 pub(super) struct LoginArgs {
-    /// Where to sign in, when the gateway knows several.
+    /// Identity provider to sign in with. Required if the gateway has more than one.
     #[arg(long, value_name = "NAME")]
     issuer: Option<String>,
-    /// The team that is to pay, where you are in several.
+    /// Team to bill for your requests, if you belong to more than one.
     #[arg(long, value_name = "NAME")]
     team: Option<String>,
-    /// Listen here for the browser's answer: some companies allow one port only.
+    /// Local port for the browser redirect. Set this if your identity provider requires a fixed port. Use 0 to select
+    /// any available port.
     #[arg(long, default_value_t = 0)]
     port: u16,
-    /// Open no browser: print the address, and take the one at which the browser ends from standard input.
+    /// Print the sign-in URL instead of opening a browser. After you sign in, copy the URL from your browser's address
+    /// bar and paste it into the terminal.
     #[arg(long)]
     no_browser: bool,
 }
@@ -51,17 +53,25 @@ impl LoginArgs {
             (Some(name), all) => all.iter().find(|one| one["name"] == **name),
             (None, [one]) => Some(one),
             (None, []) => {
-                let why =
-                    "nobody signs in at this gateway: `[issuers.NAME]` of its configuration has a `client_id` then";
+                let why = "SSO is not configured. Add an `[issuers.NAME]` section with a `client_id` to the \
+                           gateway's configuration.";
                 return Err(Failure::Refused(why.to_owned()));
             }
             (None, _) => None,
         };
-        let which = || Failure::Usage(format!("--issuer: name one of {}", names.join(", ")));
+        let which = || {
+            Failure::Usage(format!(
+                "Choose an identity provider with `--issuer`. Available providers: {}.",
+                names.join(", ")
+            ))
+        };
         let issuer = issuer.ok_or_else(which)?;
         let text = |name: &str| issuer[name].as_str().unwrap_or_default();
         if text("authorization_endpoint").is_empty() {
-            return Err(Failure::Unhealthy(format!("{} does not answer the gateway now: try again", text("name"))));
+            return Err(Failure::Unhealthy(format!(
+                "The gateway cannot reach identity provider \"{}\". Try again later.",
+                text("name")
+            )));
         }
         let body = self.in_browser(issuer).await?;
         let mut signed_in: Value = context.client.json(Call::post(&["sign-in"], &body)).await?;
@@ -76,16 +86,20 @@ impl LoginArgs {
             let team = shown["team"].as_str().map_or_else(String::new, |team| format!(", team {team}"));
             let others = match shown["teams"].get(1) {
                 Some(_) => {
-                    format!("\nyou are in {}: `gateway me team NAME` has another one pay", cell(&shown["teams"]))
+                    format!(
+                        "\nYour teams: {}. To bill a different team, run `gateway me team NAME`.",
+                        cell(&shown["teams"])
+                    )
                 }
                 None => String::new(),
             };
-            let (user, until) = (cell(&shown["user"]), cell(&shown["ends_at"]));
-            format!("signed in as {user}{team}, until {until}; `gateway me` shows what is yours{others}")
+            let user = cell(&shown["user"]);
+            let until = cell(&shown["ends_at"]);
+            format!("Signed in as {user}{team} until {until}. Run `gateway me` to see your limits and usage.{others}")
         })
     }
 
-    /// Has the person sign in at an issuer; gives what the gateway needs to hear of that.
+    /// Signs the user in with an issuer, and returns the data that the gateway needs to complete the sign-in.
     async fn in_browser(&self, issuer: &Value) -> Result<Value, Failure> {
         let text = |name: &str| issuer[name].as_str().unwrap_or_default();
         let listener = TcpListener::bind(("127.0.0.1", self.port)).await.map_err(Failure::io)?;
@@ -109,11 +123,13 @@ impl LoginArgs {
         let answer = if self.no_browser {
             typed(&address).await?
         } else {
-            say(&format!("Sign in with your browser; if none opens, go to\n\n{address}\n"))?;
-            // Where there is no browser the address stands above.
+            say(&format!("Opening your browser to sign in. If it does not open, visit this URL:\n\n{address}\n"))?;
+            // If no browser opens, the user can still use the URL printed above.
             let _ = open::that_detached(&address);
             let answered = tokio::time::timeout(WITHIN, answered(&listener));
-            answered.await.unwrap_or_else(|_| Err(Failure::Refused("nobody signed in within 15 minutes".to_owned())))?
+            answered.await.unwrap_or_else(|_| {
+                Err(Failure::Refused("Sign-in timed out after 15 minutes. Run `gateway login` again.".to_owned()))
+            })?
         };
         let asked = |name: &str| {
             let query = answer.split_once('?').map_or(answer.as_str(), |(_, query)| query);
@@ -121,11 +137,17 @@ impl LoginArgs {
             Some(percent_decode_str(&found.1.replace('+', " ")).decode_utf8_lossy().into_owned())
         };
         if asked("state").as_deref() != Some(&*state) {
-            return Err(Failure::Refused("the answer is not that of this sign-in: begin again".to_owned()));
+            return Err(Failure::Refused(
+                "The browser's response does not match this sign-in attempt. Run `gateway login` again.".to_owned(),
+            ));
         }
         let code = asked("code").ok_or_else(|| {
             let why = asked("error_description").or_else(|| asked("error")).unwrap_or_default();
-            Failure::NotAllowed(format!("{} did not sign you in: {why}", text("name")))
+            Failure::NotAllowed(format!(
+                "Identity provider \"{}\" rejected the sign-in: {}.",
+                text("name"),
+                why.trim_end_matches('.')
+            ))
         })?;
         Ok(
             json!({ "issuer": text("name"), "code": code, "verifier": verifier, "redirect_uri": redirect_uri, "nonce": nonce }),
@@ -143,19 +165,19 @@ pub(super) async fn log_out(endpoints: &Endpoints, timeout: Duration, output: Ou
     let client = Client::new(endpoints.clone(), Some(key), timeout)?;
     let response: Value = client.json(Call::delete(&["sign-in"])).await.map_err(|failure| {
         Failure::OutcomeUnknown(format!(
-            "The sign-in was deleted from this machine, but the gateway did not confirm that it is revoked: {failure}. \
-             If it was copied, ask an admin to revoke your sign-in key"
+            "Your credentials were deleted from this machine, but the gateway did not confirm that they are \
+             revoked. If they may have been copied, ask an admin to revoke your sign-in key. Cause: {failure}"
         ))
     })?;
     output.show(&response, |_| "Signed out.".to_owned())
 }
 
-/// The key of a sign-in that has not ended.
+/// Returns the key of the stored sign-in, unless it has expired.
 pub(super) fn kept(endpoints: &Endpoints) -> Option<String> {
     let all = read_kept()?;
     let one = all.get(&endpoints.shown())?;
-    let now = store::written::moment(wall_us());
-    // Moments of one form have the order of their texts.
+    let now = store::format::moment(wall_us());
+    // Timestamps in the same format sort chronologically as strings.
     (one["ends_at"].as_str()? > now.as_str()).then(|| one["key"].as_str().map(str::to_owned))?
 }
 
@@ -168,8 +190,11 @@ fn read_kept() -> Option<Map<String, Value>> {
 }
 
 fn keep(endpoints: &Endpoints, signed_in: Option<&Value>) -> Result<(), Failure> {
-    let place =
-        place().ok_or_else(|| Failure::Refused("there is no home directory to keep the sign-in in".to_owned()))?;
+    let place = place().ok_or_else(|| {
+        Failure::Refused(
+            "Cannot save your sign-in because no home directory was found. Set `HOME` and try again.".to_owned(),
+        )
+    })?;
     let mut all = read_kept().unwrap_or_default();
     match signed_in {
         Some(one) => drop(all.insert(endpoints.shown(), json!({ "key": one["key"], "ends_at": one["ends_at"] }))),
@@ -184,7 +209,8 @@ fn keep(endpoints: &Endpoints, signed_in: Option<&Value>) -> Result<(), Failure>
 
 fn random() -> Result<String, Failure> {
     let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| Failure::Refused(format!("no randomness: {error}")))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Failure::Refused(format!("Cannot generate random numbers for the sign-in: {error}.")))?;
     Ok(URL_SAFE_NO_PAD.encode(bytes))
 }
 
@@ -192,10 +218,10 @@ fn say(text: &str) -> Result<(), Failure> {
     writeln!(stderr(), "{text}").map_err(Failure::io)
 }
 
-/// The address at which a browser on another machine ended.
+/// Prompts for the URL to which a browser on another machine was redirected.
 async fn typed(address: &str) -> Result<String, Failure> {
-    say(&format!("Open this address in a browser and sign in:\n\n{address}\n"))?;
-    say("The browser ends at a page that it cannot show. Paste the address of that page here:")?;
+    say(&format!("Open this URL in a browser and sign in:\n\n{address}\n"))?;
+    say("You will be redirected to a page that does not load. Paste the URL of that page here:")?;
     let read = tokio::task::spawn_blocking(|| {
         let mut line = String::new();
         stdin().lock().read_line(&mut line).map(|_| line.trim().to_owned())
@@ -203,9 +229,10 @@ async fn typed(address: &str) -> Result<String, Failure> {
     read.await.map_err(|error| Failure::Refused(error.to_string()))?.map_err(Failure::io)
 }
 
-/// The first request that comes with an answer; browsers ask for pictures, too.
+/// Returns the target of the first request with an authorization response. Browsers also request images.
 async fn answered(listener: &TcpListener) -> Result<String, Failure> {
-    const PAGE: &str = "<!doctype html><meta charset=utf-8><title>Tokligence</title><p>Done. Go on in the terminal: this page can be closed.";
+    const PAGE: &str = "<!doctype html><meta charset=utf-8><title>Tokligence</title><p>You can close this page and \
+                        return to the terminal.";
     loop {
         let (mut stream, _) = listener.accept().await.map_err(Failure::io)?;
         let mut line = String::new();
@@ -215,7 +242,7 @@ async fn answered(listener: &TcpListener) -> Result<String, Failure> {
             "HTTP/1.1 200 OK\r\ncontent-type: text/html\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
             PAGE.len()
         );
-        // Whoever does not read it has closed the page.
+        // A failed write means that the user has closed the page.
         let _ = write.write_all(format!("{head}{PAGE}").as_bytes()).await;
         let target = line.split(' ').nth(1).unwrap_or_default();
         if matches!(got, Ok(Ok(_))) && target.contains("state=") {

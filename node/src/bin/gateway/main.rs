@@ -1,5 +1,5 @@
-//! `gateway`: the command line, from the arguments to the exit code. It speaks the admin routes' JSON over HTTP and
-//! holds no rule of its own.
+//! The `gateway` CLI, from argument parsing to the exit code. It calls the admin API with JSON over HTTP and has no
+//! business rules of its own.
 
 mod advise;
 mod alerts;
@@ -11,13 +11,16 @@ mod client;
 mod cluster;
 mod config;
 mod corrections;
-mod damage;
 mod database;
 mod describe;
+#[cfg(test)]
+mod docs;
 mod doctor;
 mod events;
 mod failure;
 mod firewall;
+mod help;
+mod impact;
 mod import;
 mod init;
 mod job_list;
@@ -28,22 +31,23 @@ mod marketplace;
 mod me;
 mod model;
 mod output;
-mod people;
 mod pool;
 mod preview;
 mod price;
 mod profile;
 mod quota;
-mod recorded_time;
 mod replica;
+mod required_roles;
 mod session;
 mod sheet;
+mod status;
 mod target;
 mod telemetry;
+mod time_range;
 mod time_rule;
 mod top;
 mod usage;
-mod who_may;
+mod users;
 mod why;
 
 use bench::BenchArgs;
@@ -57,9 +61,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Runs and inspects a Tokligence Gateway.
+/// Manage and monitor a Tokligence Gateway.
 #[derive(Debug, Parser)]
-#[command(name = "gateway", version, arg_required_else_help = true, after_help = EXIT_CODES)]
+#[command(name = "gateway", version, arg_required_else_help = true, after_help = AFTER_HELP)]
 struct Command {
     #[command(flatten)]
     global: Global,
@@ -67,39 +71,78 @@ struct Command {
     run: Run,
 }
 
-const EXIT_CODES: &str = "Exit codes: 0 done, 1 refused, 2 usage, 3 unhealthy, 4 unreachable, 5 no quorum, 6 conflict, \
-                          7 not allowed, 8 outcome unknown";
+const AFTER_HELP: &str = "Examples:
+  gateway status
+  gateway model create gpt-5 --key-file openai.key
+  gateway key create my-app --rpm 600
 
-/// The heading of these in every command's help.
-const EVERYWHERE: &str = "Options of every command";
+Run `gateway COMMAND --help` for a command's options and examples.
 
-/// What every command takes.
+Exit codes:
+  0  Success
+  1  The request was rejected or the operation failed
+  2  Invalid arguments
+  3  The gateway is unhealthy, or a check failed
+  4  The gateway is unreachable
+  5  The cluster has no quorum
+  6  The change conflicts with the current state
+  7  The key is missing, invalid or lacks permission
+  8  The change may or may not have been applied";
+
+/// The help heading of the options that every command accepts.
+const GLOBAL: &str = "Global options";
+
+/// The options that every command accepts.
 #[derive(Debug, Args)]
 struct Global {
-    /// Where the gateway is; several with commas between them, tried in order.
+    /// URL of the gateway. Separate several URLs with commas to try them in order.
     #[arg(
         long,
         global = true,
         env = "TOKLIGENCE_ENDPOINT",
         default_value = "http://127.0.0.1:8081",
         value_name = "URL",
-        help_heading = EVERYWHERE
+        help_heading = GLOBAL
     )]
     endpoint: String,
-    /// The admin key; on loopback ./data/dev/admin-key when not given.
-    #[arg(long, global = true, env = "TOKLIGENCE_ADMIN_KEY", hide_env_values = true, value_name = "KEY", help_heading = EVERYWHERE)]
+    /// Admin key to authenticate with. If omitted, the CLI uses your `gateway login` session or, for a local gateway,
+    /// the key in ./data/dev/admin-key.
+    #[arg(
+        long,
+        global = true,
+        env = "TOKLIGENCE_ADMIN_KEY",
+        hide_env_values = true,
+        value_name = "KEY",
+        help_heading = GLOBAL
+    )]
     admin_key: Option<String>,
-    /// A table for people, or JSON.
-    #[arg(long, global = true, value_enum, default_value_t = Format::Table, help_heading = EVERYWHERE)]
+    /// Output format.
+    #[arg(
+        long,
+        global = true,
+        value_enum,
+        value_name = "FORMAT",
+        default_value_t = Format::Table,
+        help_heading = GLOBAL
+    )]
     output: Format,
-    /// How long to wait for an answer, as in 500ms, 10s, 2m.
-    #[arg(long, global = true, default_value = "10s", value_parser = humantime::parse_duration, help_heading = EVERYWHERE)]
+    /// Maximum time to wait for a response, e.g. 500ms, 10s or 2m.
+    #[arg(
+        long,
+        global = true,
+        default_value = "10s",
+        value_name = "DURATION",
+        value_parser = humantime::parse_duration,
+        help_heading = GLOBAL
+    )]
     timeout: Duration,
-    /// Do not ask before something is destroyed.
-    #[arg(long, global = true, help_heading = EVERYWHERE)]
+    // `help::command` shows the next two options on the commands that prompt.
+    /// Skip the confirmation prompt.
+    #[arg(long, global = true, hide = true)]
     yes: bool,
-    /// The word that would be asked for before something is destroyed, as the id of the node: for scripts
-    #[arg(long, global = true, value_name = "NAME", conflicts_with = "yes")]
+    /// Confirm without a prompt by passing the value that you would otherwise type, such as the name of the resource to
+    /// delete.
+    #[arg(long, global = true, hide = true, value_name = "VALUE", conflicts_with = "yes")]
     confirm: Option<String>,
 }
 
@@ -110,190 +153,213 @@ enum Format {
     Json,
 }
 
+/// The top-level commands. `help::GROUPS` sets their order in the help.
 #[derive(Debug, Subcommand)]
 enum Run {
-    /// API keys.
+    /// Manage API keys.
     Key {
         #[command(subcommand)]
         run: key::KeyCommand,
     },
-    /// Users.
+    /// Manage users.
     User {
         #[command(subcommand)]
-        run: people::UserCommand,
+        run: users::UserCommand,
     },
-    /// Teams.
+    /// Manage teams.
     Team {
         #[command(subcommand)]
-        run: people::TeamCommand,
+        run: users::TeamCommand,
     },
-    /// Models: added, changed and tried while the gateway serves.
+    /// Manage models and their targets, prices, limits and aliases.
     Model {
         #[command(subcommand)]
         run: model::ModelCommand,
     },
-    /// Other names of models.
-    Alias {
-        #[command(subcommand)]
-        run: model::AliasCommand,
-    },
-    /// Sets of limits that keys, users and teams have in common.
+    /// Manage reusable sets of limits for API keys, users and teams.
     Profile {
         #[command(subcommand)]
         run: profile::ProfileCommand,
     },
-    /// Take over what another gateway has, keys included.
+    /// Import models, users, teams and API keys from another gateway.
     Import {
         #[command(subcommand)]
         run: import::ImportCommand,
     },
-    /// The database of the nodes, and the way to another one.
+    /// Show the current database, or migrate to a different database.
     Database {
         #[command(subcommand)]
         run: database::DatabaseCommand,
     },
-    /// All that was added to the nodes' files, for git: what changed, and back.
+    /// Export, compare, apply and roll back runtime configuration.
     Config {
         #[command(subcommand)]
         run: config::ConfigCommand,
     },
-    /// Pools: the capacity behind each model.
-    Pool {
-        #[command(subcommand)]
-        run: pool::PoolCommand,
-    },
-    /// Quotas and budgets of keys, users and teams.
+    /// Manage budgets and quotas for API keys, users and teams.
     Quota {
         #[command(subcommand)]
         run: quota::QuotaCommand,
     },
-    /// Rules by time: limits, weights and priorities that change by the hour.
-    TimeRule {
+    /// Change limits, weights and priorities on a schedule.
+    #[command(alias = "time-rule")]
+    Schedule {
         #[command(subcommand)]
         run: time_rule::TimeRuleCommand,
     },
-    /// Replicas of your own models, and the parts of a model that belong to teams.
-    Replica {
-        #[command(subcommand)]
-        run: replica::ReplicaCommand,
-    },
-    /// Answer caches: the same request of a key or a team gets the stored answer.
+    /// Manage response caching for API keys and teams.
     Cache {
         #[command(subcommand)]
         run: cache::CacheCommand,
     },
-    /// Sessions: runs of agents, each with a budget.
+    /// Manage agent sessions and their budgets.
     Session {
         #[command(subcommand)]
         run: session::SessionCommand,
     },
-    /// Batches: work that can wait, run in what people leave free.
+    /// Create and manage batch jobs that run on spare capacity.
     Batch(batch::BatchArgs),
-    /// What tokens cost.
-    Price {
-        #[command(subcommand)]
-        run: price::PriceCommand,
-    },
-    /// The firewall: what must not pass to models, nor back.
-    Firewall {
+    /// Manage guardrails such as PII redaction and prompt injection detection.
+    #[command(alias = "firewall")]
+    Guardrail {
         #[command(subcommand)]
         run: firewall::FirewallCommand,
     },
-    /// Circuits: which upstream targets are called.
-    Circuit {
-        #[command(subcommand)]
-        run: circuit::CircuitCommand,
-    },
-    /// Targets: the upstreams of a model, and the keys with which they are called.
-    Target {
-        #[command(subcommand)]
-        run: target::TargetCommand,
-    },
-    /// Where requests go.
-    Route {
-        #[command(subcommand)]
-        run: circuit::RouteCommand,
-    },
-    /// Usage rows.
+    /// View, export and reconcile usage and spend.
     Usage {
         #[command(subcommand)]
         run: usage::UsageCommand,
     },
-    /// The group of nodes.
+    /// Manage cluster nodes, upgrades and backups.
     Cluster {
         #[command(subcommand)]
         run: cluster::ClusterCommand,
     },
-    /// The log of the ledger: what happened, and what was.
+    /// Stream the cluster's event log, or view the cluster's state at an earlier time.
     Events {
         #[command(subcommand)]
         run: events::EventsCommand,
     },
-    /// Say what is wrong, since when, whom it hits, and what to type next; exit 3 when anything is.
+    /// Show a summary of cluster health, models and active issues.
+    #[command(after_help = "Examples:\n  gateway status\n  gateway status --output json")]
+    Status,
+    /// Diagnose active issues and suggest fixes.
+    ///
+    /// Shows when each issue started, what it affects and what to do next. Exits with code 3 if there are any issues.
+    #[command(after_help = "Examples:\n  gateway doctor\n  gateway doctor --jobs")]
     Doctor {
-        /// List the background jobs of each endpoint instead, with their last success and failure counts.
+        /// List the background jobs on each node instead of issues. Shows when each job last succeeded and how many
+        /// times it has failed.
         #[arg(long)]
         jobs: bool,
     },
-    /// Who is told of trouble.
-    Alerts {
+    /// Test alert delivery.
+    #[command(alias = "alerts")]
+    Alert {
         #[command(subcommand)]
         run: alerts::AlertsCommand,
     },
-    /// Sign in at your company with the browser; commands then go on as you, until the sign-in ends.
+    /// Sign in with single sign-on (SSO) in your browser.
     Login(login::LoginArgs),
-    /// Sign out: revoke this machine's sign-in on all nodes, and delete it locally.
+    /// Sign out and revoke the login session on this machine.
     Logout,
-    /// Show what your own API key may, what it has used and what is left; make and end keys of your own.
+    /// View your limits and usage, and manage your API keys.
     Me(me::MeArgs),
-    /// List requests that were refused, the latest first, and why.
-    Refusals(doctor::RefusalsArgs),
-    /// Say why a request was refused or had to wait, and who held its limit; also days later.
+    /// List recently rejected requests and the reason for each.
+    #[command(alias = "refusals")]
+    Rejections(doctor::RefusalsArgs),
+    /// Explain why a request was rejected or queued.
     Why(why::WhyArgs),
-    /// Say what a change of limits would have done to the requests of the last seven days, without making it.
+    /// Preview how a limit change would have affected past requests.
     Preview(preview::PreviewArgs),
-    /// Name limits that never bind or bind daily, who waits behind whom, and what would help, by the last seven days.
-    Advise(recorded_time::RecordedTime),
-    /// Say who was refused or charged under a limit, after a loop or a wrong one; give budgets back.
-    Damage(damage::DamageArgs),
-    /// List who changed what, the latest first.
+    /// Recommend limit changes based on recent traffic.
+    Advise(time_range::RecordedTime),
+    /// Show which API keys a limit affected, and refund their usage.
+    #[command(alias = "damage")]
+    Impact(impact::DamageArgs),
+    /// Show the audit log, newest first.
     Audit(doctor::AuditArgs),
-    /// What the gateway tells its makers: nothing, unless you agree.
+    /// Show the anonymous telemetry report. Telemetry is disabled by default.
     Telemetry {
         #[command(subcommand)]
         run: telemetry::TelemetryCommand,
     },
-    /// Buy answers of others, and sell what your own users leave free; off unless you agree.
+    /// Buy and sell model capacity on the marketplace (disabled by default).
     Marketplace {
         #[command(subcommand)]
         run: marketplace::MarketplaceCommand,
     },
-    /// Watch the cluster: leader, nodes, utilization, queues by priority, circuits.
+    /// Monitor nodes, utilization, queues and circuit breakers in real time.
     Top(top::TopArgs),
-    /// Write the configuration of a node, with an admin key, that begins a cluster or joins one.
+    /// Create the configuration file and admin key for a new node.
     Init(init::InitArgs),
-    /// Send load and report throughput and latency. Exits with 3 if any request failed.
+    /// Run a load test and report throughput and latency.
+    ///
+    /// Exits with code 3 if any request fails.
     Bench {
         #[command(flatten)]
         args: Box<BenchArgs>,
-        /// The API key to call with; on loopback ./data/dev/key when not given.
-        #[arg(long, value_name = "KEY", hide_env_values = true)]
+        /// API key for the requests. For a local gateway, defaults to the key in ./data/dev/key.
+        #[arg(long, value_name = "KEY", hide_env_values = true, help_heading = None::<&str>)]
         api_key: Option<String>,
     },
-    /// Print completions for a shell.
+    /// Print a shell completion script.
+    #[command(after_help = "Examples:\n  gateway completions bash > /etc/bash_completion.d/gateway")]
     Completions {
-        /// Which shell.
+        /// Shell to generate the script for.
         shell: clap_complete::Shell,
     },
-    /// Write the man pages of this program.
+    /// Generate the man pages.
     #[command(hide = true)]
     Man {
-        /// Into which folder.
+        /// Directory to write the pages to.
         dir: PathBuf,
+    },
+    /// Run `gateway model alias` by its former name.
+    #[command(hide = true)]
+    Alias {
+        #[command(subcommand)]
+        run: model::AliasCommand,
+    },
+    /// Run `gateway model circuit` by its former name.
+    #[command(hide = true)]
+    Circuit {
+        #[command(subcommand)]
+        run: circuit::CircuitCommand,
+    },
+    /// Run `gateway model limits` by its former name.
+    #[command(hide = true)]
+    Pool {
+        #[command(subcommand)]
+        run: pool::PoolCommand,
+    },
+    /// Run `gateway model price` by its former name.
+    #[command(hide = true)]
+    Price {
+        #[command(subcommand)]
+        run: price::PriceCommand,
+    },
+    /// Run `gateway model replica` by its former name.
+    #[command(hide = true)]
+    Replica {
+        #[command(subcommand)]
+        run: replica::ReplicaCommand,
+    },
+    /// Run `gateway model explain` by its former name.
+    #[command(hide = true)]
+    Route {
+        #[command(subcommand)]
+        run: circuit::RouteCommand,
+    },
+    /// Run `gateway model target` by its former name.
+    #[command(hide = true)]
+    Target {
+        #[command(subcommand)]
+        run: target::TargetCommand,
     },
 }
 
-/// What a command works with.
+/// The state that all commands share.
 struct Context {
     client: Client,
     output: Output,
@@ -302,47 +368,51 @@ struct Context {
 }
 
 impl Context {
-    /// Has the user type the name of what is to be destroyed, unless it was given before, or `--yes` was.
+    /// Prompts the user to type the name of the resource to be destroyed, unless `--confirm` or `--yes` was given.
     fn confirm(&self, what: &str, name: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
         if let Some(confirmed) = &self.confirmed {
-            let other =
-                || Failure::Refused(format!("--confirm says {confirmed}, and this is {name}: nothing was changed"));
+            let other = || {
+                Failure::Refused(format!(
+                    "The `--confirm` value \"{confirmed}\" does not match \"{name}\". Nothing was changed."
+                ))
+            };
             return (confirmed == name).then_some(()).ok_or_else(other);
         }
-        let asked = write!(stderr(), "{what}. Type {name} to go on: ").and_then(|()| stderr().flush());
+        let asked = write!(stderr(), "{what}. Type \"{name}\" to confirm: ").and_then(|()| stderr().flush());
         let mut typed = String::new();
         asked.and_then(|()| stdin().lock().read_line(&mut typed)).map_err(Failure::io)?;
         if !typed.ends_with('\n') {
-            // Nobody typed: what follows begins on a line of its own. When it cannot be told, nobody reads.
+            // No line was entered, so end the prompt's line. A write error means that there is no reader.
             let _ = writeln!(stderr());
         }
         if typed.trim() == name {
             return Ok(());
         }
         Err(Failure::Refused(format!(
-            "not confirmed, nothing was changed; `--confirm '{name}'` says so beforehand, --yes goes on without asking"
+            "The action was not confirmed, so nothing was changed. To skip the prompt, pass `--confirm '{name}'` or \
+             `--yes`."
         )))
     }
 }
 
-/// Runs the command of the process's arguments.
+/// Runs the command given by the process arguments.
 fn main() -> ExitCode {
-    let given = who_may::told(Command::command()).get_matches();
+    let given = help::command().get_matches();
     let command = <Command as clap::FromArgMatches>::from_arg_matches(&given).unwrap_or_else(|error| error.exit());
-    // Installed once, here: with two providers compiled in, rustls would not choose one by itself.
+    // Two crypto providers are compiled in, so rustls cannot choose a default automatically.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    // Boxed: tokio would have all commands compiled once for each of its ways to block.
+    // Boxing prevents tokio from compiling all commands once for each of its blocking strategies.
     let work: LocalBoxFuture<'_, Result<(), Failure>> = Box::pin(run(command));
     let outcome = match runtime {
         Ok(runtime) => runtime.block_on(work),
         Err(error) => Err(Failure::io(error)),
     };
     let Err(failure) = outcome else { return ExitCode::SUCCESS };
-    // Standard error is the last resort: when it is closed nothing can be reported.
+    // If standard error is closed, there is nowhere to report the failure.
     let _ = writeln!(stderr(), "gateway: {failure}");
     ExitCode::from(failure.exit_code())
 }
@@ -370,42 +440,44 @@ async fn run(command: Command) -> Result<(), Failure> {
         Run::Config { run } => run.run(&context(endpoints)?).await,
         Run::Pool { run } => run.run(&context(endpoints)?).await,
         Run::Quota { run } => run.run(&context(endpoints)?).await,
-        Run::TimeRule { run } => run.run(&context(endpoints)?).await,
+        Run::Schedule { run } => run.run(&context(endpoints)?).await,
         Run::Replica { run } => run.run(&context(endpoints)?).await,
         Run::Cache { run } => run.run(&context(endpoints)?).await,
         Run::Session { run } => run.run(&context(endpoints)?).await,
         Run::Batch(args) if args.is_of_admin() => args.run(&context(endpoints)?).await,
         Run::Batch(args) => {
             let key = args.api_key.clone().or_else(|| login::kept(&endpoints)).or_else(|| endpoints.dev_file("key"));
-            let key = key.ok_or_else(|| Failure::NotAllowed("no API key: set TOKLIGENCE_API_KEY".to_owned()))?;
+            let why = "An API key is required. Pass `--api-key`, set `TOKLIGENCE_API_KEY`, or run `gateway login`.";
+            let key = key.ok_or_else(|| Failure::NotAllowed(why.to_owned()))?;
             let client = Client::new(endpoints, Some(key), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
         }
         Run::Price { run } => run.run(&context(endpoints)?).await,
-        Run::Firewall { run } => run.run(&context(endpoints)?).await,
+        Run::Guardrail { run } => run.run(&context(endpoints)?).await,
         Run::Circuit { run } => run.run(&context(endpoints)?).await,
         Run::Target { run } => run.run(&context(endpoints)?).await,
         Run::Route { run } => run.run(&context(endpoints)?).await,
         Run::Usage { run } => run.run(&context(endpoints)?).await,
         Run::Cluster { run } => run.run(&context(endpoints)?).await,
         Run::Events { run } => run.run(&context(endpoints)?).await,
+        Run::Status => status::run(&context(endpoints)?).await,
         Run::Doctor { jobs: false } => doctor::run(&context(endpoints)?).await,
         Run::Doctor { jobs: true } => job_list::run(&context(endpoints)?).await,
-        Run::Alerts { run } => run.run(&context(endpoints)?).await,
+        Run::Alert { run } => run.run(&context(endpoints)?).await,
         Run::Login(args) => {
-            // Nobody has a key before.
+            // The user has no key before signing in.
             let client = Client::new(endpoints.clone(), Some("-".to_owned()), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: None }, &endpoints).await
         }
         Run::Logout => login::log_out(&endpoints, timeout, Output::new(output)).await,
         Run::Me(args) => {
             let key = args.key()?.or_else(|| login::kept(&endpoints)).or_else(|| endpoints.dev_file("key"));
-            let why = "no API key: `gateway login`, set TOKLIGENCE_API_KEY, or name a file with --key-file";
+            let why = "An API key is required. Run `gateway login`, set `TOKLIGENCE_API_KEY`, or pass `--key-file`.";
             let key = key.ok_or_else(|| Failure::NotAllowed(why.to_owned()))?;
             let client = Client::new(endpoints, Some(key), timeout)?;
             args.run(&Context { client, output: Output::new(output), yes, confirmed: confirm }).await
         }
-        Run::Refusals(args) => args.run(&context(endpoints)?).await,
+        Run::Rejections(args) => args.run(&context(endpoints)?).await,
         Run::Why(mut args) => {
             let mut context = context(endpoints.clone())?;
             let own = args.api_key.take().filter(|_| context.client.admin_key().is_none());
@@ -416,7 +488,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         }
         Run::Preview(args) => args.run(&context(endpoints)?).await,
         Run::Advise(time) => advise::run(&context(endpoints)?, &time).await,
-        Run::Damage(args) => args.run(&context(endpoints)?).await,
+        Run::Impact(args) => args.run(&context(endpoints)?).await,
         Run::Audit(args) => args.run(&context(endpoints)?).await,
         Run::Telemetry { run } => run.run(&context(endpoints)?).await,
         Run::Marketplace { run } => run.run(&context(endpoints)?).await,
@@ -424,7 +496,8 @@ async fn run(command: Command) -> Result<(), Failure> {
         Run::Init(args) => args.run(&context(endpoints)?).await,
         Run::Bench { args, api_key } => {
             let key = api_key.or_else(|| endpoints.dev_file("key")).ok_or_else(|| {
-                Failure::NotAllowed("no API key: give --api-key, or make one with `gateway key create`".to_owned())
+                let why = "An API key is required. Pass `--api-key`, or create a key with `gateway key create NAME`.";
+                Failure::NotAllowed(why.to_owned())
             })?;
             bench::run(*args, endpoint, key, output == Format::Json).await
         }
@@ -433,7 +506,7 @@ async fn run(command: Command) -> Result<(), Failure> {
             clap_complete::generate(shell, &mut Command::command(), "gateway", &mut script);
             output::write(&script)
         }
-        Run::Man { dir } => node::manual::write(who_may::told(Command::command()), &dir).map_err(Failure::io),
+        Run::Man { dir } => node::man_pages::write(help::command(), &dir).map_err(Failure::io),
     }
 }
 
@@ -442,12 +515,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_arguments_do_not_contradict_each_other() {
-        Command::command().debug_assert();
+    fn the_argument_definitions_are_consistent() {
+        help::command().debug_assert();
     }
 
     #[test]
-    fn global_flags_stand_before_or_behind_the_command() {
+    fn global_flags_work_before_or_after_the_command() {
         for line in ["gateway --output json key list", "gateway key list --output json"] {
             let command = Command::try_parse_from(line.split(' ')).unwrap();
             assert_eq!(command.global.output, Format::Json);

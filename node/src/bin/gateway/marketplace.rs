@@ -1,91 +1,101 @@
-//! `gateway marketplace`: buys answers of others, and sells what one's own users leave free.
+//! `gateway marketplace`: buys responses from other sellers, and sells unused capacity.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, table};
+use base::format::signed_money;
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
 use std::io::{BufRead, IsTerminal, Write, stderr, stdin};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MarketplaceCommand {
-    /// Read the terms, and agree to buy, to sell, or to both
+    /// Review the marketplace terms and enable buying, selling or both.
     Enable {
-        /// Agree without being asked, as scripts do: the version of the terms that was read.
+        /// Accept this version of the terms without a prompt, e.g. in a script.
         #[arg(long, value_name = "VERSION")]
         accept_terms: Option<String>,
-        /// Ask for buying alone.
+        /// Enable buying only.
         #[arg(long, conflicts_with = "sell")]
         buy: bool,
-        /// Ask for selling alone.
+        /// Enable selling only.
         #[arg(long)]
         sell: bool,
-        /// Where this gateway has no account yet: the mail address of the new one. Within a company it may be left out.
+        /// Email address to register with, if this gateway does not have a marketplace account yet. Not required if the
+        /// marketplace is internal to your company.
         #[arg(long, value_name = "ADDRESS")]
         email: Option<String>,
-        /// What others read of the new account, as the name of the department.
+        /// Public name for the new account, e.g. the name of your department.
         #[arg(long)]
         name: Option<String>,
-        /// The account whose address the code proves.
+        /// ID of the new account to verify with --code.
         #[arg(long, value_name = "ID", requires = "code")]
         account: Option<String>,
-        /// The code that was mailed.
+        /// Verification code that was sent to your email address.
         #[arg(long, requires = "account")]
         code: Option<String>,
     },
-    /// Get another key for the account; the one before is refused from then on.
-    RenewKey,
-    /// Buy and sell nothing from now on.
+    /// Generate a new key for the marketplace account. The old key stops working immediately.
+    #[command(alias = "renew-key")]
+    RotateKey,
+    /// Stop buying and selling on the marketplace.
     Disable,
-    /// Show what was agreed, who may reach suppliers, and what is on sale.
+    /// Show whether buying and selling are enabled, who can use suppliers, and which models are for sale.
     Status,
-    /// Show who serves a model now, the best first.
+    /// List the suppliers that currently offer a model, starting with the highest ranked.
     Suppliers {
-        /// The model, as the marketplace names it.
+        /// Model name as listed on the marketplace.
         model: String,
     },
-    /// Let a key or a team reach suppliers.
+    /// Allow an API key or team to send requests to marketplace suppliers.
+    #[command(after_help = "Examples:\n  \
+                            gateway marketplace allow team:search")]
     Allow {
-        /// key:NAME or team:NAME.
+        /// API key or team, as key:NAME or team:NAME.
         scope: String,
-        /// Ids of suppliers; none: all of them.
+        /// IDs of the suppliers to allow [default: all suppliers].
         suppliers: Vec<String>,
     },
-    /// Let a key or a team reach no supplier any more.
+    /// Block an API key or team from using marketplace suppliers.
     Deny {
-        /// key:NAME or team:NAME.
+        /// API key or team, as key:NAME or team:NAME.
         scope: String,
     },
-    /// Sell what a pool has to spare; once more changes the terms.
+    /// Offer a model's spare capacity for sale, or update an existing offer.
+    #[command(after_help = "Examples:\n  \
+                            gateway marketplace publish llama-3 --input-price 0.2 --output-price 0.6 --share 30")]
     Publish {
-        /// The pool, which is the model's name for buyers, too.
+        /// Model to sell. Buyers see it under the same name.
+        #[arg(value_name = "MODEL")]
         pool: String,
-        /// What a million tokens cost that the model reads.
-        #[arg(long, value_name = "USD")]
+        /// Price in US dollars per million input tokens.
+        #[arg(long = "input-price", alias = "input-usd-per-million", value_name = "USD")]
         input_usd_per_million: String,
-        /// What a million tokens cost that it writes.
-        #[arg(long, value_name = "USD")]
+        /// Price in US dollars per million output tokens.
+        #[arg(long = "output-price", alias = "output-usd-per-million", value_name = "USD")]
         output_usd_per_million: String,
-        /// How much of the pool's limits buyers may use together.
+        /// Maximum percentage of the model's limits that all buyers combined can use.
         #[arg(long, value_name = "PERCENT", default_value_t = 50)]
         share: u8,
-        /// Where the model runs.
+        /// Region in which the model runs.
         #[arg(long, default_value = "")]
         region: String,
-        /// Tokens a second that buyers may expect; 0: unknown.
+        /// Throughput that buyers can expect, in tokens per second. Use 0 if unknown.
         #[arg(long, default_value_t = 0)]
         tokens_per_sec: u64,
-        /// Where another supplier has the same model: the marketplace compares the answers, and shows what came of it.
-        #[arg(long, value_name = "ADDRESS", default_value = "")]
+        /// URL of another supplier of the same model. The marketplace compares your responses with that supplier's and
+        /// publishes the result.
+        #[arg(long, value_name = "URL", default_value = "")]
         reference: String,
     },
-    /// Sell a pool no longer.
+    /// Stop selling a model's capacity.
     Unpublish {
-        /// The pool.
+        /// Model to stop selling.
+        #[arg(value_name = "MODEL")]
         pool: String,
     },
-    /// Show the account's money, and what was bought and sold by day.
+    /// Show your marketplace account balance and your daily purchases and sales.
     Spend,
 }
 
@@ -97,7 +107,7 @@ impl MarketplaceCommand {
                 let new = NewAccount { email, name, proof: account.zip(code) };
                 return enable(context, accept_terms, (buy, sell), new).await;
             }
-            Self::RenewKey => context.client.json(Call::post(&["marketplace", "account", "key"], &json!({}))).await?,
+            Self::RotateKey => context.client.json(Call::post(&["marketplace", "account", "key"], &json!({}))).await?,
             Self::Disable => put(&["marketplace", "agreement"], &json!({ "buying": false, "selling": false })).await?,
             Self::Status => context.client.json(Call::get(&["marketplace"])).await?,
             Self::Suppliers { model } => {
@@ -128,7 +138,8 @@ impl MarketplaceCommand {
                 let before: Value = context.client.json(Call::get(&["marketplace"])).await?;
                 let after = put(&["marketplace", "pools", &pool], &terms).await?;
                 if before["listed"][&pool].is_object() {
-                    let note = "Who holds a pass pays the price before, for ten minutes at the most.\n";
+                    let note =
+                        "Buyers who already reserved capacity will pay the previous price for up to 10 minutes.\n";
                     stderr().write_all(note.as_bytes()).map_err(Failure::io)?;
                 }
                 after
@@ -143,16 +154,16 @@ impl MarketplaceCommand {
     }
 }
 
-/// What is said of an account that is to be made.
+/// The details of an account to create.
 struct NewAccount {
     email: Option<String>,
     name: Option<String>,
-    /// The id of one that waits for its code, and the code.
+    /// The ID of an account that awaits verification, and its verification code.
     proof: Option<(String, String)>,
 }
 
 impl NewAccount {
-    /// Has the nodes make the account, and keep its key.
+    /// Asks the cluster to create the account and store its key.
     async fn make(self, context: &Context, terms: &str, at: &str) -> Result<(), Failure> {
         let ask =
             async |said: Value| context.client.json::<Value>(Call::post(&["marketplace", "account"], &said)).await;
@@ -170,21 +181,23 @@ impl NewAccount {
         if let Some(id) = made["waits_for_code"].as_str() {
             if !stdin().is_terminal() {
                 return Err(Failure::Refused(format!(
-                    "a code was mailed to {}. Go on with `gateway marketplace enable --accept-terms {terms} --account {id} --code CODE`",
+                    "A verification code was sent to {}. To continue, run `gateway marketplace enable \
+                     --accept-terms {terms} --account {id} --code CODE`.",
                     self.email.unwrap_or_default()
                 )));
             }
-            let code = typed("The code that was mailed to you: ")?;
+            let code = typed("Enter the verification code from your email: ")?;
             ask(proof(id, code.trim())).await?;
         }
         let said = format!(
-            "An account was made at {at}. Its key is kept by the nodes; `gateway marketplace renew-key` changes it.\n"
+            "Created an account at {at}. The gateway stores the account key. To rotate it, run `gateway marketplace \
+             rotate-key`.\n"
         );
         stderr().write_all(said.as_bytes()).map_err(Failure::io)
     }
 }
 
-/// Says what will leave, and asks for each part of it.
+/// Shows which data will leave the gateway, and prompts for consent to buying and selling separately.
 async fn enable(
     context: &Context,
     accepted: Option<String>,
@@ -202,7 +215,8 @@ async fn enable(
             Some(accepted) if *accepted == version => true,
             Some(accepted) => {
                 return Err(Failure::Refused(format!(
-                    "the terms have version {version}, not {accepted}: read them with `gateway marketplace status`"
+                    "The current version of the terms is {version}, not {accepted}. Run `gateway marketplace \
+                     status` to read them."
                 )));
             }
             None => ask(now["terms"][part].as_str().unwrap_or_default(), &version)?,
@@ -220,14 +234,15 @@ async fn enable(
 fn ask(terms: &str, version: &str) -> Result<bool, Failure> {
     if !stdin().is_terminal() {
         return Err(Failure::Refused(format!(
-            "nobody can be asked here. Who has read the terms (`gateway marketplace status`) says --accept-terms {version}"
+            "Cannot prompt you to accept the terms because this is not a terminal. Read them with `gateway \
+             marketplace status`, then add `--accept-terms {version}`."
         )));
     }
-    let typed = typed(&format!("{terms}\n\nDo you agree? Type yes or no: "))?;
+    let typed = typed(&format!("{terms}\n\nDo you accept these terms? (yes/no): "))?;
     Ok(matches!(typed.trim().to_lowercase().as_str(), "yes" | "y"))
 }
 
-/// Asks for a line.
+/// Prompts for one line of input.
 fn typed(question: &str) -> Result<String, Failure> {
     let mut typed = String::new();
     let asked = write!(stderr(), "{question}").and_then(|()| stderr().flush());
@@ -238,23 +253,30 @@ fn typed(question: &str) -> Result<String, Failure> {
 fn status(shown: &Value) -> String {
     let terms = &shown["terms"];
     let mut lines = vec![match (shown["account"] == true, shown["buys"] == true, shown["sells"] == true) {
-        (false, ..) => format!("No account: {}.", shown["next"].as_str().unwrap_or_default()),
+        (false, ..) => format!(
+            "This gateway has no marketplace account. Next step: {}.",
+            shown["next"].as_str().unwrap_or_default().trim_end_matches('.')
+        ),
         (true, false, false) => format!(
-            "Nothing is bought or sold. The terms, version {}:\n\n{}\n\n{}\n\n`gateway marketplace enable` asks whether you agree.",
+            "Buying and selling are disabled. Terms (version {}):\n\n{}\n\n{}\n\nRun `gateway marketplace enable` \
+             to accept them.",
             cell(&terms["version"]),
             cell(&terms["buying"]),
             cell(&terms["selling"])
         ),
-        (true, true, true) => "Buys and sells.".to_owned(),
-        (true, true, false) => "Buys, and sells nothing.".to_owned(),
-        (true, false, true) => "Sells, and buys nothing.".to_owned(),
+        (true, true, true) => "Buying and selling are enabled.".to_owned(),
+        (true, true, false) => "Buying is enabled. Selling is disabled.".to_owned(),
+        (true, false, true) => "Selling is enabled. Buying is disabled.".to_owned(),
     }];
     let allowed = shown["allowed"].as_object().into_iter().flatten();
     let allowed: Vec<_> = allowed.map(|(who, suppliers)| [who.clone(), cell(suppliers)]).collect();
     if !allowed.is_empty() {
-        lines.push(table(&["MAY REACH SUPPLIERS", "WHICH"], allowed));
+        lines.push(table(&["SCOPE", "ALLOWED SUPPLIERS"], allowed));
     } else if shown["buys"] == true {
-        lines.push("Nobody may reach a supplier yet: `gateway marketplace allow team:NAME`.".to_owned());
+        lines.push(
+            "No API key or team can use suppliers yet. Grant access with `gateway marketplace allow team:NAME`."
+                .to_owned(),
+        );
     }
     let sold = shown["published"].as_array().into_iter().flatten();
     let sold: Vec<_> = sold
@@ -272,7 +294,10 @@ fn status(shown: &Value) -> String {
         })
         .collect();
     if !sold.is_empty() {
-        lines.push(table(&["SOLD", "USD IN", "USD OUT", "SHARE %", "LISTED"], sold));
+        lines.push(table(
+            &["MODEL FOR SALE", "INPUT ($ PER 1M TOKENS)", "OUTPUT ($ PER 1M TOKENS)", "SHARE (%)", "LISTED"],
+            sold,
+        ));
     }
     lines.join("\n\n")
 }
@@ -281,13 +306,14 @@ fn suppliers(found: &Value) -> String {
     let rows = found["suppliers"].as_array().into_iter().flatten().map(|supplier| {
         ["name", "input_usd_per_million", "output_usd_per_million", "provider_id"].map(|field| cell(&supplier[field]))
     });
-    table(&["SUPPLIER", "USD IN", "USD OUT", "ID"], rows)
+    table(&["SUPPLIER", "INPUT ($ PER 1M TOKENS)", "OUTPUT ($ PER 1M TOKENS)", "ID"], rows)
 }
 
 fn spend(spent: &Value) -> String {
-    let usd = |nano_usd: &Value| format!("{:.6}", nano_usd.as_f64().unwrap_or(0.0) / 1e9);
+    let usd = |nano_usd: &Value| signed_money(nano_usd.as_i64().unwrap_or(0));
     let account = &spent["account"];
-    let (balance, held) = (usd(&account["balance_nano_usd"]), usd(&account["held_nano_usd"]));
+    let balance = usd(&account["balance_nano_usd"]);
+    let held = usd(&account["held_nano_usd"]);
     let rows = spent["summary"].as_array().into_iter().flatten().map(|row| {
         let of = |field: &str| cell(&row[field]);
         [
@@ -299,8 +325,8 @@ fn spend(spent: &Value) -> String {
             usd(&row["commission_nano_usd"]),
         ]
     });
-    let rows = table(&["DAY", "MODEL", "STATE", "ANSWERS", "USD", "COMMISSION"], rows);
-    format!("Balance {balance} USD, of which {held} are held back for passes.\n\n{rows}")
+    let rows = table(&["DAY", "MODEL", "STATE", "RESPONSES", "AMOUNT", "COMMISSION"], rows);
+    format!("Balance: {balance} ({held} reserved for pending purchases)\n\n{rows}")
 }
 
 #[cfg(test)]
@@ -308,11 +334,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_not_agreed_reads_the_terms_and_who_has_what_is_missing() {
+    fn terms_are_shown_before_consent_and_missing_steps_after() {
         let terms = json!({ "version": "1", "buying": "Buying: a.", "selling": "Selling: b." });
         let text = status(&json!({ "account": true, "buys": false, "sells": false, "terms": terms }));
         assert!(text.contains("Buying: a.") && text.contains("gateway marketplace enable"), "{text}");
         let text = status(&json!({ "account": true, "buys": true, "sells": false, "terms": terms, "allowed": {} }));
-        assert!(text.contains("Nobody may reach a supplier yet"), "{text}");
+        assert!(text.contains("No API key or team can use suppliers yet"), "{text}");
     }
 }

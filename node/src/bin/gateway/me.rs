@@ -1,4 +1,4 @@
-//! `gateway me`: what a key may, what it has used, and what is left, for whoever has it.
+//! `gateway me`: shows the holder of a key its permissions, usage and remaining quota.
 
 use super::Context;
 use super::client::Call;
@@ -12,11 +12,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+                        gateway me\n  \
+                        gateway me create-key laptop --expires 30d")]
 pub(super) struct MeArgs {
-    /// Your API key; best in the variable. On loopback ./data/dev/key when not given.
+    /// Your API key. We recommend setting it with the environment variable instead of this option. For a local gateway,
+    /// defaults to the key in ./data/dev/key.
     #[arg(long, env = "TOKLIGENCE_API_KEY", hide_env_values = true, value_name = "KEY")]
     api_key: Option<String>,
-    /// Read it from a file.
+    /// Read your API key from this file.
     #[arg(long, value_name = "PATH", conflicts_with = "api_key")]
     key_file: Option<PathBuf>,
     #[command(subcommand)]
@@ -26,46 +30,50 @@ pub(super) struct MeArgs {
 /// What people do alone who have signed in.
 #[derive(Debug, Subcommand)]
 enum OwnCommand {
-    /// List your keys.
+    /// List your API keys.
     Keys,
-    /// Make a key; it is shown once.
-    NewKey {
-        /// Its name.
+    /// Create an API key for yourself. The secret is shown only once.
+    #[command(alias = "new-key")]
+    CreateKey {
+        /// Name for the new API key.
         name: String,
-        /// The models that it may use, of those that your team may [default: all of them].
+        /// Comma-separated list of models that the key can use. Defaults to all models that are available to your team.
         #[arg(long, value_delimiter = ',')]
         models: Vec<String>,
-        /// What its calls are tagged with in reports.
+        /// Tag for this key's requests in usage reports.
         #[arg(long)]
         tag: Option<String>,
-        /// When it ends, as in 30d.
-        #[arg(long, value_parser = humantime::parse_duration)]
+        /// Time until the key expires, e.g. 30d.
+        #[arg(long = "expires", alias = "expires-in", value_name = "DURATION")]
+        #[arg(value_parser = humantime::parse_duration)]
         expires_in: Option<Duration>,
     },
-    /// Give a key a new secret; the present one stays good for a day.
-    RenewKey {
-        /// Its name or id.
+    /// Generate a new secret for one of your API keys. The old secret remains valid for 24 hours.
+    #[command(alias = "renew-key")]
+    RotateKey {
+        /// API key name or ID.
         key: String,
     },
-    /// End a key, for ever.
-    EndKey {
-        /// Its name or id.
+    /// Permanently revoke one of your API keys.
+    #[command(alias = "end-key")]
+    RevokeKey {
+        /// API key name or ID.
         key: String,
     },
-    /// Have another of your teams pay for what you ask.
+    /// Choose which of your teams is billed for your requests.
     Team {
-        /// Its name.
+        /// Team name.
         team: String,
     },
 }
 
 impl MeArgs {
-    /// The key to ask with.
+    /// Returns the API key to authenticate with.
     pub(super) fn key(&self) -> Result<Option<String>, Failure> {
         let Some(path) = &self.key_file else { return Ok(self.api_key.clone()) };
         let key = std::fs::read_to_string(path);
         key.map(|key| Some(key.trim().to_owned()))
-            .map_err(|error| Failure::Refused(format!("{}: {error}", path.display())))
+            .map_err(|error| Failure::Refused(format!("Cannot read the API key from {}: {error}.", path.display())))
     }
 }
 
@@ -81,7 +89,7 @@ impl MeArgs {
                 let keys: Value = client.json(Call::get(&["me", "keys"])).await?;
                 return context.output.show(&keys, own_keys);
             }
-            Some(OwnCommand::NewKey { name, models, tag, expires_in }) => {
+            Some(OwnCommand::CreateKey { name, models, tag, expires_in }) => {
                 let mut body = json!({ "name": name });
                 if !models.is_empty() {
                     body["models"] = json!(models);
@@ -95,13 +103,13 @@ impl MeArgs {
                 let made: Value = client.json(Call::post(&["me", "keys"], &body)).await?;
                 return context.output.show(&made, created);
             }
-            Some(OwnCommand::RenewKey { key }) => {
+            Some(OwnCommand::RotateKey { key }) => {
                 let path = ["me", "keys", key, "rotate"];
                 let renewed: Value = client.json(Call::post(&path, &json!({}))).await?;
                 return context.output.show(&renewed, created);
             }
-            Some(OwnCommand::EndKey { key }) => {
-                context.confirm("This refuses the key for ever", key)?;
+            Some(OwnCommand::RevokeKey { key }) => {
+                context.confirm(&format!("This permanently revokes API key \"{key}\""), key)?;
                 let ended: Value = client.json(Call::delete(&["me", "keys", key])).await?;
                 return context.output.show(&ended, described);
             }
@@ -117,10 +125,13 @@ fn own_keys(keys: &Value) -> String {
     let rows = rows.map(|key| ["name", "prefix", "created_at", "expires_at"].map(|name| cell(&key[name])));
     let most = keys["most"].as_u64().unwrap_or(0);
     let may = match most {
-        0 => "keys are made by whoever leads your team".to_owned(),
-        _ => format!("your team lets each member have {most}: `gateway me new-key NAME`"),
+        0 => "You cannot create your own API keys. Ask your team lead for one.".to_owned(),
+        _ => format!(
+            "You can have up to {}. Create one with `gateway me create-key NAME`.",
+            base::format::plural(most, "API key")
+        ),
     };
-    format!("{}\n\n{may}", table(&["NAME", "BEGINS WITH", "MADE", "ENDS"], rows))
+    format!("{}\n\n{may}", table(&["NAME", "PREFIX", "CREATED", "EXPIRES"], rows))
 }
 
 fn shown(me: &Value) -> String {
@@ -152,17 +163,19 @@ fn shown(me: &Value) -> String {
         let price = |field: &str| model[field].as_str().map_or_else(|| "unknown".to_owned(), str::to_owned);
         [cell(&model["name"]), price("input_usd_per_million"), price("output_usd_per_million")]
     });
-    let models = table(&["MODEL", "$ PER MILLION IN", "OUT"], models);
+    let models = table(&["MODEL", "INPUT ($ PER 1M TOKENS)", "OUTPUT ($ PER 1M TOKENS)"], models);
     let who = match me["key"]["name"].as_str() {
-        Some(_) => format!("key {}, user {}, team {}", cell(&me["key"]["name"]), cell(&me["user"]), cell(&me["team"])),
-        None => "the admin key: nothing limits it".to_owned(),
+        Some(_) => {
+            format!("API key: {}, user: {}, team: {}", cell(&me["key"]["name"]), cell(&me["user"]), cell(&me["team"]))
+        }
+        None => "You are using the admin key, which has no limits.".to_owned(),
     };
     let limits = match limits.is_empty() {
-        true => "no limit of its own".to_owned(),
-        false => table(&["WHOSE", "LIMIT", "USED", "LEFT", "OF", "BEGINS ANEW"], limits),
+        true => "No key, user or team limits apply.".to_owned(),
+        false => table(&["APPLIES TO", "TYPE", "USED", "REMAINING", "LIMIT", "RESETS"], limits),
     };
     let used = me["used"]["models"].as_array().filter(|used| !used.is_empty()).map_or_else(String::new, |used| {
-        let columns = [("USED THIS MONTH", "model")].into_iter().chain(crate::usage::TOTAL_COLUMNS);
+        let columns = [("USAGE THIS MONTH", "model")].into_iter().chain(crate::usage::TOTAL_COLUMNS);
         let (head, fields): (Vec<&str>, Vec<&str>) = columns.unzip();
         let rows = used.iter().map(|one| fields.iter().map(|name| amount(name, &one[*name])).collect::<Vec<_>>());
         table(&head, rows) + "\n\n"

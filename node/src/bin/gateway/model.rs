@@ -1,51 +1,115 @@
-//! `gateway model` and `gateway alias`: models that are added, changed and tried while the gateway serves.
+//! `gateway model`: creates, updates and tests models, and groups the commands for everything that belongs to a model.
 
 use super::Context;
+use super::circuit::{self, CircuitCommand};
 use super::client::Call;
 use super::failure::Failure;
+use super::limits::count;
 use super::output::{cell, table};
-use super::pool;
-use super::target::read_key;
+use super::pool::{self, PoolCommand};
+use super::price::{self, PriceCommand, per_1k};
+use super::replica::ReplicaCommand;
+use super::target::{TargetCommand, read_key};
+use super::time_range::entries;
+use base::format::duration;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// How long the providers of a model may take: each is asked three times.
+/// The timeout for testing a model's providers. Each provider is called three times.
 const TRIAL_WITHIN: Duration = Duration::from_secs(130);
+
+const PROVIDER: &str = "Provider";
+const CLOUD: &str = "Cloud provider";
+const LIMITS: &str = "Rate limits";
+const PRICE: &str = "Price";
+
+const CREATE_EXAMPLES: &str = r"Examples:
+  gateway model create gpt-5 --key-file openai.key
+  gateway model create llama --base-url http://localhost:8000/v1 --concurrency 16
+  gateway model create acme-large --base-url https://api.acme.example/v1 --key-file acme.key \
+    --input-price 3 --output-price 15 --rpm 600 --tpm 2M --fallback gpt-5";
+
+const UPDATE_EXAMPLES: &str = "Examples:
+  gateway model update gpt-5 --rpm 1000 --tpm 2M
+  gateway model update acme-large --input-price 2.5 --output-price 10
+  gateway model update acme-large --fallback gpt-5,llama";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ModelCommand {
-    /// List what is served, and where each entry is from: the nodes' files, or the cluster.
+    /// List models and aliases.
     List,
-    /// Show all that is set of a model, without its keys.
+    /// Show a model's settings, price, limits and circuit breaker state.
+    #[command(after_help = "Examples:\n  gateway model show gpt-5")]
     Show {
-        /// The model, or the pattern.
+        /// Model name or wildcard pattern.
         model: String,
     },
-    /// Add a model on all nodes, once its provider answers.
-    Add {
-        /// The name that clients ask for, or a pattern with one `*`.
-        model: String,
-        #[command(flatten)]
-        what: ModelArgs,
-    },
-    /// Change what is set of a model; what is not named stays.
-    Set {
-        /// The model, or the pattern.
+    /// Create a model. The gateway first tests the connection to the provider.
+    #[command(alias = "add", after_help = CREATE_EXAMPLES)]
+    Create {
+        /// Model name that clients will request, or a pattern with one `*` wildcard.
         model: String,
         #[command(flatten)]
         what: ModelArgs,
     },
-    /// Remove a model that was added; what the nodes' files say of its name counts again.
-    Remove {
-        /// The model, or the pattern.
+    /// Update a model. Only the settings that you specify are changed.
+    #[command(alias = "set", after_help = UPDATE_EXAMPLES)]
+    Update {
+        /// Model name or wildcard pattern.
+        model: String,
+        #[command(flatten)]
+        what: ModelArgs,
+    },
+    /// Delete a model. If the model is also defined in the configuration file, the gateway reverts to that definition.
+    #[command(alias = "remove")]
+    Delete {
+        /// Model name or wildcard pattern.
         model: String,
     },
-    /// Ask each target of a model: plain, as a stream, and with a tool; exit 3 when one of them does not work.
+    /// Test a model by sending non-streaming, streaming and tool-calling requests to each of its targets. Exits with
+    /// code 3 if any request fails.
+    #[command(after_help = "Examples:\n  gateway model test gpt-5")]
     Test {
-        /// The model.
+        /// Model name.
         model: String,
+    },
+    /// Explain how a request for a model would be routed right now.
+    #[command(after_help = "Examples:\n  gateway model explain gpt-5")]
+    Explain {
+        /// Model name or alias, as a client would request it.
+        model: String,
+    },
+    /// Manage a model's targets (the provider endpoints that serve it) and their API keys.
+    Target {
+        #[command(subcommand)]
+        run: TargetCommand,
+    },
+    /// Manage model rate limits and concurrency limits.
+    Limits {
+        #[command(subcommand)]
+        run: PoolCommand,
+    },
+    /// Manage model prices.
+    Price {
+        #[command(subcommand)]
+        run: PriceCommand,
+    },
+    /// Manage aliases (alternative model names).
+    Alias {
+        #[command(subcommand)]
+        run: AliasCommand,
+    },
+    /// Show, open and close circuit breakers.
+    Circuit {
+        #[command(subcommand)]
+        run: CircuitCommand,
+    },
+    /// List the replicas of self-hosted models, and reserve capacity for teams.
+    Replica {
+        #[command(subcommand)]
+        run: ReplicaCommand,
     },
 }
 
@@ -53,13 +117,24 @@ pub(super) enum ModelCommand {
 pub(super) struct ModelArgs {
     #[command(flatten)]
     upstream: UpstreamArgs,
-    /// Models that are tried in order when this one fails; empty: none.
+    /// Price in USD per million input tokens, e.g. 2.5. Setting this option replaces all of the model's existing
+    /// prices.
+    #[arg(long, value_name = "USD", value_parser = per_1k, requires = "output_price", help_heading = PRICE)]
+    input_price: Option<u64>,
+    /// Price in USD per million output tokens, e.g. 10.
+    #[arg(long, value_name = "USD", value_parser = per_1k, requires = "input_price", help_heading = PRICE)]
+    output_price: Option<u64>,
+    /// Price in USD per million input tokens read from the provider's prompt cache. Defaults to the input price.
+    #[arg(long, value_name = "USD", value_parser = per_1k, requires = "input_price", help_heading = PRICE)]
+    cached_input_price: Option<u64>,
+    /// Comma-separated list of fallback models to try in order if this model fails. Pass an empty string to remove all
+    /// fallbacks.
     #[arg(long, value_name = "MODELS", value_delimiter = ',')]
     fallback: Option<Vec<String>>,
-    /// Let the cluster's entry count though the nodes' files have the name, over what they say.
+    /// Override a model of the same name in the configuration file.
     #[arg(long)]
     over_file: bool,
-    /// Do not ask the provider first.
+    /// Skip the connection test.
     #[arg(long)]
     untested: bool,
 }
@@ -67,49 +142,55 @@ pub(super) struct ModelArgs {
 /// Where a model, or one of its targets, is.
 #[derive(Debug, Args)]
 pub(super) struct UpstreamArgs {
-    /// Where it is, up to and with its version: https://api.openai.com/v1. Not needed where the model's name says whose it is.
-    #[arg(long, value_name = "URL")]
-    url: Option<String>,
-    /// What it speaks.
-    #[arg(long, value_enum)]
-    dialect: Option<DialectArg>,
-    /// The model's name there, where it is another one.
-    #[arg(long, value_name = "NAME")]
+    /// Base URL of the provider's API, including the version, e.g. `https://api.openai.com/v1`. Not required if you use
+    /// `--auth` or a well-known model name such as gpt-5.
+    #[arg(long, alias = "url", value_name = "URL", help_heading = PROVIDER)]
+    base_url: Option<String>,
+    /// API format that the provider uses. `loopback` is a built-in mock provider for testing.
+    #[arg(long, alias = "dialect", value_enum, value_name = "FORMAT", help_heading = PROVIDER)]
+    api_format: Option<DialectArg>,
+    /// Model name to send to the provider, if it differs from the name that clients request.
+    #[arg(long, value_name = "NAME", help_heading = PROVIDER)]
     upstream_model: Option<String>,
-    /// A file with the provider's key; `-` reads it from standard input.
-    #[arg(long, value_name = "PATH", conflicts_with = "secret")]
+    /// File that contains the provider API key. Use `-` to read the key from standard input.
+    #[arg(long, value_name = "PATH", conflicts_with = "secret", help_heading = PROVIDER)]
     key_file: Option<PathBuf>,
-    /// The provider's key by the name that `[secrets]` of the nodes' files has for it.
-    #[arg(long, value_name = "NAME")]
+    /// Name of the secret that contains the provider API key, as defined in the `[secrets]` section of the
+    /// configuration file.
+    #[arg(long, value_name = "NAME", help_heading = PROVIDER)]
     secret: Option<String>,
-    /// The cloud that it is at; without a key it is called by the identity of the nodes' machines.
-    #[arg(long, value_enum)]
+    /// Cloud platform that hosts the model: `google` (Vertex AI), `azure` (Azure OpenAI, Microsoft Foundry), `aws`
+    /// (Bedrock) or `key` (API key only, no cloud platform). If you do not supply a provider API key, each node
+    /// authenticates with its own cloud identity.
+    #[arg(long, value_enum, value_name = "CLOUD", help_heading = CLOUD)]
     auth: Option<AuthArg>,
-    /// Where it is: a region of its cloud, or any word, as eu.
-    #[arg(long, value_name = "REGION")]
+    /// Region where the model runs: a cloud region such as us-east-1, or your own label such as eu.
+    #[arg(long, value_name = "REGION", help_heading = CLOUD)]
     region: Option<String>,
-    /// Its project at Google, where that is not the machine's.
-    #[arg(long, value_name = "ID")]
+    /// Google Cloud project ID. Defaults to the project that the node runs in.
+    #[arg(long, value_name = "ID", help_heading = CLOUD)]
     project: Option<String>,
-    /// The name of its resource at Azure.
-    #[arg(long, value_name = "NAME")]
+    /// Azure resource name.
+    #[arg(long, value_name = "NAME", help_heading = CLOUD)]
     resource: Option<String>,
-    /// Whom the machine acts as: a service account of Google, the client id of an identity of Azure, or the ARN of a role of AWS.
-    #[arg(long, value_name = "ROLE")]
+    /// Identity to assume: a Google service account, the client ID of an Azure identity, or an AWS role ARN.
+    #[arg(long, value_name = "ROLE", help_heading = CLOUD)]
     role: Option<String>,
-    /// How far its deployment at Azure, or your own profile at Bedrock, sends requests on.
-    #[arg(long, value_name = "TYPE", value_parser = ["global", "data_zone", "regional"])]
+    /// Deployment type, which determines where requests are processed. Applies to Azure deployments and custom Bedrock
+    /// inference profiles.
+    #[arg(long, value_name = "TYPE", value_parser = ["global", "data_zone", "regional"], help_heading = CLOUD)]
     deployment_type: Option<String>,
-    /// Requests each minute; 0: unlimited.
-    #[arg(long, value_name = "N")]
+    /// Maximum requests per minute. 0 means unlimited.
+    #[arg(long, value_name = "N", value_parser = count, help_heading = LIMITS)]
     rpm: Option<u64>,
-    /// Tokens each minute; 0: unlimited.
-    #[arg(long, value_name = "N")]
-    tokens_per_min: Option<u64>,
-    /// Requests in flight; 0: unlimited.
-    #[arg(long, value_name = "N")]
-    concurrent: Option<u64>,
-    /// Any other key of a table of `provider.local`, as `max_context_length=200000`; without a value: as if it had never been set.
+    /// Maximum tokens per minute, e.g. 500k or 2M. 0 means unlimited.
+    #[arg(long, alias = "tokens-per-min", value_name = "N", value_parser = count, help_heading = LIMITS)]
+    tpm: Option<u64>,
+    /// Maximum concurrent requests. 0 means unlimited.
+    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = LIMITS)]
+    concurrency: Option<u64>,
+    /// Set any other `[provider.local.NAME]` setting, e.g. `max_context_length=200000`. Pass an empty value to reset
+    /// the setting. Can be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, Value)>,
 }
@@ -124,20 +205,17 @@ enum DialectArg {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum AuthArg {
-    /// Vertex AI.
     Google,
-    /// Azure OpenAI and Microsoft Foundry.
     Azure,
-    /// Amazon Bedrock.
     Aws,
-    /// No cloud.
     Key,
 }
 
-/// A key and its value, as TOML has it; what is no TOML is text.
+/// Parses `KEY=VALUE`. The value is parsed as TOML, or treated as a string if it is not valid TOML.
 fn setting(text: &str) -> Result<(String, Value), String> {
-    let (key, value) = text.split_once('=').ok_or("must be KEY=VALUE")?;
-    let (key, value) = (key.trim(), value.trim());
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, e.g. max_context_length=200000")?;
+    let key = key.trim();
+    let value = value.trim();
     let read = toml::from_str::<Map<String, Value>>(&format!("value = {value}")).ok();
     let read = read.and_then(|mut table| table.remove("value"));
     let text = || if value.is_empty() { Value::Null } else { value.into() };
@@ -145,17 +223,17 @@ fn setting(text: &str) -> Result<(String, Value), String> {
 }
 
 impl UpstreamArgs {
-    /// What it says, by the keys of the file.
+    /// Converts the options to a table with the keys of the configuration file.
     pub(super) fn table(self, of: &str) -> Result<Map<String, Value>, Failure> {
         let mut table: Map<String, Value> = self.settings.into_iter().collect();
-        let dialect = self.dialect.and_then(|dialect| dialect.to_possible_value());
+        let dialect = self.api_format.and_then(|dialect| dialect.to_possible_value());
         let key = match (&self.key_file, self.secret) {
             (Some(path), _) if path.as_os_str() == "-" => Some(read_key(None, of)?),
             (Some(path), _) => Some(read_key(Some(path), of)?),
             (None, secret) => secret.map(|name| format!("secret:{name}")),
         };
         let said = [
-            ("base_url", self.url.map(Value::from)),
+            ("base_url", self.base_url.map(Value::from)),
             ("dialect", dialect.map(|dialect| dialect.get_name().into())),
             ("upstream_model", self.upstream_model.map(Value::from)),
             ("api_key", key.map(Value::from)),
@@ -166,8 +244,8 @@ impl UpstreamArgs {
             ("role", self.role.map(Value::from)),
             ("deployment_type", self.deployment_type.map(Value::from)),
             ("max_rpm", self.rpm.map(Value::from)),
-            ("max_tokens_per_min", self.tokens_per_min.map(Value::from)),
-            ("max_concurrent", self.concurrent.map(Value::from)),
+            ("max_tokens_per_min", self.tpm.map(Value::from)),
+            ("max_concurrent", self.concurrency.map(Value::from)),
         ];
         table.extend(said.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
         Ok(table)
@@ -181,97 +259,189 @@ impl ModelCommand {
                 let all: Value = context.client.json(Call::get(&["models"])).await?;
                 context.output.show(&all, listed)
             }
-            ModelCommand::Show { model } => {
-                let shown: Value = context.client.json(Call::get(&["models", &model])).await?;
-                context.output.show(&shown, described)
-            }
-            ModelCommand::Add { model, what } => what.set(context, &model, true).await,
-            ModelCommand::Set { model, what } => what.set(context, &model, false).await,
-            ModelCommand::Remove { model } => {
-                context.confirm(&format!("This removes {model} on all nodes"), &model)?;
+            ModelCommand::Show { model } => show(context, &model).await,
+            ModelCommand::Create { model, what } => what.apply(context, &model, true).await,
+            ModelCommand::Update { model, what } => what.apply(context, &model, false).await,
+            ModelCommand::Delete { model } => {
+                context.confirm(&format!("This deletes model \"{model}\" on all nodes"), &model)?;
                 let removed: Value = context.client.json(Call::delete(&["models", &model])).await?;
                 context.output.show(&removed, |removed| match removed["now"].is_null() {
-                    true => format!("{model} is not served any more"),
-                    false => format!("{model} is served as the nodes' files say"),
+                    true => format!("Deleted model \"{model}\"."),
+                    false => format!("Model \"{model}\" now uses the settings in the configuration file."),
                 })
             }
             ModelCommand::Test { model } => {
                 let client = context.client.patient(TRIAL_WITHIN);
                 let tried: Value = client.json(Call::post(&["models", &model], &json!({}))).await?;
                 context.output.show(&tried, |tried| trials(&tried["tried"]))?;
-                let calls = tried["tried"].as_array().into_iter().flatten().flat_map(|one| one["calls"].as_array());
-                match calls.flatten().all(|call| call["works"] == true) {
-                    true => Ok(()),
-                    false => Err(Failure::Unhealthy(format!("not every call of {model} works"))),
+                let calls = entries(&tried, "tried").flat_map(|one| entries(one, "calls"));
+                let passed: Vec<bool> = calls.map(|call| call["works"] == true).collect();
+                match passed.iter().filter(|passed| !**passed).count() {
+                    0 => Ok(()),
+                    failed => Err(Failure::Unhealthy(format!(
+                        "{failed} of {} test requests to model \"{model}\" failed.",
+                        passed.len()
+                    ))),
                 }
             }
+            ModelCommand::Explain { model } => circuit::explain(context, &model).await,
+            ModelCommand::Target { run } => run.run(context).await,
+            ModelCommand::Limits { run } => run.run(context).await,
+            ModelCommand::Price { run } => run.run(context).await,
+            ModelCommand::Alias { run } => run.run(context).await,
+            ModelCommand::Circuit { run } => run.run(context).await,
+            ModelCommand::Replica { run } => run.run(context).await,
         }
     }
 }
 
+async fn show(context: &Context, model: &str) -> Result<(), Failure> {
+    let shown: Value = context.client.json(Call::get(&["models", model])).await?;
+    let mut extra = Vec::new();
+    if context.output.is_table() {
+        // The settings are still useful when the prices or the circuit breakers cannot be read.
+        if let Ok(price) = price::current(context, model).await {
+            extra.push(["price".to_owned(), price]);
+        }
+        if let Ok(circuits) = circuit::all(context).await {
+            let states = entries(&shown, "targets").filter_map(|target| {
+                let found = circuits.iter().find(|circuit| target["name"] == circuit.target.as_str())?;
+                Some(["circuit breaker".to_owned(), format!("{}: {}", found.target, circuit::state(found))])
+            });
+            extra.extend(states);
+        }
+    }
+    context.output.show(&shown, |shown| described(shown, extra))
+}
+
 impl ModelArgs {
-    async fn set(self, context: &Context, model: &str, is_new: bool) -> Result<(), Failure> {
+    /// Returns the request body that sets the price, if a price was given.
+    fn price(&self) -> Option<Value> {
+        let mut body =
+            json!({ "input_nano_usd_per_1k": self.input_price?, "output_nano_usd_per_1k": self.output_price? });
+        if let Some(cached) = self.cached_input_price {
+            body["cached_input_nano_usd_per_1k"] = cached.into();
+        }
+        Some(body)
+    }
+
+    /// Creates or updates the model, then sets its price. The gateway validates the price before anything changes.
+    async fn apply(self, context: &Context, model: &str, is_new: bool) -> Result<(), Failure> {
+        let price = self.price();
         let mut table = self.upstream.table(model)?;
         if let Some(fallback) = self.fallback {
             let fallback: Vec<String> = fallback.into_iter().filter(|model| !model.is_empty()).collect();
             table.insert("fallback".to_owned(), fallback.into());
         }
+        let is_price_only = !is_new && !self.over_file && table.is_empty();
         let body = json!({ "new": is_new, "over_file": self.over_file, "untested": self.untested, "set": table });
-        put(context, model, &body).await
+        let Some(price) = price else { return put(context, model, &body).await };
+
+        let path = ["prices", model];
+        let mut dry_run = price.clone();
+        dry_run["dry_run"] = true.into();
+        let checked = context.client.json::<Value>(Call::put(&path, &dry_run)).await;
+        checked
+            .map_err(|failure| failure.prefixed("Nothing was changed, because the price could not be validated."))?;
+        let mut shown: Value = if is_price_only {
+            // A model from the configuration file can get a price without `--over-file`.
+            context.client.json(Call::get(&["models", model])).await?
+        } else {
+            save(context, model, &body).await.map_err(|failure| failure.followed_by("The price was not set."))?
+        };
+        shown["price"] = match context.client.json(Call::put(&path, &price)).await {
+            Ok(set) => set,
+            Err(failure) if is_price_only => return Err(failure),
+            Err(failure) => return Err(price_step_failed(failure, model, is_new)),
+        };
+        let row = ["price".to_owned(), price::summary(&shown["price"])];
+        context.output.show(&shown, |shown| described(shown, vec![row]))
     }
 }
 
-/// Changes a model, and shows what it is then.
-pub(super) async fn put(context: &Context, model: &str, body: &Value) -> Result<(), Failure> {
+/// Reports that a model was saved but the request that sets its price failed.
+fn price_step_failed(failure: Failure, model: &str, is_new: bool) -> Failure {
+    let saved = if is_new { "created" } else { "updated" };
+    let outcome = if matches!(failure, Failure::OutcomeUnknown(_)) { "may not have been" } else { "was not" };
+    failure
+        .prefixed(&format!("Model \"{model}\" was {saved} with all other settings, but its price {outcome} set."))
+        .followed_by(&format!(
+            "To set the price, run `gateway model price set {model} --input-price USD --output-price USD`."
+        ))
+}
+
+/// Changes a model and returns its new state.
+async fn save(context: &Context, model: &str, body: &Value) -> Result<Value, Failure> {
     let client = context.client.patient(TRIAL_WITHIN);
-    let shown: Value = client.json(Call::put(&["models", model], body)).await?;
-    context.output.show(&shown, described)
+    let saved = client.json(Call::put(&["models", model], body)).await;
+    // Only the gateway knows whether it can infer the URL from the model's name or from its own configuration.
+    let settings = body.get("target").or_else(|| body.get("set").filter(|_| body["new"] == true));
+    let lacks_url =
+        settings.is_some_and(|given| ["base_url", "auth", "targets"].iter().all(|key| given.get(key).is_none()));
+    let is_about_url = |message: &str| message.contains("base_url: ") || message.contains("base_url` is required");
+    match saved {
+        Err(Failure::Refused(message)) if lacks_url && is_about_url(&message) => Err(Failure::Refused(format!(
+            "`--base-url` is required, because the provider of model \"{model}\" cannot be inferred from its name. \
+             Pass the provider's API URL, e.g. `--base-url https://api.openai.com/v1`."
+        ))),
+        saved => saved,
+    }
+}
+
+/// Changes a model and prints its new state.
+pub(super) async fn put(context: &Context, model: &str, body: &Value) -> Result<(), Failure> {
+    let shown = save(context, model, body).await?;
+    context.output.show(&shown, |shown| described(shown, Vec::new()))
 }
 
 fn listed(all: &Value) -> String {
-    let rows = |name: &str| all[name].as_array().cloned().unwrap_or_default();
-    let models = rows("models").into_iter().map(|model| {
-        let targets = model["targets"].as_array().cloned().unwrap_or_default();
-        let places: Vec<String> = targets.iter().map(|target| cell(&target["base_url"])).collect();
-        let price = if model["has_price"] == true { "set" } else { "none" };
-        let limits = pool::limits_in(cell(&model["name"]), &model);
+    let models = entries(all, "models").map(|model| {
+        let urls: Vec<String> = entries(model, "targets").map(|target| cell(&target["base_url"])).collect();
+        let has_price = if model["has_price"] == true { "yes" } else { "no" };
+        let limits = pool::limits_in(cell(&model["name"]), model);
         [
             cell(&model["name"]),
             from(&model["from"]),
-            places.join(" "),
+            urls.join(" "),
             cell(&model["fallback"]),
-            price.to_owned(),
+            has_price.to_owned(),
             pool::summary(&limits),
             pool::sources(&limits),
         ]
     });
-    let mut text = table(&["MODEL", "FROM", "AT", "FALLBACK", "PRICE", "LIMITS", "LIMIT SOURCE"], models);
-    let aliases = rows("aliases");
-    if !aliases.is_empty() {
-        let aliases = aliases.iter().map(|alias| [cell(&alias["alias"]), cell(&alias["model"]), from(&alias["from"])]);
-        text.push_str(&format!("\n\n{}", table(&["ALIAS", "MODEL", "FROM"], aliases)));
+    let mut parts =
+        vec![table(&["MODEL", "SOURCE", "BASE URL", "FALLBACK", "PRICED", "LIMITS", "LIMIT SOURCE"], models)];
+    if !all["aliases"][0].is_null() {
+        parts.push(alias_table(&all["aliases"]));
     }
-    for node in rows("nodes").iter().filter(|node| node["has_them"] == false) {
-        text.push_str(&format!("\n\nnode {} lacks the newest: {}", node["id"], cell(&node["why"])));
+    for node in entries(all, "nodes").filter(|node| node["has_them"] == false) {
+        parts.push(format!("Node {} does not have the latest model settings: {}", node["id"], cell(&node["why"])));
     }
-    for problem in rows("problems") {
-        text.push_str(&format!("\n\nnot served by this node: {}", cell(&problem)));
+    for problem in entries(all, "problems") {
+        parts.push(format!("This node cannot serve one of the models: {}", cell(problem)));
     }
-    text
+    parts.join("\n\n")
+}
+
+fn alias_table(aliases: &Value) -> String {
+    let rows = aliases.as_array().into_iter().flatten();
+    let rows = rows.map(|alias| [cell(&alias["alias"]), cell(&alias["model"]), from(&alias["from"])]);
+    table(&["ALIAS", "MODEL", "SOURCE"], rows)
 }
 
 fn from(origin: &Value) -> String {
     match origin.as_str() {
-        Some("file") => "files",
+        Some("file") => "config file",
         Some("cluster") => "cluster",
-        Some("cluster_over_file") => "cluster, over files",
+        Some("cluster_over_file") => "cluster (overrides config file)",
         _ => "-",
     }
     .to_owned()
 }
 
-fn described(shown: &Value) -> String {
-    let mut rows = vec![["model".to_owned(), cell(&shown["name"])], ["from".to_owned(), from(&shown["from"])]];
+/// Formats a model's settings, followed by the `extra` rows, its limits and any test results.
+fn described(shown: &Value, extra: Vec<[String; 2]>) -> String {
+    let mut rows = vec![["model".to_owned(), cell(&shown["name"])], ["source".to_owned(), from(&shown["from"])]];
     for (key, value) in shown["set"].as_object().into_iter().flatten() {
         if key != "targets" {
             rows.push([key.clone(), cell(value)]);
@@ -284,6 +454,7 @@ fn described(shown: &Value) -> String {
             rows.push(["target".to_owned(), format!("{name}: {}", said.join(", "))]);
         }
     }
+    rows.extend(extra);
     let name = cell(&shown["name"]);
     let targets = shown["targets"].as_array().into_iter().flatten();
     let targets = targets.map(|target| pool::limits_in(format!("{name}@{}", cell(&target["name"])), target));
@@ -299,29 +470,33 @@ fn trials(tried: &Value) -> String {
     let rows = tried.as_array().into_iter().flatten().flat_map(|one| {
         let calls = one["calls"].as_array().into_iter().flatten();
         calls.map(|call| {
-            let works = if call["works"] == true { "works" } else { "does not work" };
-            let took = format!("{} ms", call["took_ms"]);
-            [cell(&one["target"]), cell(&call["call"]), works.to_owned(), took, cell(&call["why"])]
+            let result = if call["works"] == true { "passed" } else { "failed" };
+            let latency = duration(call["took_ms"].as_u64().unwrap_or(0).saturating_mul(1_000));
+            [cell(&one["target"]), cell(&call["call"]), result.to_owned(), latency, cell(&call["why"])]
         })
     });
-    table(&["TARGET", "CALL", "", "TOOK", "WHY"], rows.collect::<Vec<_>>())
+    table(&["TARGET", "TEST", "RESULT", "LATENCY", "ERROR"], rows.collect::<Vec<_>>())
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AliasCommand {
-    /// Have another name stand for a model, on all nodes.
+    /// List aliases.
+    List,
+    /// Create an alias, or point an existing alias to another model.
+    #[command(after_help = "Examples:\n  gateway model alias set default gpt-5")]
     Set {
-        /// The other name.
+        /// Alias that clients will request.
         alias: String,
-        /// The model.
+        /// Model that the alias points to.
         model: String,
-        /// Let it count though the nodes' files have the alias.
+        /// Override an alias of the same name in the configuration file.
         #[arg(long)]
         over_file: bool,
     },
-    /// Remove an alias that was added.
-    Remove {
-        /// The other name.
+    /// Delete an alias.
+    #[command(alias = "remove")]
+    Delete {
+        /// Alias to delete.
         alias: String,
     },
 }
@@ -329,14 +504,18 @@ pub(super) enum AliasCommand {
 impl AliasCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
+            AliasCommand::List => {
+                let all: Value = context.client.json(Call::get(&["models"])).await?;
+                context.output.show(&all["aliases"], alias_table)
+            }
             AliasCommand::Set { alias, model, over_file } => {
                 let body = json!({ "model": model, "over_file": over_file });
                 let set: Value = context.client.json(Call::put(&["aliases", &alias], &body)).await?;
-                context.output.show(&set, |_| format!("{alias} stands for {model}"))
+                context.output.show(&set, |_| format!("Alias \"{alias}\" now points to model \"{model}\"."))
             }
-            AliasCommand::Remove { alias } => {
+            AliasCommand::Delete { alias } => {
                 let removed: Value = context.client.json(Call::delete(&["aliases", &alias])).await?;
-                context.output.show(&removed, |_| format!("{alias} is no name any more"))
+                context.output.show(&removed, |_| format!("Deleted alias \"{alias}\"."))
             }
         }
     }
@@ -347,11 +526,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_what_toml_makes_of_it_and_else_text() {
+    fn a_value_is_parsed_as_toml_or_else_as_text() {
         let of = |text: &str| setting(text).unwrap().1;
         assert_eq!((of("max_rps=5"), of("cache = off")), (json!(5), json!("off")));
         assert_eq!((of("takes=[\"vision\"]"), of("base_url=http://a/v1")), (json!(["vision"]), json!("http://a/v1")));
         assert_eq!(of("max_rps="), Value::Null);
         assert!(setting("max_rps").is_err());
+    }
+
+    #[test]
+    fn a_failed_price_step_reports_what_was_applied_and_keeps_the_exit_code() {
+        let failure = price_step_failed(Failure::Unhealthy("The database is unavailable.".into()), "m", true);
+        assert_eq!(failure.exit_code(), 3);
+        assert_eq!(
+            failure.to_string(),
+            "Model \"m\" was created with all other settings, but its price was not set. The database is unavailable. \
+             To set the price, run `gateway model price set m --input-price USD --output-price USD`."
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! How results are shown: tables for people, JSON for scripts.
+//! Output formatting: tables for users and JSON for scripts.
 
 use super::Format;
 use super::failure::Failure;
@@ -7,24 +7,24 @@ use serde::Serialize;
 use serde_json::Value;
 use std::io::Write;
 
-/// Writes results to standard output.
+/// A writer of results to standard output.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Output {
     format: Format,
 }
 
 impl Output {
-    /// Shows results in one format.
+    /// Creates a writer for the given format.
     pub(super) fn new(format: Format) -> Self {
         Self { format }
     }
 
-    /// Whether results are for people.
+    /// Returns whether the output is human-readable.
     pub(super) fn is_table(&self) -> bool {
         self.format == Format::Table
     }
 
-    /// Shows `value` as JSON, or as the text that `table` makes of it.
+    /// Prints `value` as JSON, or as the text that `table` returns for it.
     pub(super) fn show<T: Serialize>(&self, value: &T, table: impl FnOnce(&T) -> String) -> Result<(), Failure> {
         let text = match self.format {
             Format::Json => serde_json::to_string_pretty(value).expect("results are plain structs"),
@@ -33,24 +33,24 @@ impl Output {
         self.line(&text)
     }
 
-    /// Says what an answer has to note: what was done, and may be a slip.
+    /// Prints the notes of a response, which flag applied changes that may be mistakes.
     pub(super) fn notes(&self, shown: &Value) -> Result<(), Failure> {
         let mut notes = shown["notes"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        notes.try_for_each(|note| self.say(&format!("note: {}", plain(note))))
+        notes.try_for_each(|note| self.say(&format!("Note: {}", plain(note))))
     }
 
-    /// Says to people how something goes on, beside its result.
+    /// Prints a progress message to standard error if the output is human-readable.
     pub(super) fn say(&self, text: &str) -> Result<(), Failure> {
         if self.is_table() { writeln!(std::io::stderr(), "{text}").map_err(Failure::io) } else { Ok(()) }
     }
 
-    /// Writes lines.
+    /// Prints text with one trailing line break.
     pub(super) fn line(&self, text: &str) -> Result<(), Failure> {
         write(format!("{}\n", text.trim_end()).as_bytes())
     }
 }
 
-/// Writes to standard output. A reader that had enough (`| head`) is no failure.
+/// Writes to standard output. A broken pipe, as with `| head`, is not an error.
 pub(super) fn write(bytes: &[u8]) -> Result<(), Failure> {
     match std::io::stdout().lock().write_all(bytes) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(Failure::io(error)),
@@ -58,7 +58,7 @@ pub(super) fn write(bytes: &[u8]) -> Result<(), Failure> {
     }
 }
 
-/// A table without lines around its cells, so that it can be cut and sorted.
+/// Formats a table without borders, so that it can be piped to `cut` and `sort`.
 pub(super) fn table<R: IntoIterator<Item = String>>(head: &[&str], rows: impl IntoIterator<Item = R>) -> String {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
@@ -72,41 +72,40 @@ pub(super) fn table<R: IntoIterator<Item = String>>(head: &[&str], rows: impl In
     table.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
 }
 
-/// Two columns, name and value, of what has a value.
+/// Formats names and values as two columns, omitting empty values.
 pub(super) fn pairs<'a>(pairs: impl IntoIterator<Item = (&'a str, String)>) -> String {
     let pairs = pairs.into_iter().filter(|(_, value)| !value.is_empty() && value != "-");
     table(&[], pairs.map(|(name, value)| [name.to_owned(), value]))
 }
 
-/// A JSON value in a cell; absent is a dash.
+/// Formats a JSON value for a table cell. A missing value is shown as a dash.
 pub(super) fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) if text.is_empty() => "-".to_owned(),
-        Value::String(text) => plain(&without_micros(text)),
+        Value::String(text) => time_text(text),
         Value::Array(items) if items.is_empty() => "-".to_owned(),
         Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
         other => other.to_string(),
     }
 }
 
-/// Text that a client may have chosen, without what would steer a terminal.
+/// Replaces control characters, so that client-supplied text cannot control the terminal.
 pub(super) fn plain(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
-/// A moment to the second: what is behind that only makes columns wide. Any other text stays.
-fn without_micros(text: &str) -> String {
-    let part = text.strip_suffix('Z').and_then(|moment| moment.split_once('.'));
-    match part {
-        Some((second, part)) if second.len() == 19 && second.as_bytes()[10] == b'T' && !part.contains('.') => {
-            format!("{second}Z")
-        }
-        _ => text.to_owned(),
-    }
+/// Parses an RFC 3339 timestamp as microseconds since the Unix epoch.
+pub(super) fn wall_us(timestamp: &str) -> Option<u64> {
+    u64::try_from(timestamp.parse::<jiff::Timestamp>().ok()?.as_microsecond()).ok()
 }
 
-/// A number in a cell; absent is a dash.
+/// Formats an RFC 3339 timestamp for people. Other text is unchanged.
+pub(super) fn time_text(timestamp: &str) -> String {
+    wall_us(timestamp).map_or_else(|| plain(timestamp), base::format::time)
+}
+
+/// Formats a number for a table cell. A missing value is shown as a dash.
 pub(super) fn number(value: Option<u64>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
@@ -116,20 +115,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_has_no_lines_around_its_cells() {
+    fn a_table_has_no_cell_borders() {
         let text = table(&["MODEL", "RPS"], [["gpt-4".to_owned(), "100".to_owned()], ["a".to_owned(), "-".to_owned()]]);
         assert_eq!(text, "MODEL  RPS\ngpt-4  100\na      -");
     }
 
     #[test]
-    fn a_moment_is_shown_to_the_second() {
-        assert_eq!(cell(&Value::from("2026-12-17T06:28:16.09764Z")), "2026-12-17T06:28:16Z");
+    fn a_timestamp_is_shown_to_the_second() {
+        assert_eq!(cell(&Value::from("2026-12-17T06:28:16.09764Z")), "2026-12-17 06:28:16 UTC");
         assert_eq!(cell(&Value::from("llama-3.1-8B-Z")), "llama-3.1-8B-Z");
         assert_eq!(cell(&Value::from("m\x1b[2J")), "m\u{fffd}[2J");
     }
 
     #[test]
-    fn pairs_leave_out_what_has_no_value() {
+    fn pairs_omit_empty_values() {
         assert_eq!(pairs([("name", "a".to_owned()), ("team", "-".to_owned())]), "name  a");
     }
 }

@@ -1,34 +1,45 @@
-//! `gateway pool`: the capacity behind each model.
+//! `gateway model limits`: the capacity behind each model.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::limits::count;
-use super::output::{number, table};
+use super::output::table;
+use admin::{PoolChange, PoolView};
+use base::format;
 use clap::{Args, Subcommand};
-use operator::{PoolChange, PoolView};
 use serde_json::Value;
 use store::config::DegradedMode;
 
+const TOKENS: &str = "Token limits";
+const REQUESTS: &str = "Request limits";
+
+const UPDATE_EXAMPLES: &str = "Examples:
+  gateway model limits update gpt-5 --rpm 500 --tpm 2M
+  gateway model limits update llama --concurrency 16
+  gateway model limits update gpt-5 --tpm 0";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum PoolCommand {
-    /// List each model's limits in effect, their sources, and current usage.
+    /// List the effective limits and current usage of each model, and show where each limit is set.
     List,
-    /// Show the limits in effect for one model or target, and the source of each.
+    /// Show the effective limits of a model or target, and where each limit is set.
     Show {
-        /// The model, the pattern, or MODEL@TARGET.
+        /// Model name, wildcard pattern, or MODEL@TARGET.
         model: String,
     },
-    /// Set limits of a pool; what is not named stays. 0 means unlimited.
-    Set {
-        /// The model, or the pattern.
+    /// Update a model's limits. Only the limits that you specify are changed. Set a limit to 0 to remove it.
+    #[command(alias = "set", after_help = UPDATE_EXAMPLES)]
+    Update {
+        /// Model name, wildcard pattern, or MODEL@TARGET.
         model: String,
         #[command(flatten)]
         limits: Limits,
     },
-    /// Remove the limits of a pool.
-    Rm {
-        /// The model, or the pattern.
+    /// Remove all limits from a model.
+    #[command(alias = "rm")]
+    Delete {
+        /// Model name, wildcard pattern, or MODEL@TARGET.
         model: String,
     },
 }
@@ -36,40 +47,45 @@ pub(super) enum PoolCommand {
 #[derive(Clone, Copy, Debug, Args)]
 #[group(required = true, multiple = true)]
 pub(super) struct Limits {
-    /// Tokens each second.
-    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "tokens_per_min")]
-    tokens_per_sec: Option<u64>,
-    /// Tokens each minute.
-    #[arg(long, value_name = "N", value_parser = count)]
-    tokens_per_min: Option<u64>,
-    /// Tokens of prompts each minute, for providers that limit these apart.
-    #[arg(long, value_name = "N", value_parser = count)]
-    input_tokens_per_min: Option<u64>,
-    /// Tokens of answers each minute.
-    #[arg(long, value_name = "N", value_parser = count)]
-    output_tokens_per_min: Option<u64>,
-    /// Requests each second.
-    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "rpm")]
-    rps: Option<u64>,
-    /// Requests each minute.
-    #[arg(long, value_name = "N", value_parser = count)]
+    /// Maximum requests per minute.
+    #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS)]
     rpm: Option<u64>,
-    /// Requests in flight.
-    #[arg(long, value_name = "N", value_parser = count)]
-    concurrent: Option<u64>,
-    /// Tokens of prompt and answer together.
-    #[arg(long, value_name = "N", value_parser = count)]
-    context: Option<u64>,
-    /// Tokens that may be saved up; 0: four seconds of rate.
-    #[arg(long, value_name = "N", value_parser = count)]
-    burst_tokens: Option<u64>,
-    /// Requests that may be saved up; 0: one second of rate.
-    #[arg(long, value_name = "N", value_parser = count)]
+    /// Maximum requests per second.
+    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "rpm", help_heading = REQUESTS)]
+    rps: Option<u64>,
+    /// Maximum concurrent requests.
+    #[arg(long, alias = "concurrent", value_name = "N", value_parser = count, help_heading = REQUESTS)]
+    concurrency: Option<u64>,
+    /// Maximum number of requests in a burst. Use 0 for the default, which is the number of requests that the rate
+    /// limit allows in one second.
+    #[arg(long, value_name = "N", value_parser = count, help_heading = REQUESTS)]
     burst_requests: Option<u64>,
-    /// How nodes go on without contact to a majority: fail_closed, fair_share or fail_open.
+    /// Maximum tokens per minute, e.g. 500k or 2M.
+    #[arg(long, alias = "tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS)]
+    tpm: Option<u64>,
+    /// Maximum tokens per second.
+    #[arg(long, value_name = "N", value_parser = count, conflicts_with = "tpm", help_heading = TOKENS)]
+    tokens_per_sec: Option<u64>,
+    /// Maximum input tokens per minute, for providers that limit input and output separately.
+    #[arg(long, alias = "input-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS)]
+    input_tpm: Option<u64>,
+    /// Maximum output tokens per minute, for providers that limit input and output separately.
+    #[arg(long, alias = "output-tokens-per-min", value_name = "N", value_parser = count, help_heading = TOKENS)]
+    output_tpm: Option<u64>,
+    /// Maximum context length per request, counting both input and output tokens.
+    #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS)]
+    context: Option<u64>,
+    /// Maximum number of tokens in a burst. Use 0 for the default, which is the number of tokens that the rate limit
+    /// allows in four seconds.
+    #[arg(long, value_name = "N", value_parser = count, help_heading = TOKENS)]
+    burst_tokens: Option<u64>,
+    /// How a node handles requests when it cannot reach a majority of the cluster: `fail_closed` (reject requests),
+    /// `fair_share` (serve requests up to the node's share of the limits) or `fail_open` (serve requests without
+    /// enforcing any limits).
     #[arg(long, value_name = "MODE", value_parser = mode)]
     degraded_mode: Option<DegradedMode>,
-    /// Rules by time leave these limits until they are set again, and not only until the next change.
+    /// Prevent schedules from overriding these limits until you update them again. By default, your change lasts only
+    /// until the next scheduled change.
     #[arg(long)]
     keep: bool,
 }
@@ -83,16 +99,16 @@ impl From<Limits> for PoolChange {
     fn from(limits: Limits) -> Self {
         Self {
             tokens_per_sec: limits.tokens_per_sec,
-            tokens_per_min: limits.tokens_per_min,
+            tokens_per_min: limits.tpm,
             rps: limits.rps,
             rpm: limits.rpm,
-            concurrent: limits.concurrent,
+            concurrent: limits.concurrency,
             context: limits.context,
             burst_tokens: limits.burst_tokens,
             burst_requests: limits.burst_requests,
             degraded_mode: limits.degraded_mode,
-            input_tokens_per_min: limits.input_tokens_per_min,
-            output_tokens_per_min: limits.output_tokens_per_min,
+            input_tokens_per_min: limits.input_tpm,
+            output_tokens_per_min: limits.output_tpm,
             keep: limits.keep.then_some(true),
         }
     }
@@ -104,24 +120,24 @@ impl PoolCommand {
             PoolCommand::List => {
                 let pools: Value = context.client.json(Call::get(&["pools"])).await?;
                 let rows = pools.get("pools").or_else(|| pools.get("data")).unwrap_or(&pools).clone();
-                let rows: Vec<PoolView> = serde_json::from_value(rows)
-                    .map_err(|error| Failure::Unhealthy(format!("the list of pools cannot be read: {error}")))?;
+                let rows: Vec<PoolView> =
+                    serde_json::from_value(rows).map_err(|error| Failure::unexpected_response(&error))?;
                 context.output.show(&pools, |_| show(&rows))
             }
             PoolCommand::Show { model } => {
                 let pool: PoolView = context.client.json(Call::get(&["pools", &model])).await?;
                 context.output.show(&pool, |pool| limit_table(std::slice::from_ref(pool)))
             }
-            PoolCommand::Set { model, limits } => {
+            PoolCommand::Update { model, limits } => {
                 let change = PoolChange::from(limits);
                 let pool: PoolView = context.client.json(Call::put(&["pools", &model], &change)).await?;
                 context.output.show(&pool, |pool| show(std::slice::from_ref(pool)))
             }
-            PoolCommand::Rm { model } => {
-                context.confirm(&format!("This removes every limit of {model}"), &model)?;
+            PoolCommand::Delete { model } => {
+                context.confirm(&format!("This deletes all limits of model \"{model}\""), &model)?;
                 let _: Value = context.client.json(Call::delete(&["pools", &model])).await?;
                 context.output.show(&serde_json::json!({ "model": model, "removed": true }), |_| {
-                    format!("{model}: no limits any more")
+                    format!("Deleted all limits of model \"{model}\".")
                 })
             }
         }
@@ -132,16 +148,16 @@ pub(super) fn show(pools: &[PoolView]) -> String {
     let head = [
         "MODEL",
         "TOKENS",
-        "BURST",
+        "TOKEN BURST",
         "REQUESTS",
-        "BURST",
-        "CONCURRENT",
+        "REQUEST BURST",
+        "CONCURRENCY",
         "CONTEXT",
         "IN FLIGHT",
-        "WAITING",
-        "FILE",
-        "PROVIDER",
-        "BY TIME",
+        "QUEUED",
+        "CONFIG FILE",
+        "PROVIDER LIMITS",
+        "SCHEDULE",
         "SOURCE",
     ];
     table(
@@ -214,18 +230,19 @@ pub(super) fn sources(pool: &PoolView) -> String {
     each.collect::<Vec<_>>().join("; ")
 }
 
-/// Tokens in all, and of prompts and answers where these are limited apart.
+/// Formats the total token limit, and any separate input and output token limits.
 fn tokens(limits: &PoolChange) -> String {
     let all = rate(limits.tokens_per_sec, limits.tokens_per_min);
-    let apart = [(limits.input_tokens_per_min, "in"), (limits.output_tokens_per_min, "out")];
-    let apart = apart.into_iter().filter_map(|(per_min, name)| Some(format!("{}/min {name}", per_min?)));
+    let apart = [(limits.input_tokens_per_min, "input"), (limits.output_tokens_per_min, "output")];
+    let apart = apart.into_iter().filter_map(|(per_min, name)| Some(format!("{}/min {name}", format::count(per_min?))));
     let parts: Vec<String> = Some(all).filter(|all| all != "-").into_iter().chain(apart).collect();
     if parts.is_empty() { "-".to_owned() } else { parts.join(", ") }
 }
 
-/// What its provider says of its own limits.
+/// Formats the limits that the pool's provider reports.
 fn provider(pool: &PoolView) -> String {
-    let rests = pool.provider_rests_ms.map(|rest| format!("rests {:.1} s", rest as f64 / 1_000.0));
+    let rests =
+        pool.provider_rests_ms.map(|rest| format!("paused for {}", format::duration(rest.saturating_mul(1_000))));
     let allows = pool.provider.map(|limits| {
         let requests = rate(limits.rps, limits.rpm);
         let requests = (requests != "-").then(|| format!("{requests} requests"));
@@ -236,17 +253,23 @@ fn provider(pool: &PoolView) -> String {
     if said.is_empty() { "-".to_owned() } else { said.join("; ") }
 }
 
-/// Where limits are from that rules by time set.
+/// Lists the limits that schedules affect. The API keeps the released term "time rule".
 fn by_time(pool: &PoolView) -> String {
-    let set_by = pool.set_by.iter().map(|(limit, from)| format!("{limit}: {from}"));
+    let set_by =
+        pool.set_by.iter().map(|(limit, from)| format!("{limit}: {}", from.replacen("time rule", "schedule", 1)));
     let set_by = set_by.collect::<Vec<_>>().join("; ");
     if set_by.is_empty() { "-".to_owned() } else { set_by }
 }
 
+/// Formats an optional count for a table cell.
+fn number(value: Option<u64>) -> String {
+    value.map_or_else(|| "-".to_owned(), format::count)
+}
+
 fn rate(per_sec: Option<u64>, per_min: Option<u64>) -> String {
     match (per_sec, per_min) {
-        (Some(rate), _) if rate > 0 => format!("{rate}/s"),
-        (_, Some(rate)) if rate > 0 => format!("{rate}/min"),
+        (Some(rate), _) if rate > 0 => format!("{}/s", format::count(rate)),
+        (_, Some(rate)) if rate > 0 => format!("{}/min", format::count(rate)),
         _ => "-".to_owned(),
     }
 }
@@ -256,17 +279,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pool_is_one_line() {
+    fn a_pool_is_formatted_as_one_line() {
         let limits =
             PoolChange { tokens_per_sec: Some(1_000), rpm: Some(60), concurrent: Some(8), ..Default::default() };
         let pool = PoolView { model: "gpt-4".into(), limits, ..Default::default() };
         let shown = show(&[pool]);
         let cells: Vec<_> = shown.lines().nth(1).unwrap().split_whitespace().collect();
-        assert_eq!(cells, ["gpt-4", "1000/s", "-", "60/min", "-", "8", "-", "0", "0", "-", "-", "-", "-"]);
+        assert_eq!(cells, ["gpt-4", "1,000/s", "-", "60/min", "-", "8", "-", "0", "0", "-", "-", "-", "-"]);
     }
 
     #[test]
-    fn what_a_provider_says_stands_beside_it() {
+    fn provider_reported_limits_are_shown_with_the_pool() {
         let provider = PoolChange {
             rpm: Some(50),
             input_tokens_per_min: Some(30_000),
@@ -274,6 +297,9 @@ mod tests {
             ..Default::default()
         };
         let pool = PoolView { provider: Some(provider), provider_rests_ms: Some(1_500), ..Default::default() };
-        assert_eq!(super::provider(&pool), "rests 1.5 s; 50/min requests, 30000/min in, 8000/min out tokens");
+        assert_eq!(
+            super::provider(&pool),
+            "paused for 1.5 s; 50/min requests, 30,000/min input, 8,000/min output tokens"
+        );
     }
 }

@@ -1,24 +1,41 @@
-//! `gateway preview`: what commands that change limits would have done to the requests that are recorded. Each is read as it would be if it were
-//! typed, and the call that it would make is sent to be previewed.
+//! `gateway preview`: shows how limit changes would have affected recorded requests.
+//!
+//! Each command is parsed as usual, and the request that it would send is submitted for a preview instead.
 
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{Output, cell, table};
-use super::recorded_time::{RecordedTime, awaited, entries, money, span, time_of};
-use super::{Command, Context, Format, Run};
+use super::time_range::{RecordedTime, awaited, entries, money, span, time_of};
+use super::{Command, Context, Format, Run, help};
+use base::format::plural;
 use clap::{Args, Parser};
 use serde_json::Value;
 
-/// Keys that have a line in the table.
+/// The maximum number of keys in the table.
 const LINES_MAX: usize = 20;
 
-const KNOWN: &str = "pool set, pool rm, key update, user update, team update, quota set, profile set, time-rule set and time-rule remove";
+/// The commands that can be previewed, by their current names.
+const KNOWN: [&str; 9] = [
+    "model limits update",
+    "model limits delete",
+    "key update",
+    "user update",
+    "team update",
+    "quota set",
+    "profile set",
+    "schedule set",
+    "schedule delete",
+];
+
+const EXAMPLES: &str = "Examples:
+  gateway preview 'model limits update gpt-5 --tpm 2M' --last 7d
+  gateway preview 'key update batch --rpm 60' 'quota set team:search --budget-usd-per-day 20'";
 
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  gateway preview 'pool set gpt-5 --tokens-per-min 2M' --last 7d\n  \
-                        gateway preview 'key update batch --tier external' 'quota set team:search --budget-usd-per-day 20'")]
+#[command(after_help = EXAMPLES)]
 pub(super) struct PreviewArgs {
-    /// A command that changes limits, priorities or rules by time, in quotes; several are previewed together. Nothing is changed.
+    /// Command to preview without applying it, in quotes. Supports commands that change limits, priorities or
+    /// schedules. Pass multiple commands to preview their combined effect.
     #[arg(value_name = "COMMAND", required = true)]
     commands: Vec<String>,
     #[command(flatten)]
@@ -33,36 +50,44 @@ impl PreviewArgs {
         }
         let mut body = self.time.body();
         body["changes"] = changes.into();
-        let mut preview = awaited(context, Call::post(&["preview"], &body), "deciding again").await?;
+        let mut preview = awaited(context, Call::post(&["preview"], &body), "Replaying recorded requests").await?;
         preview["commands"] = self.commands.into();
         context.output.show(&preview, shown)?;
         context.output.notes(&preview)
     }
 }
 
-/// The call that a command would make.
+/// Returns the request that a command would send.
 async fn change(context: &Context, typed: &str) -> Result<Value, Failure> {
-    let words =
-        shlex::split(typed).ok_or_else(|| Failure::Usage(format!("`{typed}`: a quotation mark is not closed")))?;
+    let unclosed = || Failure::Usage(format!("The command `{typed}` has an unclosed quotation mark."));
+    let words = shlex::split(typed).ok_or_else(unclosed)?;
     let words: Vec<&str> = words.iter().map(String::as_str).skip_while(|word| *word == "gateway").collect();
-    let unknown = || Failure::Usage(format!("`{typed}` changes no limit; a preview takes {KNOWN}, each in quotes"));
-    if !KNOWN.replace(" and ", ", ").split(", ").any(|known| known.split(' ').eq(words.iter().copied().take(2))) {
+    let unknown = || {
+        Failure::Usage(format!(
+            "`{typed}` cannot be previewed, because it does not change a limit. You can preview these commands: \
+             `{}`.",
+            KNOWN.join("`, `")
+        ))
+    };
+    if !KNOWN.contains(&help::resolve(&words).as_str()) {
         return Err(unknown());
     }
     let command = Command::try_parse_from(["gateway"].into_iter().chain(words));
     let command = command.map_err(|error| {
-        Failure::Usage(format!("`{typed}`: {}", error.to_string().trim_start_matches("error: ").trim_end()))
+        let error = error.to_string();
+        Failure::Usage(format!("Invalid command `{typed}`: {}", error.trim_start_matches("error: ").trim_end()))
     })?;
     let (client, kept) = context.client.keeping_changes();
     let context = Context { client, output: Output::new(Format::Json), yes: true, confirmed: None };
     let ended = match command.run {
+        Run::Model { run } => run.run(&context).await,
         Run::Pool { run } => run.run(&context).await,
         Run::Key { run } => run.run(&context).await,
         Run::User { run } => run.run(&context).await,
         Run::Team { run } => run.run(&context).await,
         Run::Quota { run } => run.run(&context).await,
         Run::Profile { run } => run.run(&context).await,
-        Run::TimeRule { run } => run.run(&context).await,
+        Run::Schedule { run } => run.run(&context).await,
         _ => Ok(()),
     };
     kept.get().cloned().ok_or_else(|| ended.err().unwrap_or_else(unknown))
@@ -86,7 +111,7 @@ fn shown(preview: &Value) -> String {
                 if happened == today || one["is_confirmed"] == true {
                     String::new()
                 } else {
-                    format!(" (was {happened})")
+                    format!(" (actual: {happened})")
                 }
             )
         };
@@ -104,10 +129,10 @@ fn shown(preview: &Value) -> String {
     let rows = entries(preview, "keys").take(LINES_MAX).chain([&preview["all"]]).map(row);
     let more = entries(preview, "keys").skip(LINES_MAX).count() as u64 + preview["more_keys"].as_u64().unwrap_or(0);
     let more = if more > 0 {
-        format!("\n{more} more keys change less; --output json has more of them.")
+        format!("\nNot shown: {} with smaller changes. Use `--output json` to see more.", plural(more, "API key"))
     } else {
         String::new()
     };
-    let table = table(&["KEY", "REQUESTS", "REFUSED", "MEDIAN WAIT", "95 % WAIT AT MOST", "COST"], rows);
-    format!("{head}\n\nUnder today's limits -> with the change:\n{table}{more}")
+    let table = table(&["KEY", "REQUESTS", "REJECTED", "P50 QUEUE TIME", "P95 QUEUE TIME", "COST"], rows);
+    format!("{head}\n\nWith the current limits -> with the change:\n{table}{more}")
 }

@@ -1,53 +1,92 @@
-//! `gateway price`: what models cost.
+//! `gateway model price`: what models cost.
 
 mod builtin;
+mod display;
 mod import;
 mod set;
-mod shown;
 
 use super::client::Call;
 use super::failure::Failure;
+use super::time_range::entries;
 use super::{Context, corrections};
 use clap::Subcommand;
 use serde_json::{Value, json};
+pub(super) use set::per_1k;
 use std::path::PathBuf;
+
+const SET_EXAMPLES: &str = "Examples:
+  gateway model price set acme-large --input-price 3 --output-price 15
+  gateway model price set llama --free
+  gateway model price set gpt-5 --input-price 1 --output-price 8 --from 2026-12-01 --dry-run";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PriceCommand {
-    /// List the prices, in dollars for a million tokens, and the models that have none.
+    /// List model prices in USD per million tokens. Also lists models that have no price.
     List,
-    /// Set the price of a model or a pool.
+    /// Set a model's price.
+    #[command(after_help = SET_EXAMPLES)]
     Set(Box<set::SetArgs>),
-    /// Take the prices of a catalogue, for what the gateway serves; those that people set stay.
+    /// Import prices for your models from a LiteLLM price catalog. Prices that were set manually are kept.
+    #[command(after_help = "Examples:\n  gateway model price import model_prices_and_context_window.json --dry-run")]
     Import {
-        /// `model_prices_and_context_window.json`, as LiteLLM publishes it.
+        /// Path to LiteLLM's `model_prices_and_context_window.json`.
         file: PathBuf,
-        /// Take the prices of all its models.
+        /// Import every model in the catalog, including models that the gateway does not serve.
         #[arg(long)]
         all: bool,
-        /// Replace prices that people set, too.
+        /// Also replace prices that were set manually.
         #[arg(long)]
         replace: bool,
-        /// Show what would change, and change nothing.
+        /// Show the changes without applying them.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Compare prices with the catalogue that the configuration names (`price_catalogue.url`), now instead of once a day.
+    /// Fetch the latest prices from the catalog at `price_catalogue.url` instead of waiting for the daily update.
     Update {
-        /// Take prices, too, that would move by more than half.
+        /// Also apply price changes of more than 50%, which are held for review by default.
         #[arg(long)]
         accept: bool,
     },
-    /// Show, enable or disable the built-in list prices of the major providers and clouds.
+    /// Show, enable or disable the built-in list prices for major model providers and cloud platforms.
     Builtin {
-        /// Without an action, shows the setting and the prices that it would apply to your models.
+        /// Action to take. Omit it to show the current setting and the list prices for your models.
         action: Option<builtin::Action>,
     },
-    /// Forget the prices of a model; that of the configuration is in force again.
-    Rm {
-        /// The model, or the label of a pool.
+    /// Delete a model's stored prices. If the configuration file sets a price for the model, the gateway reverts to
+    /// that price.
+    #[command(alias = "rm")]
+    Delete {
+        /// Model name or wildcard pattern.
         model: String,
     },
+}
+
+/// Formats the input and output price for one line of text.
+pub(super) fn summary(price: &Value) -> String {
+    match display::usual(price) {
+        _ if price["free"] == true => "free".to_owned(),
+        [input, output, _] if input == "$0" && output == "$0" => display::more(price),
+        [input, output, _] => format!("{input} input, {output} output per million tokens"),
+    }
+}
+
+/// Describes the price that applies to a model now.
+pub(super) async fn current(context: &Context, model: &str) -> Result<String, Failure> {
+    let listed: Value = context.client.json(Call::get(&["prices"])).await?;
+    Ok(match in_effect(&listed, model, base::clock::wall_us()) {
+        Some(price) => summary(price),
+        None if entries(&listed, "without_price").any(|name| name == model) => "not set".to_owned(),
+        // The price belongs to a target, an upstream model or each model behind a pattern.
+        None => "see `gateway model price list`".to_owned(),
+    })
+}
+
+/// Returns the newest stored price that has started, or else the first undated one: configured, then built in.
+fn in_effect<'a>(listed: &'a Value, model: &str, now_us: u64) -> Option<&'a Value> {
+    let prices: Vec<&Value> = entries(listed, "prices").filter(|price| price["model"] == model).collect();
+    let dated = prices.iter().filter_map(|price| Some((super::output::wall_us(price["from"].as_str()?)?, *price)));
+    let newest = dated.filter(|(from_us, _)| *from_us <= now_us).max_by_key(|(from_us, _)| *from_us);
+    newest.map(|(_, price)| price).or_else(|| prices.iter().copied().find(|price| price["from"].is_null()))
 }
 
 impl PriceCommand {
@@ -57,10 +96,10 @@ impl PriceCommand {
                 let mut answer: Value = context.client.json(Call::get(&["prices"])).await?;
                 let mut prices = answer["prices"].take();
                 let without = answer["without_price"].as_array().into_iter().flatten();
-                // Each stands as a row with the columns of a price, and nothing in them.
+                // List each model without a price as a row with empty price columns.
                 let without = without.map(|model| json!({ "model": model, "from": null, "source": null }));
                 prices.as_array_mut().into_iter().for_each(|prices| prices.extend(without.clone()));
-                context.output.show(&prices, |prices| shown::listed(prices.as_array().map_or(&[], Vec::as_slice)))
+                context.output.show(&prices, |prices| display::listed(prices.as_array().map_or(&[], Vec::as_slice)))
             }
             PriceCommand::Set(args) => {
                 let path = ["prices", &args.model];
@@ -76,7 +115,7 @@ impl PriceCommand {
                         .get("preview")
                         .map(corrections::preview)
                         .or_else(|| set.get("corrected").map(corrections::months));
-                    shown::listed(std::slice::from_ref(set))
+                    display::listed(std::slice::from_ref(set))
                         + &more.map(|more| format!("\n\n{more}")).unwrap_or_default()
                 })?;
                 context.output.notes(&set)
@@ -86,10 +125,28 @@ impl PriceCommand {
             }
             PriceCommand::Update { accept } => import::update(context, accept).await,
             PriceCommand::Builtin { action } => builtin::run(context, action).await,
-            PriceCommand::Rm { model } => {
+            PriceCommand::Delete { model } => {
                 let removed: Value = context.client.json(Call::delete(&["prices", &model])).await?;
-                context.output.show(&removed, |_| format!("{model}: forgotten"))
+                context.output.show(&removed, |_| format!("Deleted the stored prices of model \"{model}\"."))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_price_in_effect_is_the_newest_that_has_started() {
+        let listed = json!({ "prices": [
+            { "model": "m", "from": "1970-01-01T00:00:10Z", "id": "first" },
+            { "model": "m", "from": "1970-01-01T00:00:20.5Z", "id": "second" },
+            { "model": "m", "from": null, "id": "configured" },
+        ] });
+        let at =
+            |seconds: u64| in_effect(&listed, "m", seconds * 1_000_000).unwrap()["id"].as_str().unwrap().to_owned();
+        assert_eq!([5, 20, 21].map(at), ["configured", "first", "second"]);
+        assert_eq!(in_effect(&listed, "other", 0), None);
     }
 }

@@ -1,4 +1,4 @@
-//! `gateway profile`: sets of limits that keys, users and teams have in common.
+//! `gateway profile`: manages sets of limits that keys, users and teams share.
 
 use super::Context;
 use super::client::Call;
@@ -11,21 +11,25 @@ use serde_json::Value;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ProfileCommand {
-    /// Make a profile, or change it with all who have it; what is not named stays.
+    /// Create or update a limit profile. Changes apply to every API key, user and team that uses the profile.
+    #[command(after_help = "Examples:\n  \
+                            gateway profile set engineer --rpm 120 --budget-usd 50")]
     Set {
-        /// Its name.
+        /// Profile name.
         profile: String,
-        /// Addresses or networks that requests must come from, e.g. 10.0.0.0/8,192.0.2.7; none allows any.
+        /// Allow requests only from these IP addresses or CIDR ranges, e.g. 10.0.0.0/8,192.0.2.7. Use `none` to allow
+        /// any address.
         #[arg(long, value_name = "CIDR,..", value_delimiter = ',')]
         allowed_ips: Option<Vec<String>>,
         #[command(flatten)]
         limits: Limits,
     },
-    /// List the profiles, and how many have them.
+    /// List limit profiles and the number of API keys, users and teams that use each one.
     List,
-    /// Remove a profile that nobody has.
-    Remove {
-        /// Its name.
+    /// Delete a limit profile that is no longer in use.
+    #[command(alias = "remove")]
+    Delete {
+        /// Profile name.
         profile: String,
     },
 }
@@ -45,9 +49,9 @@ impl ProfileCommand {
                 let all: Value = context.client.json(Call::get(&["profiles"])).await?;
                 context.output.show(&all, |all| listed(all["profiles"].as_array().map_or(&[], Vec::as_slice)))
             }
-            ProfileCommand::Remove { profile } => {
+            ProfileCommand::Delete { profile } => {
                 let removed: Value = context.client.json(Call::delete(&["profiles", &profile])).await?;
-                context.output.show(&removed, |_| format!("{profile}: removed"))
+                context.output.show(&removed, |_| format!("Deleted profile \"{profile}\"."))
             }
         }
     }

@@ -1,4 +1,4 @@
-//! `gateway quota`: allowances of tokens and money by day and month.
+//! `gateway quota`: manages daily and monthly token quotas and budgets.
 
 use super::client::Call;
 use super::describe::{amount, label};
@@ -12,52 +12,69 @@ use store::identity::LimitRow;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum QuotaCommand {
-    /// Show what is used; of every scope that used something when none is named.
+    /// Show how much of each budget and quota has been used.
+    #[command(after_help = "Examples:\n  \
+                            gateway quota show team:search\n  \
+                            gateway quota show --near 80")]
     Show {
-        /// key:NAME, user:NAME or team:NAME.
+        /// API key, user or team to show, as key:NAME, user:NAME or team:NAME. Defaults to all API keys, users and
+        /// teams with recorded usage.
         scope: Option<String>,
-        /// Only those that have used so many percent of a quota.
+        /// Show only API keys, users and teams that have used at least this percentage of a budget or quota.
         #[arg(long, value_name = "PERCENT", conflicts_with = "scope", value_parser = clap::value_parser!(u8).range(0..=100))]
         near: Option<u8>,
     },
-    /// Set quotas; what is not named stays.
+    /// Set budgets and quotas for an API key, user or team. Only the limits that you specify are changed.
+    #[command(after_help = "Examples:\n  \
+                            gateway quota set team:search --budget-usd 500\n  \
+                            gateway quota set key:support-bot --tokens-per-day 2M --soft tokens-per-day\n  \
+                            gateway quota set user:ann --models gpt-5 --budget-usd-per-day 10")]
     Set {
-        /// key:NAME, user:NAME or team:NAME.
+        /// API key, user or team to limit, as key:NAME, user:NAME or team:NAME.
         scope: String,
         #[command(flatten)]
         quotas: Quotas,
-        /// Have them count calls to these models alone, together: names, or patterns with one `*`. Its other quotas hold as well.
+        /// Apply the budget or quota only to the combined usage of these models. Each name can contain one `*`
+        /// wildcard. Other budgets and quotas still apply.
         #[arg(long, alias = "model", value_name = "PATTERN,..", value_delimiter = ',', conflicts_with = "keep")]
         models: Vec<String>,
-        /// Rules by time leave these quotas until they are set again, and not only until the next change.
+        /// Prevent schedules from overriding these quotas until you update them again. By default, your change lasts
+        /// only until the next scheduled change.
         #[arg(long)]
         keep: bool,
     },
-    /// Give more for a while, which ends by itself; 0 ends it now.
+    /// Temporarily raise a budget or quota. The increase expires automatically.
+    #[command(after_help = "Examples:\n  \
+                            gateway quota extra team:search --extra-usd 50 --until monday\n  \
+                            gateway quota extra key:support-bot --quota tokens-per-day --extra-tokens 500000")]
     Extra {
-        /// key:NAME, user:NAME or team:NAME.
+        /// API key, user or team, as key:NAME, user:NAME or team:NAME.
         scope: String,
-        /// How many US dollars more, as 50 or 0.5.
-        #[arg(long = "extra-usd", alias = "usd", value_name = "X", value_parser = nano_usd, required_unless_present = "tokens")]
+        /// Amount to add to the budget in US dollars, e.g. 50 or 0.5. Use `none` to cancel an existing increase.
+        #[arg(long = "extra-usd", alias = "usd", value_name = "USD", value_parser = nano_usd, required_unless_present = "tokens")]
         usd: Option<u64>,
-        /// How many tokens more, of the quota that `--quota` names.
+        /// Number of tokens to add to the quota selected with --quota. Use 0 to cancel an existing increase.
         #[arg(long = "extra-tokens", alias = "tokens", value_name = "N", conflicts_with = "usd", requires = "quota")]
         tokens: Option<u64>,
-        /// Until this day or moment begins: monday, 2026-12-28, 2026-12-28T12:00.
+        /// When the increase expires, e.g. monday, 2026-12-28 or 2026-12-28T12:00. If you omit the time, the increase
+        /// expires at the start of that day.
         #[arg(long, value_name = "DAY")]
         until: Option<String>,
-        /// Which quota, by the option that sets it; without it the budget in dollars, where there is one alone.
+        /// Budget or quota to raise. Optional if there is only one budget.
         #[arg(long, value_parser = quota())]
         quota: Option<&'static LimitRow>,
     },
-    /// Correct by hand what is used of a quota in its present window.
+    /// Manually adjust the usage counted against a budget or quota in the current period.
+    #[command(after_help = "Examples:\n  \
+                            gateway quota adjust team:search --quota budget-usd --by -12.50")]
     Adjust {
-        /// key:NAME, user:NAME or team:NAME.
+        /// API key, user or team, as key:NAME, user:NAME or team:NAME.
         scope: String,
-        /// Which quota, by the option that sets it.
+        /// Budget or quota to adjust.
         #[arg(long, value_parser = quota())]
         quota: &'static LimitRow,
-        /// What is added, tokens or dollars; below zero is taken away.
+        /// Amount to add to the current usage, in the quota's unit (US dollars, tokens or requests). Use a negative
+        /// number to refund usage.
         #[arg(long, value_name = "N", allow_hyphen_values = true)]
         by: String,
     },
@@ -93,12 +110,14 @@ impl QuotaCommand {
     }
 }
 
-/// Tokens, or dollars in billionths.
+/// Parses a signed quota adjustment into tokens or nano-USD.
 fn delta(quota: &LimitRow, by: &str) -> Result<i64, Failure> {
     let (sign, size) = by.strip_prefix('-').map_or((1, by), |size| (-1, size));
     let size = if quota.is_money() { nano_usd(size).ok().filter(|size| *size > 0) } else { size.parse().ok() };
     let size = size.and_then(|size| i64::try_from(size).ok());
-    let wrong = || Failure::Usage(format!("--by: `{by}` is neither a number of tokens nor of dollars"));
+    let expected =
+        if quota.is_money() { "an amount in US dollars, e.g. 5 or -0.5" } else { "a whole number, e.g. 500 or -500" };
+    let wrong = || Failure::Usage(format!("Invalid value \"{by}\" for `--by`. Enter {expected}."));
     size.map(|size| sign * size).ok_or_else(wrong)
 }
 
@@ -114,11 +133,11 @@ fn listed(scopes: &[Value]) -> String {
         for quota in ["quotas", "model_quotas"].into_iter().filter_map(|list| scope[list].as_array()).flatten() {
             let name = cell(&quota["quota"]);
             let amount = |field: &str| amount(&name, &quota[field]);
-            let kind = if quota["soft"] == true { "warns" } else { "refuses" };
+            let kind = if quota["soft"] == true { "warn" } else { "reject" };
             let [mut limit, used, pending, left] = ["limit", "used", "pending", "left"].map(amount);
             if quota["extra"].is_object() {
                 let extra = describe::amount(&name, &quota["extra"]["amount"]);
-                limit = format!("{limit}, {extra} of it until {}", cell(&quota["extra"]["until"]));
+                limit = format!("{limit} (includes {extra} extra until {})", cell(&quota["extra"]["until"]));
             }
             rows.push([
                 describe::scope(scope),
@@ -133,7 +152,20 @@ fn listed(scopes: &[Value]) -> String {
             ]);
         }
     }
-    table(&["SCOPE", "QUOTA", "LIMIT", "USED", "HELD", "LEFT", "BEYOND", "RESETS", "SPENT BY"], rows)
+    table(
+        &[
+            "SCOPE",
+            "QUOTA",
+            "LIMIT",
+            "USED",
+            "RESERVED",
+            "REMAINING",
+            "WHEN EXCEEDED",
+            "RESETS",
+            "PROJECTED TO RUN OUT",
+        ],
+        rows,
+    )
 }
 
 #[cfg(test)]
@@ -144,7 +176,8 @@ mod tests {
     #[test]
     fn an_adjustment_is_in_tokens_or_in_dollars() {
         let row = |option: &str| quota_rows().find(|row| row.option == option).unwrap();
-        let (tokens, money) = (row("tokens-per-day"), row("budget-usd"));
+        let tokens = row("tokens-per-day");
+        let money = row("budget-usd");
         assert_eq!(delta(tokens, "-500").unwrap(), -500);
         assert_eq!(delta(money, "-0.5").unwrap(), -500_000_000);
         for (quota, wrong) in [(tokens, "0.5"), (money, "none"), (money, "x")] {
@@ -153,10 +186,11 @@ mod tests {
     }
 
     #[test]
-    fn money_is_shown_in_dollars() {
+    fn budgets_are_shown_in_dollars() {
         let scope = json!({ "scope": "key:0a", "quotas": [{ "quota": "budget_nano_usd", "limit": 1_500_000_000,
             "used": 20_000_000, "pending": 0, "left": 1_480_000_000, "soft": true, "resets_at": "later" }] });
         let text = listed(&[scope]);
-        assert!(text.contains("key:0a  budget_usd  $1.5   $0.02  $0    $1.48  warns   later"), "{text}");
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.contains("key:0a budget_usd $1.50 $0.02 $0.00 $1.48 warn later"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! `gateway replica`: the replicas of your own models, and which parts of a model belong to teams.
+//! `gateway model replica`: the replicas of your own models, and which parts of a model belong to teams.
 
 use super::Context;
 use super::client::Call;
@@ -7,37 +7,43 @@ use super::output::{cell, table};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+const BOOK_EXAMPLES: &str = "Examples:
+  gateway model replica book llama --team search --percent 50 --from 22:00 --until 06:00";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum ReplicaCommand {
-    /// List the replicas, how full each is, how many are wanted, and shares and bookings.
+    /// List replicas and their load. Also shows the desired replica count and the capacity reserved for teams.
     List {
-        /// Of this model only.
+        /// Show only the replicas of this model. By default, all models are included.
         model: Option<String>,
     },
-    /// Give a team a part of a model; others use it while the team does not.
+    /// Guarantee a team a share of a model's capacity. Other teams can borrow this capacity while it is idle.
+    #[command(after_help = "Examples:\n  gateway model replica share llama --team search --percent 30")]
     Share {
         #[command(flatten)]
         part: Part,
     },
-    /// Book a part of a model for some time; refused unless it can be kept.
+    /// Reserve a share of a model's capacity for a team during a time window. The command fails if there is not enough
+    /// capacity available.
+    #[command(after_help = BOOK_EXAMPLES)]
     Book {
         #[command(flatten)]
         part: Part,
-        /// When it begins, as `tuesday 22:00` or 2026-12-29T22:00:00Z; now, if it is left out.
+        /// Start time, e.g. 'tuesday 22:00' or 2026-12-29T22:00:00Z. Defaults to now.
         #[arg(long, value_name = "TIME")]
         from: Option<String>,
-        /// When it ends, as 06:00.
+        /// End time, e.g. 06:00.
         #[arg(long, value_name = "TIME")]
         until: String,
     },
-    /// End a team's share, or one of its bookings.
+    /// Cancel a team's guaranteed share of capacity, or a reservation made with `gateway model replica book`.
     Cancel {
-        /// Of which model.
+        /// Model name.
         model: String,
-        /// Whose.
+        /// Team whose guaranteed share or reservation you want to cancel.
         #[arg(long, value_name = "NAME")]
         team: String,
-        /// The beginning of the booking; without it, the share.
+        /// Start time of the reservation to cancel. Omit this option to cancel the team's guaranteed share.
         #[arg(long, value_name = "TIME")]
         from: Option<String>,
     },
@@ -45,12 +51,12 @@ pub(super) enum ReplicaCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct Part {
-    /// Of which model.
+    /// Model name.
     model: String,
-    /// For whom.
+    /// Team to reserve the capacity for.
     #[arg(long, value_name = "NAME")]
     team: String,
-    /// How much of all replicas that serve.
+    /// Percentage of the total capacity of all ready replicas, from 1 to 100.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
     percent: u8,
 }
@@ -62,7 +68,7 @@ impl ReplicaCommand {
                 let all: Value = context.client.json(Call::get(&["replicas"])).await?;
                 return context.output.show(&all["models"], |all| match each(all).map(shown).collect::<Vec<_>>() {
                     models if models.is_empty() => {
-                        "No model has replicas: `replicas.find` in its table says how they are found.".to_owned()
+                        "No models have replicas. To discover them, set `replicas.find` for a model.".to_owned()
                     }
                     models => models.join("\n\n"),
                 });
@@ -86,9 +92,9 @@ fn each(all: &Value) -> impl Iterator<Item = &Value> {
 
 fn shown(model: &Value) -> String {
     let [name, ready, wanted, waiting] = ["model", "ready", "wanted", "waiting"].map(|field| cell(&model[field]));
-    let mut parts = vec![format!("{name}: {ready} ready, {wanted} wanted; waiting requests: {waiting}")];
+    let mut parts = vec![format!("{name}: {ready} ready, {wanted} desired; queued requests: {waiting}")];
     if !model["problem"].is_null() {
-        parts.push(format!("the list may be outdated: {}", cell(&model["problem"])));
+        parts.push(format!("The replica list may be out of date: {}", cell(&model["problem"])));
     }
     let replicas = each(&model["replicas"]).map(|one| {
         let of = |used: &str, all: &str| format!("{}/{}", cell(&one[used]), cell(&one[all]));
@@ -98,7 +104,7 @@ fn shown(model: &Value) -> String {
     });
     if !model["replicas"][0].is_null() {
         parts.push(table(
-            &["ID", "ADDRESS", "STATE", "RUNNING", "KV TOKENS", "OWN QUEUE", "ENDED", "PROBLEM"],
+            &["ID", "ADDRESS", "STATE", "RUNNING", "KV TOKENS", "ENGINE QUEUE", "COMPLETED", "ERROR"],
             replicas,
         ));
     }
@@ -112,7 +118,7 @@ fn shown(model: &Value) -> String {
         ]
     });
     if !model["guarantees"][0].is_null() {
-        parts.push(format!("\n{}", table(&["TEAM", "PART", "FROM", "UNTIL", "RUNNING"], guarantees)));
+        parts.push(format!("\n{}", table(&["TEAM", "SHARE", "FROM", "UNTIL", "RUNNING"], guarantees)));
     }
     parts.join("\n")
 }

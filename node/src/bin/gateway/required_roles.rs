@@ -1,12 +1,13 @@
-//! Says in the help of each command who may use it. The roles are those of the route behind it, which decides.
+//! Adds the required role to each command's help. The roles come from the admin route that the command calls.
 
+use super::help::is_within;
 use clap::Command;
 use store::identity::Role;
 
-const ANYBODY: &str = "anybody";
-const DISK: &str = "whoever can open the node's data or its database";
+const ANYBODY: &str = "No role is required to run this command.";
+const DISK: &str = "Requires direct access to the node's data directory or database.";
 
-/// Commands with the route that asks most of their user. The longest that a command begins with counts.
+/// Each command with the most privileged route that it calls. The longest matching command prefix applies.
 const ROUTES: &[(&str, &str)] = &[
     ("key", "post /keys"),
     ("key list", "get /keys"),
@@ -21,12 +22,13 @@ const ROUTES: &[(&str, &str)] = &[
     ("team", "post /teams"),
     ("team list", "get /teams"),
     ("team show", "get /teams/{team}"),
-    ("team remove", "delete /teams/{team}"),
+    ("team delete", "delete /teams/{team}"),
     ("model", "put /models/{*model}"),
     ("model list", "get /models"),
     ("model show", "get /models/{*model}"),
     ("model test", "post /models/{*model}"),
-    ("alias", "put /aliases/{*alias}"),
+    ("model alias", "put /aliases/{*alias}"),
+    ("model alias list", "get /models"),
     ("profile", "put /profiles/{profile}"),
     ("profile list", "get /profiles"),
     ("import", "put /spent-elsewhere"),
@@ -35,33 +37,35 @@ const ROUTES: &[(&str, &str)] = &[
     ("config", "put /config"),
     ("config history", "get /config/history"),
     ("config export", "get /config"),
-    ("pool", "put /pools/{*model}"),
-    ("pool list", "get /pools"),
+    ("model limits", "put /pools/{*model}"),
+    ("model limits list", "get /pools"),
+    ("model limits show", "get /pools"),
     ("quota", "put /quotas/{scope}"),
     ("quota show", "get /quotas/{scope}"),
     ("quota adjust", "post /quotas/{scope}/adjust"),
-    ("time-rule", "put /time-rules/{rule}"),
-    ("time-rule list", "get /time-rules"),
-    ("time-rule next", "get /time-rules"),
+    ("schedule", "put /time-rules/{rule}"),
+    ("schedule list", "get /time-rules"),
+    ("schedule next", "get /time-rules"),
     ("session", "put /sessions/{*session}"),
     ("session list", "get /sessions"),
     ("session show", "get /sessions/{*session}"),
-    ("replica", "put /guarantees/{*model}"),
-    ("replica list", "get /replicas"),
+    ("model replica", "put /guarantees/{*model}"),
+    ("model replica list", "get /replicas"),
     ("batch", ANYBODY),
     ("cache", "put /caches/{scope}"),
     ("cache list", "get /caches"),
-    ("price", "put /prices/{*model}"),
-    ("price list", "get /prices"),
-    ("firewall", "put /firewall/rules/{rule}"),
-    ("firewall list", "get /firewall"),
-    ("firewall stats", "get /firewall/stats"),
-    ("circuit", "put /circuits/{*target}"),
-    ("circuit list", "get /circuits"),
-    ("circuit show", "get /circuits/{*target}"),
-    ("target", "put /models/{*model}"),
-    ("target key list", "get /target-keys"),
-    ("route", "get /routes/{*model}"),
+    ("model price", "put /prices/{*model}"),
+    ("model price list", "get /prices"),
+    ("guardrail", "put /firewall/rules/{rule}"),
+    ("guardrail list", "get /firewall"),
+    ("guardrail stats", "get /firewall/stats"),
+    ("model circuit", "put /circuits/{*target}"),
+    ("model circuit list", "get /circuits"),
+    ("model circuit show", "get /circuits/{*target}"),
+    ("model target", "put /models/{*model}"),
+    ("model target list", "get /models"),
+    ("model target key list", "get /target-keys"),
+    ("model explain", "get /routes/{*model}"),
     ("usage export", "get /usage/summary"),
     ("usage close", "put /usage/closed"),
     ("usage corrections", "get /usage/corrections"),
@@ -77,13 +81,14 @@ const ROUTES: &[(&str, &str)] = &[
     ("cluster restore", DISK),
     ("cluster recover", DISK),
     ("events", "get /events"),
+    ("status", "get /doctor"),
     ("doctor", "get /doctor"),
-    ("alerts", "post /alerts/test"),
-    ("refusals", "get /refusals"),
+    ("alert", "post /alerts/test"),
+    ("rejections", "get /refusals"),
     ("why", ANYBODY),
     ("preview", "post /preview"),
     ("advise", "get /advice"),
-    ("damage", "post /damage"),
+    ("impact", "post /damage"),
     ("audit", "get /audit"),
     ("telemetry", "get /telemetry"),
     ("marketplace", "put /marketplace/agreement"),
@@ -102,50 +107,43 @@ const ROUTES: &[(&str, &str)] = &[
     ("man", ANYBODY),
 ];
 
-/// The commands, each with its line.
-pub(super) fn told(command: Command) -> Command {
-    with_lines(command, "", &operator::roles_of_routes())
-}
-
-fn with_lines(command: Command, path: &str, roles: &[(String, Vec<Role>)]) -> Command {
-    if command.has_subcommands() {
-        return command.mut_subcommands(|below| {
-            let path = format!("{path}{} ", below.get_name());
-            with_lines(below, &path, roles)
-        });
-    }
-    let rows = ROUTES.iter().filter(|(start, _)| path.strip_prefix(start).is_some_and(|rest| rest.starts_with(' ')));
+/// Appends the required role to the help of the command at `path`.
+pub(super) fn with_required_role(command: Command, path: &str, roles: &[(String, Vec<Role>)]) -> Command {
+    let rows = ROUTES.iter().filter(|(start, _)| is_within(path, start));
     let Some((_, route)) = rows.max_by_key(|(start, _)| start.len()) else { return command };
-    let name = |role: &Role| if *role == Role::TeamLead { "team_lead (within the team)" } else { role.as_str() };
-    let who = match roles.iter().find(|(known, _)| known == route) {
-        Some((_, roles)) => roles.iter().map(name).collect::<Vec<_>>().join(", "),
+    let name = |role: &Role| if *role == Role::TeamLead { "team_lead (own team only)" } else { role.as_str() };
+    let line = match roles.iter().find(|(known, _)| known == route) {
+        Some((_, roles)) => format!("Allowed roles: {}.", roles.iter().map(name).collect::<Vec<_>>().join(", ")),
         None => (*route).to_owned(),
     };
     let before = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
-    command.after_help(format!("{before}Who may: {who}."))
+    command.after_help(format!("{before}{line}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
-    fn every_command_says_who_may_by_a_route_that_there_is() {
-        let all = told(crate::Command::command());
+    fn every_command_shows_the_roles_of_an_existing_route() {
+        let all = crate::help::command();
         let find = |path: &str| path.split(' ').try_fold(&all, |command, name| command.find_subcommand(name));
-        let line = |command: &Command| command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let line = |command: &Command| {
+            let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            text.lines().last().unwrap_or_default().to_owned()
+        };
         let mut open = vec![&all];
         while let Some(command) = open.pop() {
             open.extend(command.get_subcommands());
-            let is_told = ["root_admin", ANYBODY, DISK].iter().any(|who| line(command).contains(who));
-            assert!(command.has_subcommands() || is_told, "{}: {}", command.get_name(), line(command));
+            let has_role = ["root_admin", ANYBODY, DISK].iter().any(|who| line(command).contains(who));
+            assert!(command.has_subcommands() || has_role, "{}: {}", command.get_name(), line(command));
         }
         assert_eq!(ROUTES.iter().filter(|(path, _)| find(path).is_none()).collect::<Vec<_>>(), [&("", ""); 0]);
         assert_eq!(
             line(find("quota extra").unwrap()),
-            "Who may: gateway_admin, root_admin, team_lead (within the team)."
+            "Allowed roles: gateway_admin, root_admin, team_lead (own team only)."
         );
-        assert_eq!(line(find("user forget").unwrap()), "Who may: root_admin.");
+        assert_eq!(line(find("user forget").unwrap()), "Allowed roles: root_admin.");
+        assert_eq!(line(find("pool list").unwrap()), line(find("model limits list").unwrap()));
     }
 }

@@ -1,4 +1,4 @@
-//! `gateway session`: runs of agents, what they have used of their budgets, and their ends.
+//! `gateway session`: lists agent sessions and their budget usage, and ends sessions.
 
 use super::Context;
 use super::client::Call;
@@ -11,24 +11,26 @@ use serde_json::{Value, json};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SessionCommand {
-    /// List sessions: runs of agents whose keys limit them.
+    /// List agent sessions with their spend and limits.
     List {
-        /// Those of this key only.
+        /// Show only the sessions of this API key.
         #[arg(long)]
         key: Option<String>,
     },
-    /// Show a session.
+    /// Show a session's state, spend and limits.
     Show(Which),
-    /// Refuse all further requests of a session; those that run go on.
+    /// Stop a session. New requests are rejected, and requests in progress finish normally.
     Stop(Which),
-    /// Let a session go on that is spent or stopped, or give it more.
+    /// Raise a session's limits, or resume a session that was stopped or has reached its limit.
+    #[command(after_help = "Examples:\n  \
+                            gateway session extend nightly --budget-usd 5")]
     Extend {
         #[command(flatten)]
         which: Which,
-        /// US dollars that it may use on top, as 5 or 0.5.
-        #[arg(long, value_name = "X", value_parser = nano_usd)]
+        /// Amount to add to the session's budget in US dollars, e.g. 5 or 0.5.
+        #[arg(long, value_name = "USD", value_parser = nano_usd)]
         budget_usd: Option<u64>,
-        /// Tokens that it may use on top.
+        /// Number of tokens to add to the session's quota.
         #[arg(long, value_name = "N")]
         tokens: Option<u64>,
     },
@@ -37,9 +39,9 @@ pub(super) enum SessionCommand {
 /// A session.
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// Its id or its name.
+    /// Session name or ID.
     session: String,
-    /// The key that it is of, where several have a session of that name.
+    /// API key that the session belongs to. Required if several keys have a session with this name.
     #[arg(long)]
     key: Option<String>,
 }
@@ -67,7 +69,7 @@ impl SessionCommand {
     }
 }
 
-/// Reads all pages; those that began last stand at the end.
+/// Fetches all sessions, oldest first.
 async fn list(context: &Context, key: Option<String>) -> Result<Vec<Value>, Failure> {
     let mut all = context.client.pages("sessions", || Call::get(&["sessions"]).query("key", key.clone())).await?;
     all.sort_by(|one, other| one["began_at"].as_str().cmp(&other["began_at"].as_str()));
@@ -91,7 +93,7 @@ fn listed(sessions: &[Value]) -> String {
             cell(&session["id"]),
         ]
     });
-    table(&["SESSION", "KEY", "STATE", "SPENT", "TOKENS", "RUNNING", "BEGAN", "ID"], rows)
+    table(&["SESSION", "KEY", "STATE", "SPEND", "TOKENS", "IN FLIGHT", "STARTED", "ID"], rows)
 }
 
 #[cfg(test)]
@@ -99,12 +101,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_spent_stands_beside_what_may_be() {
+    fn spend_is_shown_next_to_the_budget() {
         let session = json!({ "name": "nightly", "key": "agents", "state": "open", "in_flight": 5, "id": "0a",
             "budget_nano_usd": { "used": 1_250_000_000, "limit": 5_000_000_000_u64 }, "tokens": null,
             "began_at": "2026-12-20T01:00:00Z" });
         let text = listed(&[session]);
-        let row = "nightly  agents  open   $1.25 of $5  -       5        2026-12-20T01:00:00Z  0a";
-        assert!(text.ends_with(row), "{text}");
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let started = cell(&json!("2026-12-20T01:00:00Z"));
+        assert!(words.ends_with(&format!("nightly agents open $1.25 of $5.00 - 5 {started} 0a")), "{text}");
     }
 }

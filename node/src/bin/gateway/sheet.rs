@@ -1,34 +1,39 @@
-//! Reads a table as people and their spreadsheets save it: with commas, semicolons or tabs between the cells, in UTF-8, UTF-16 or
-//! Windows-1252, or as the spreadsheet's own file; with a title above the head, empty rows, and names in whatever case.
+//! Reads tables in the forms in which users and spreadsheets save them.
+//!
+//! Cells can be separated by commas, semicolons or tabs, and encoded in UTF-8, UTF-16 or Windows-1252. Native
+//! spreadsheet files are also supported. A table can have a title above the header, empty rows, and column names in any
+//! case.
 
-mod western;
+mod windows_1252;
 mod workbook;
 
-pub(super) use western::western;
+pub(super) use windows_1252::western;
 
 use super::failure::Failure;
 use std::collections::HashSet;
 use std::path::Path;
 
-/// A table with a head.
+/// A table with a header row.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Sheet {
-    /// The names of the columns, in lower case and with underscores.
+    /// The column names, in lowercase and with underscores.
     pub(super) head: Vec<String>,
-    /// The rows that say anything, each with its line in the file.
+    /// The non-empty rows, each with its line number in the file.
     pub(super) rows: Vec<(u64, Vec<String>)>,
 }
 
-/// Reads a file whose head has a column of this name.
+/// Reads a file whose header contains `column`.
 ///
 /// # Errors
-/// Says what is wrong with the file, and where; nothing of it is read then.
+///
+/// Returns an error if the file is invalid. The error describes the problem and its location, and no rows are returned.
 pub(super) fn read(file: &Path, column: &str) -> Result<Sheet, Failure> {
     read_by(file, column, |text| SEPARATORS.into_iter().find_map(|between| parsed(text, between, column)))
 }
 
-/// The same for a column of sentences. Where it is the only one, its head does not show which sign stands between cells, and a comma in a
-/// sentence may be as it was typed.
+/// Like [`read`], but for a column of free text.
+///
+/// If that column is the only one, the header does not reveal the separator, and a comma may be part of the text.
 pub(super) fn read_sentences(file: &Path, column: &str) -> Result<Sheet, Failure> {
     read_by(file, column, |text| {
         let readings = SEPARATORS.into_iter().filter_map(|between| parsed(text, between, column));
@@ -43,24 +48,26 @@ fn read_by(
     column: &str,
     parse: impl FnOnce(&str) -> Option<Result<Sheet, String>>,
 ) -> Result<Sheet, Failure> {
-    let wrong = |why: String| Failure::Usage(format!("{}: {why}", file.display()));
+    let wrong = |why: String| Failure::Usage(format!("Cannot read {}: {why}.", file.display()));
     let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
     if workbook::is_one(&bytes) {
         return workbook::read(bytes, column).map_err(wrong);
     }
     let is_wide = bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]);
     let text = if is_wide || std::str::from_utf8(&bytes).is_ok() { decoded(&bytes) } else { western(&bytes) };
-    let text = text.map_err(|why| wrong(format!("{why}: save the file as `CSV UTF-8`")))?;
+    let text = text.map_err(|why| wrong(format!("{why}. Save the file as \"CSV UTF-8\"")))?;
     let sheet = parse(&text);
-    let none = || Err(format!("no row has a cell `{column}`: the first row names the columns"));
+    let none =
+        || Err(format!("the file has no column named \"{column}\". The first row must contain the column names"));
     sheet.unwrap_or_else(none).map_err(wrong)
 }
 
-/// The text of a file, in whichever encoding Unicode's tools save it.
+/// Decodes a file as UTF-8, or as UTF-16 if it starts with the corresponding byte order mark.
 pub(super) fn decoded(bytes: &[u8]) -> Result<String, String> {
     let wide = |order: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|pair| order([pair[0], pair[1]]));
-        String::from_utf16(&units.collect::<Vec<u16>>()).map_err(|_| "it begins as UTF-16, and is not".to_owned())
+        String::from_utf16(&units.collect::<Vec<u16>>())
+            .map_err(|_| "the file starts with a UTF-16 byte order mark but is not valid UTF-16".to_owned())
     };
     match bytes {
         [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
@@ -69,24 +76,25 @@ pub(super) fn decoded(bytes: &[u8]) -> Result<String, String> {
             let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
             let text = std::str::from_utf8(bytes).map_err(|error| {
                 let line = bytes[..error.valid_up_to()].iter().filter(|&&byte| byte == b'\n').count() + 1;
-                format!("line {line} is in neither UTF-8 nor UTF-16")
+                format!("line {line} is not valid UTF-8 or UTF-16")
             })?;
             Ok(text.to_owned())
         }
     }
 }
 
-/// The table with this between its cells; nothing where no row is its head.
+/// Parses a table with the separator `between`. Returns `None` if no header row is found.
 fn parsed(text: &str, between: u8, column: &str) -> Option<Result<Sheet, String>> {
     let mut reader = csv::ReaderBuilder::new();
     let mut reader =
         reader.has_headers(false).flexible(true).trim(csv::Trim::All).delimiter(between).from_reader(text.as_bytes());
-    let (mut read, mut line) = (0, 1);
+    let mut read = 0;
+    let mut line = 1;
     let mut head: Option<Vec<String>> = None;
     let mut rows = Vec::new();
     for record in reader.records() {
         let Ok(record) = record else { continue };
-        // A record begins where the one before ended: with its line break, and with empty lines.
+        // A record starts where the previous record ended, so skip the line break and any empty lines.
         let from = record.position().map_or(read, |at| usize::try_from(at.byte()).unwrap_or(read));
         let breaks = text[from..].bytes().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
         line += text[read..from + breaks].matches('\n').count() as u64;
@@ -103,15 +111,15 @@ fn parsed(text: &str, between: u8, column: &str) -> Option<Result<Sheet, String>
             continue;
         }
         if let Some(more) = record.iter().skip(head.len()).find(|cell| !cell.is_empty()) {
-            return Some(Err(format!("line {line} has more cells than the head: `{more}`")));
+            return Some(Err(format!("line {line} has more cells than the header row, starting with \"{more}\"")));
         }
-        // A space that breaks no line looks like any other.
+        // A non-breaking space looks like a normal space.
         rows.push((line, record.iter().map(|cell| cell.replace('\u{a0}', " ").trim().to_owned()).collect()));
     }
     head.map(|head| Ok(Sheet { head, rows }))
 }
 
-/// The names of the columns, if a row has them.
+/// Returns the column names if the row is the header, meaning that it contains `column`.
 fn head_of<'a>(cells: impl Iterator<Item = &'a str>, column: &str) -> Option<Result<Vec<String>, String>> {
     let names: Vec<String> = cells.map(named).collect();
     if !names.iter().any(|name| name == column) {
@@ -120,12 +128,12 @@ fn head_of<'a>(cells: impl Iterator<Item = &'a str>, column: &str) -> Option<Res
     let mut seen = HashSet::new();
     let twice = names.iter().position(|name| !name.is_empty() && !seen.insert(name));
     Some(match twice {
-        Some(at) => Err(format!("two columns are called `{}`: rename one, or take it out", names[at])),
+        Some(at) => Err(format!("two columns are named \"{}\". Rename or remove one of them", names[at])),
         None => Ok(names),
     })
 }
 
-/// What spreadsheets write before a sum, in the languages of many of them.
+/// The labels that spreadsheets use for a totals row, in many languages.
 const SUMS: [&str; 22] = [
     "sum",
     "total",
@@ -151,25 +159,27 @@ const SUMS: [&str; 22] = [
     "razem",
 ];
 
-/// Whether a name is that of a line of sums: `Summe`, `Total:`, `Anzahl: 2`.
+/// Returns whether a name labels a totals row, e.g. `Summe`, `Total:` or `Anzahl: 2`.
 pub(super) fn is_sum(name: &str) -> bool {
     let word = name.split(':').next().unwrap_or_default().trim().to_lowercase();
     SUMS.contains(&word.as_str())
 }
 
-/// The name of a column as heads have it.
+/// Normalizes a column name to the form used in [`Sheet::head`].
 pub(super) fn named(cell: &str) -> String {
     let name = cell.to_lowercase().split_whitespace().collect::<Vec<_>>().join("_");
-    // As address books have it.
+    // Address books use these spellings.
     if ["e-mail", "e-mail_address", "email_address"].contains(&name.as_str()) { "email".to_owned() } else { name }
 }
 
-/// The sign before decimals, where other cells of a sheet show which it is: `75,50`, `1.234,5`. None where none does, or two do not agree.
+/// Infers the decimal separator from unambiguous cells such as `75,50` or `1.234,5`. Returns `None` if there are no
+/// such cells or they disagree.
 pub(super) fn decimal_sign<'a>(cells: impl Iterator<Item = &'a str>) -> Option<char> {
     let sign = |cell: &str| {
         let at = cell.rfind([',', '.'])?;
         let is_number = cell.chars().all(|c| c.is_ascii_digit() || c == ',' || c == '.') && at > 0;
-        let (whole, part) = (&cell[..at], &cell[at + 1..]);
+        let whole = &cell[..at];
+        let part = &cell[at + 1..];
         let is_sure = part.len() != 3 || whole.contains(if cell[at..].starts_with(',') { '.' } else { ',' });
         (is_number && is_sure && !part.is_empty()).then(|| cell[at..].chars().next()).flatten()
     };
@@ -178,7 +188,7 @@ pub(super) fn decimal_sign<'a>(cells: impl Iterator<Item = &'a str>) -> Option<c
     signs.all(|other| other == first).then_some(first)
 }
 
-/// A number without the signs between its thousands, where it is known which sign that is.
+/// Removes the thousands separators from a number, if the decimal separator is known.
 pub(super) fn without_thousands(cell: &str, decimal: Option<char>) -> String {
     match decimal {
         Some(',') if has_thousands(cell) && !cell.contains(',') => cell.replace('.', ""),
@@ -187,7 +197,8 @@ pub(super) fn without_thousands(cell: &str, decimal: Option<char>) -> String {
     }
 }
 
-/// A whole number as spreadsheets write it, too: `5.0`, `10 000`. Three digits behind a point may be thousands, and are left alone.
+/// Parses a whole number, including spreadsheet forms such as `5.0` and `10 000`. Three digits after a period may be a
+/// thousands group, so they are not treated as decimals.
 pub(super) fn whole(cell: &str) -> Option<u64> {
     let groups: Vec<&str> = cell.split([' ', '\u{202f}']).collect();
     let joined = groups.concat();
@@ -196,7 +207,7 @@ pub(super) fn whole(cell: &str) -> Option<u64> {
     digits.unwrap_or(cell).parse().ok()
 }
 
-/// Whether a number has three digits behind a comma or a point, as thousands have.
+/// Returns whether a number has groups of three digits after commas or periods, like thousands groups.
 pub(super) fn has_thousands(cell: &str) -> bool {
     let mut groups = cell.split([',', '.']);
     let is_number = |group: &str| !group.is_empty() && group.bytes().all(|byte| byte.is_ascii_digit());
@@ -205,18 +216,19 @@ pub(super) fn has_thousands(cell: &str) -> bool {
         && groups.all(|group| group.len() == 3 && is_number(group))
 }
 
-/// An amount with a point before its decimals, whichever sign the spreadsheet has there.
+/// Normalizes an amount to use a period as the decimal separator.
 ///
 /// # Errors
-/// When it can be read in two ways.
+///
+/// Returns an error if the amount is ambiguous.
 pub(super) fn amount(cell: &str) -> Result<String, String> {
     let Some((whole, part)) = cell.rsplit_once([',', '.']) else { return Ok(cell.to_owned()) };
     let has_both = cell.contains(',') && cell.contains('.');
     if !has_both && part.len() == 3 && whole != "0" {
-        // Half of the world writes a thousand so, and the other half one.
+        // Depending on the locale, this separator marks either thousands or decimals.
         let plain = whole.replace([',', '.'], "");
         return Err(format!(
-            "`{cell}` may be {plain}{part} or {plain}.{part}: write {plain}{part}, or {plain}.{part}0"
+            "\"{cell}\" could mean {plain}{part} or {plain}.{part}; write either {plain}{part} or {plain}.{part}0"
         ));
     }
     let whole = if has_both { whole.replace([',', '.'], "") } else { whole.to_owned() };
@@ -257,14 +269,14 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named_with_its_line() {
-        assert!(sheet(b"who,email\nKim,x\n").unwrap_err().contains("no row has a cell `name`"));
+    fn parse_errors_include_the_line_number() {
+        assert!(sheet(b"who,email\nKim,x\n").unwrap_err().contains("has no column named \"name\""));
         assert!(sheet(b"name,rps\nKim,5,7\n").unwrap_err().contains("line 2 has more cells"));
     }
 
     #[test]
-    fn two_columns_of_one_name_are_refused_and_lines_of_sums_are_known() {
-        assert!(sheet(b"Name,Budget,name\nKim,5,Lee\n").unwrap_err().contains("two columns are called `name`"));
+    fn duplicate_columns_are_rejected_and_total_rows_are_recognized() {
+        assert!(sheet(b"Name,Budget,name\nKim,5,Lee\n").unwrap_err().contains("two columns are named \"name\""));
         assert_eq!(
             ["Summe", "Total:", "Anzahl: 2", "Toralf", "Suma Kim"].map(is_sum),
             [true, true, true, false, false]
@@ -272,19 +284,19 @@ mod tests {
     }
 
     #[test]
-    fn columns_have_their_names_in_whatever_form() {
+    fn column_names_match_in_any_spelling() {
         let head = sheet(b"Name;E-mail Address;Tokens per Day;RPS\nKim;k@x.org;5;1\n").unwrap().head;
         assert_eq!(head, ["name", "email", "tokens_per_day", "rps"]);
     }
 
     #[test]
-    fn a_number_of_a_spreadsheet_is_whole() {
+    fn a_spreadsheet_number_is_parsed_as_an_integer() {
         let cells = ["5", "5.0", "5,00", "10 000", "1.000", "5.5", "5 5", "x"].map(whole);
         assert_eq!(cells, [Some(5), Some(5), Some(5), Some(10_000), None, None, None, None]);
     }
 
     #[test]
-    fn a_thousand_is_known_by_the_decimals_of_others() {
+    fn a_thousands_separator_is_inferred_from_other_values() {
         let known = |cells: &[&str]| decimal_sign(cells.iter().copied());
         assert_eq!((known(&["75,50", "1.000"]), known(&["1.000", "x.y", "v1.2"])), (Some(','), None));
         assert_eq!((known(&["1.234,567"]), known(&["7.5", "7,5"])), (Some(','), None));
@@ -296,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn an_amount_may_have_a_comma_before_its_decimals() {
+    fn an_amount_may_use_a_decimal_comma() {
         for (cell, expected) in [
             ("5", "5"),
             ("2,5", "2.5"),
@@ -309,7 +321,7 @@ mod tests {
             assert_eq!(amount(cell).unwrap(), expected);
         }
         for thousand in ["1,250", "1.250", "1.250.000"] {
-            assert!(amount(thousand).unwrap_err().contains("may be 1250"), "{thousand}");
+            assert!(amount(thousand).unwrap_err().contains("could mean 1250"), "{thousand}");
         }
     }
 }

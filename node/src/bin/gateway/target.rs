@@ -1,54 +1,74 @@
-//! `gateway target`: the upstreams of a model, and the keys with which they are called, changed while the gateway serves.
+//! `gateway model target`: manages a model's targets and their provider API keys while the gateway is running.
 
-use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::model::{self, UpstreamArgs};
 use super::output::{cell, table};
+use super::time_range::entries;
+use super::{Context, circuit};
+use admin::{TargetKeyView, TargetKeysChanged};
 use clap::{Args, Subcommand};
-use operator::{TargetKeyView, TargetKeysChanged};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use serde_json::{Value, json};
 use std::io::{IsTerminal, Read, Write, stderr, stdin};
 use std::path::{Path, PathBuf};
 
+const CREATE_EXAMPLES: &str = r"Examples:
+  gateway model target create gpt-5 second-account --base-url https://api.openai.com/v1 \
+    --key-file second.key
+  gateway model target create llama gpu-2 --base-url http://gpu-2:8000/v1 --set weight=2";
+
+const KEY_EXAMPLES: &str = "Examples:
+  gateway model target key set gpt-5 --key-file new.key
+  gateway model target key set gpt-5@east --only < new.key";
+
 #[derive(Debug, Subcommand)]
 pub(super) enum TargetCommand {
-    /// Add an upstream to a model, once it answers: requests are shared among all by `weight`.
-    Add {
-        /// The model.
+    /// List targets with their base URL and circuit breaker state.
+    List {
+        /// Show only the targets of this model. By default, all models are included.
+        model: Option<String>,
+    },
+    /// Add a target (a provider endpoint) to a model. The gateway tests the connection first. Requests are load
+    /// balanced across targets by `weight`.
+    #[command(alias = "add", after_help = CREATE_EXAMPLES)]
+    Create {
+        /// Model name.
         model: String,
-        /// The new upstream's name, as headers and metrics say it.
+        /// Name of the new target, used in response headers and metrics.
         target: String,
         #[command(flatten)]
         what: UpstreamArgs,
-        /// Do not ask it first.
+        /// Skip the connection test.
         #[arg(long)]
         untested: bool,
-        /// Let the cluster's entry of the model count, over what the nodes' files say.
+        /// Add the target even if the model is defined in the configuration file. This overrides the definition in the
+        /// file.
         #[arg(long)]
         over_file: bool,
     },
-    /// Change what is set of an upstream; what is not named stays.
-    Set {
-        /// The model.
+    /// Update a target. Only the settings that you specify are changed.
+    #[command(alias = "set", after_help = "Examples:\n  gateway model target update llama gpu-2 --concurrency 32")]
+    Update {
+        /// Model name.
         model: String,
-        /// The upstream.
+        /// Target name.
         target: String,
         #[command(flatten)]
         what: UpstreamArgs,
-        /// Do not ask it first.
+        /// Skip the connection test.
         #[arg(long)]
         untested: bool,
     },
-    /// Take an upstream out of a model; requests that run there go on.
-    Remove {
-        /// The model.
+    /// Delete a target. Requests that are already in progress are not interrupted.
+    #[command(alias = "remove")]
+    Delete {
+        /// Model name.
         model: String,
-        /// The upstream.
+        /// Target name.
         target: String,
     },
-    /// The keys with which targets are called.
+    /// Rotate provider API keys without a restart.
     Key {
         #[command(subcommand)]
         run: TargetKeyCommand,
@@ -57,17 +77,18 @@ pub(super) enum TargetCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TargetKeyCommand {
-    /// List the keys that were set by command, never the keys themselves.
+    /// List targets whose provider API key has been replaced at runtime. The keys themselves are never shown.
     List,
-    /// Replace the key of a target on all nodes, once its provider takes the new one; it is read from standard input.
+    /// Replace a target's provider API key on all nodes. The gateway first tests the new key with the provider.
+    #[command(after_help = KEY_EXAMPLES)]
     Set {
         #[command(flatten)]
         which: Which,
-        /// Read the key from a file.
+        /// File that contains the new key. Defaults to standard input.
         #[arg(long, value_name = "PATH")]
         key_file: Option<PathBuf>,
     },
-    /// Go back to the key of the configuration.
+    /// Revert a target to the provider API key that is set in its configuration.
     Unset {
         #[command(flatten)]
         which: Which,
@@ -76,14 +97,41 @@ pub(super) enum TargetKeyCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// The target, as in `gateway circuit list`; POOL@TARGET where several have the name.
+    /// Target name, as shown by `gateway model target list`. Use MODEL@TARGET if several targets have the same name.
     target: String,
-    /// Leave other targets alone that have the same key at the same provider.
+    /// Update only this target. By default, the command updates all targets that use the same provider and API key.
     #[arg(long)]
     only: bool,
-    /// Do not ask the provider first.
+    /// Skip testing the key with the provider.
     #[arg(long)]
     untested: bool,
+}
+
+/// Lists the targets of one model, or of all models.
+async fn list(context: &Context, model: Option<&str>) -> Result<(), Failure> {
+    let all: Value = match model {
+        Some(model) => {
+            let shown: Value = context.client.json(Call::get(&["models", model])).await?;
+            json!({ "models": [shown] })
+        }
+        None => context.client.json(Call::get(&["models"])).await?,
+    };
+    let circuits = circuit::all(context).await?;
+    let mut targets = Vec::new();
+    for model in entries(&all, "models") {
+        for target in entries(model, "targets") {
+            let found = circuits.iter().find(|circuit| target["name"] == circuit.target.as_str());
+            let mut target = target.clone();
+            target["model"] = model["name"].clone();
+            target["circuit"] = found.map(|circuit| circuit.state.clone()).into();
+            targets.push(target);
+        }
+    }
+    context.output.show(&targets, |targets| {
+        let fields = ["model", "name", "dialect", "base_url", "circuit"];
+        let rows = targets.iter().map(|target| fields.map(|field| cell(&target[field])));
+        table(&["MODEL", "TARGET", "API FORMAT", "BASE URL", "CIRCUIT BREAKER"], rows)
+    })
 }
 
 impl TargetCommand {
@@ -95,17 +143,18 @@ impl TargetCommand {
         };
         let run = match self {
             TargetCommand::Key { run } => run,
-            TargetCommand::Add { model, target, what, untested, over_file } => {
+            TargetCommand::List { model } => return list(context, model.as_deref()).await,
+            TargetCommand::Create { model, target, what, untested, over_file } => {
                 let target = upstream(target, what)?;
                 let body = json!({ "target": target, "untested": untested, "over_file": over_file });
                 return model::put(context, &model, &body).await;
             }
-            TargetCommand::Set { model, target, what, untested } => {
+            TargetCommand::Update { model, target, what, untested } => {
                 let body = json!({ "target": upstream(target, what)?, "untested": untested });
                 return model::put(context, &model, &body).await;
             }
-            TargetCommand::Remove { model, target } => {
-                context.confirm(&format!("This takes {target} out of {model}"), &target)?;
+            TargetCommand::Delete { model, target } => {
+                context.confirm(&format!("This deletes target \"{target}\" from model \"{model}\""), &target)?;
                 return model::put(context, &model, &json!({ "without_target": target, "untested": true })).await;
             }
         };
@@ -113,7 +162,7 @@ impl TargetCommand {
             TargetKeyCommand::List => {
                 let all: Value = context.client.json(Call::get(&["target-keys"])).await?;
                 let rows: Vec<TargetKeyView> = serde_json::from_value(all["target_keys"].clone())
-                    .map_err(|error| Failure::Unhealthy(format!("the list of keys cannot be read: {error}")))?;
+                    .map_err(|error| Failure::unexpected_response(&error))?;
                 return context.output.show(&all, |_| shown(&rows));
             }
             TargetKeyCommand::Set { which: Which { target, only, untested }, key_file } => {
@@ -130,24 +179,24 @@ impl TargetCommand {
         };
         context.output.show(&changed, |changed| {
             let tested = match &changed.untested_because {
-                None => "the provider takes the key".to_owned(),
-                Some(why) => format!("the key was not tested: {why}"),
+                None => "The provider accepted the key.".to_owned(),
+                Some(why) => format!("The key was not tested: {why}"),
             };
             format!("{tested}\n{}", shown(&changed.target_keys))
         })
     }
 }
 
-/// Reads a key; never an argument, which everybody on the machine can see.
+/// Reads a key from a file or standard input. Keys are never arguments, which all users of the machine can see.
 pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Failure> {
     let mut text = String::new();
     match file {
         Some(path) => {
             let read = std::fs::read_to_string(path);
-            text = read.map_err(|error| Failure::Refused(format!("{}: {error}", path.display())))?;
+            text = read.map_err(|error| Failure::file("read", path, &error))?;
         }
         None if stdin().is_terminal() => {
-            let asked = write!(stderr(), "New key of {target}: ").and_then(|()| stderr().flush());
+            let asked = write!(stderr(), "Provider API key for \"{target}\": ").and_then(|()| stderr().flush());
             let _silence = Silence::begin();
             asked.and_then(|()| stdin().read_line(&mut text)).map_err(Failure::io)?;
         }
@@ -155,12 +204,12 @@ pub(super) fn read_key(file: Option<&Path>, target: &str) -> Result<String, Fail
     }
     let key = text.trim();
     if key.is_empty() {
-        return Err(Failure::Refused("no key was given; nothing was changed".to_owned()));
+        return Err(Failure::Refused("The provider API key is empty. Nothing was changed.".to_owned()));
     }
     Ok(key.to_owned())
 }
 
-/// Keeps a terminal from showing what is typed, until it is dropped.
+/// A guard that disables terminal echo until it is dropped.
 struct Silence(Option<Termios>);
 
 impl Silence {
@@ -168,7 +217,7 @@ impl Silence {
         let before = tcgetattr(stdin()).ok();
         if let Some(mut modes) = before.clone() {
             modes.local_modes.remove(LocalModes::ECHO);
-            // A terminal that shows what is typed is the user's own.
+            // If echo cannot be disabled, the input appears only on the user's own terminal.
             let _ = tcsetattr(stdin(), OptionalActions::Flush, &modes);
         }
         Self(before)
@@ -179,7 +228,7 @@ impl Drop for Silence {
     fn drop(&mut self) {
         if let Some(before) = &self.0 {
             let _ = tcsetattr(stdin(), OptionalActions::Now, before);
-            // The line break was not shown either.
+            // The line break was not echoed either.
             let _ = writeln!(stderr());
         }
     }
@@ -202,16 +251,16 @@ fn shown(keys: &[TargetKeyView]) -> String {
             cell(&others.join("; ")),
         ]
     });
-    table(&["POOL", "TARGET", "KEY OF", "SINCE", "BY", "KEY BEFORE SERVES UNTIL", "NODES", "NOT ON"], rows)
+    table(&["MODEL", "TARGET", "KEY SOURCE", "SET AT", "SET BY", "OLD KEY KEPT UNTIL", "NODES", "MISSING ON"], rows)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use operator::TargetKeyNode;
+    use admin::TargetKeyNode;
 
     #[test]
-    fn a_key_is_one_line_that_says_who_lacks_it() {
+    fn a_key_is_one_line_that_lists_the_nodes_missing_it() {
         let why = Some("it does not answer in time".to_owned());
         let nodes = vec![
             TargetKeyNode { id: 1, has_it: true, why: None },
@@ -229,11 +278,11 @@ mod tests {
         };
         let shown = shown(&[key]);
         let line = shown.lines().nth(1).unwrap().split_whitespace().collect::<Vec<_>>().join(" ");
-        assert_eq!(line, "gpt-4 east command 2026-12-20T12:00:00Z root - 1,2 3: it does not answer in time");
+        assert_eq!(line, "gpt-4 east command 2026-12-20 12:00:00 UTC root - 1,2 3: it does not answer in time");
     }
 
     #[test]
-    fn a_key_in_a_file_loses_its_line_break_and_an_empty_one_is_none() {
+    fn a_key_file_is_trimmed_and_an_empty_file_has_no_key() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key");
         std::fs::write(&path, "sk-1\n").unwrap();

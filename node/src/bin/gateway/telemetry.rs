@@ -1,4 +1,4 @@
-//! `gateway telemetry`: what the gateway would tell its makers, and whether it does.
+//! `gateway telemetry`: shows which data the gateway would send to its developers, and whether sending is enabled.
 
 use super::Context;
 use super::client::Call;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TelemetryCommand {
-    /// Print exactly what is or would be sent, where, and the terms.
+    /// Show the exact contents of the telemetry report, the address that it is sent to, and the telemetry terms.
     Show,
 }
 
@@ -23,13 +23,16 @@ impl TelemetryCommand {
 fn described(shown: &Value) -> String {
     let text = |field: &str| shown[field].as_str().unwrap_or_default();
     let report = serde_json::to_string_pretty(&shown["report"]).unwrap_or_default();
-    let (address, version) = (text("to"), text("terms_version"));
+    let address = text("to");
+    let version = text("terms_version");
     if shown["sends"] == true {
-        return format!("Once a day this is sent to {address}:\n\n{report}");
+        return format!("Telemetry is on. This report is sent to {address} once a day:\n\n{report}");
     }
     format!(
-        "Nothing is sent: {}. This would go to {address}:\n\n{report}\n\n{}\n\nWho agrees writes\n\n  [telemetry]\n  enabled = true\n  consent = \"{version}\"",
-        text("silent_since"),
+        "Telemetry is off: {}. If you enable it, this report will be sent to {address}:\n\n{report}\n\n{}\n\n\
+         To accept these terms and enable telemetry, add this to the configuration file:\n\n  \
+         [telemetry]\n  enabled = true\n  consent = \"{version}\"",
+        text("silent_since").trim_end_matches('.'),
         text("terms")
     )
 }
@@ -40,14 +43,17 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn who_has_not_agreed_reads_the_terms_and_how_to_agree() {
+    fn the_terms_and_how_to_agree_are_shown_before_consent() {
         let shown = json!({
             "sends": false, "silent_since": "telemetry.enabled is false", "to": "https://m/v1/telemetry", "report": { "nodes": 3 },
             "terms": "Once a day.", "terms_version": "1",
         });
         let text = described(&shown);
         assert!(
-            text.starts_with("Nothing is sent: telemetry.enabled is false. This would go to https://m/v1/telemetry:"),
+            text.starts_with(
+                "Telemetry is off: telemetry.enabled is false. If you enable it, this report will be sent to \
+                 https://m/v1/telemetry:"
+            ),
             "{text}"
         );
         assert!(text.contains("\"nodes\": 3") && text.ends_with("consent = \"1\""), "{text}");

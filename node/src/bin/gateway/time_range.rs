@@ -1,9 +1,9 @@
-//! What the commands that go over recorded requests have in common: the time that they are about, and waiting for their answer.
+//! Shared code for commands that analyze recorded requests: the time range options, and waiting for the response.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
-use super::output::cell;
+use super::output::time_text;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
@@ -12,24 +12,25 @@ use std::time::Duration;
 /// Which requests.
 #[derive(Clone, Debug, Args)]
 pub(super) struct RecordedTime {
-    /// Those of the last so long, as 7d or 90m.
-    #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration, conflicts_with = "from")]
+    /// How far back to look from the current time, e.g. 7d or 90m.
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, conflicts_with = "from")]
     last: Option<Duration>,
-    /// Those from then on: 14:10, 'yesterday at 14:10', '2h ago', 2026-12-24T14:10:00Z. Times without a zone are those of quotas.time_zone.
-    #[arg(long, value_name = "WHEN")]
+    /// Start of the time range, e.g. 14:10, 'yesterday at 14:10', '2h ago' or 2026-12-24T14:10:00Z. If you omit the
+    /// time zone, the `quotas.time_zone` setting is used.
+    #[arg(long, value_name = "TIME")]
     from: Option<String>,
-    /// Those before then [default: now].
-    #[arg(long, value_name = "WHEN")]
+    /// End of the time range. Defaults to now.
+    #[arg(long, value_name = "TIME")]
     to: Option<String>,
 }
 
 impl RecordedTime {
-    /// As members of a body.
+    /// Returns the time range as request body fields.
     pub(super) fn body(&self) -> Value {
         json!({ "last_s": self.last.map(|last| last.as_secs()), "from": self.from, "to": self.to })
     }
 
-    /// As parameters of a call.
+    /// Adds the time range to a request as query parameters.
     pub(super) fn of<'a>(&self, call: Call<'a>) -> Call<'a> {
         call.query("last_s", self.last.map(|last| last.as_secs()))
             .query("from", self.from.as_ref())
@@ -37,10 +38,10 @@ impl RecordedTime {
     }
 }
 
-/// Calls, and shows meanwhile that it goes on.
+/// Sends a request and shows a spinner while waiting.
 pub(super) async fn awaited(context: &Context, call: Call<'_>, doing: &'static str) -> Result<Value, Failure> {
     let bar = if context.output.is_table() { ProgressBar::new_spinner() } else { ProgressBar::hidden() };
-    // A template that cannot be read only costs its looks.
+    // An invalid template only affects the appearance.
     bar.set_style(
         ProgressStyle::with_template("{spinner} {msg}  {elapsed}").unwrap_or_else(|_| ProgressStyle::default_spinner()),
     );
@@ -51,22 +52,23 @@ pub(super) async fn awaited(context: &Context, call: Call<'_>, doing: &'static s
     answer
 }
 
-/// The time that an answer is of.
+/// Formats the time range that a response covers.
 pub(super) fn time_of(answer: &Value) -> String {
-    format!("From {} until {}", cell(&answer["from"]), cell(&answer["to"]))
+    let [from, to] = ["from", "to"].map(|field| time_text(answer[field].as_str().unwrap_or("-")));
+    format!("From {from} to {to}")
 }
 
-/// The entries of a list in an answer.
+/// Returns the entries of the list `name` in a response.
 pub(super) fn entries<'a>(answer: &'a Value, name: &str) -> impl Iterator<Item = &'a Value> {
     answer[name].as_array().into_iter().flatten()
 }
 
-/// Microseconds in a cell.
+/// Formats microseconds for a table cell.
 pub(super) fn span(us: u64) -> String {
-    if us == 0 { "0".to_owned() } else { operator::span(us) }
+    base::format::duration(us)
 }
 
-/// Nano-USD in a cell.
+/// Formats nano-USD for a table cell.
 pub(super) fn money(nano_usd: &Value) -> String {
-    store::identity::Amount(nano_usd.as_i64().unwrap_or(i64::MAX)).to_string()
+    base::format::signed_money(nano_usd.as_i64().unwrap_or(i64::MAX))
 }

@@ -1,53 +1,63 @@
-//! `gateway time-rule`: limits, weights and priorities that change by the hour.
+//! `gateway schedule`: manages limits, weights and priorities that change with the time of day.
 
 use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use super::output::{cell, table};
+use admin::TimeRuleView;
 use clap::{Args, Subcommand};
-use operator::TimeRuleView;
 use serde_json::{Value, json};
 use store::config::TimedSetting;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TimeRuleCommand {
-    /// List the rules: their hours, what they set, and which are in force. Where several set the same, the last one counts.
+    /// List schedules with their active hours, settings and status. If multiple schedules change the same setting, the
+    /// schedule whose name sorts last takes precedence.
     List,
-    /// List what comes next, the soonest first.
+    /// List upcoming scheduled changes in chronological order.
     Next,
-    /// Make a rule, or change one; what is not named stays.
+    /// Create or update a schedule. Only the settings that you specify are changed.
+    #[command(after_help = "Examples:\n  \
+                            gateway schedule set night --from 22:00 --to 06:00 --set key:batch.tpm=50000\n  \
+                            gateway schedule set day --days mon-fri --from 09:00 --to 18:00 --set gpt-5.max_rpm=60")]
     Set(Box<SetArgs>),
-    /// Remove a rule. What it had set goes back at once.
-    Remove {
-        /// Its name.
+    /// Delete a schedule. Any settings that the schedule changed are reverted immediately.
+    #[command(alias = "remove")]
+    Delete {
+        /// Schedule name.
+        #[arg(value_name = "SCHEDULE")]
         rule: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
-    /// Its name: letters, digits, `-` and `_`.
+    /// Schedule name. Can contain letters, digits, `-` and `_`.
+    #[arg(value_name = "SCHEDULE")]
     rule: String,
-    /// When it begins, as 22:00.
+    /// Start time, e.g. 22:00.
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
-    /// When it ends; on the next day where that is not later.
+    /// End time, e.g. 06:00. If the end time is at or before the start time, the schedule ends on the following day.
     #[arg(long, value_name = "TIME")]
     to: Option<String>,
-    /// The weekdays on which it begins, as mon-fri or sat,sun; `all` for every day.
+    /// Days on which the schedule starts, e.g. mon-fri or sat,sun. Use `all` for every day.
     #[arg(long, value_name = "DAYS", value_delimiter = ',')]
     days: Vec<String>,
-    /// Where these hours are, as Europe/Berlin; that of quotas when it was never given.
+    /// Time zone of the start and end times, e.g. Europe/Berlin. For a new schedule, defaults to the `quotas.time_zone`
+    /// setting.
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// What it sets, as gpt-4.max_rpm=600, gpt-4@east.weight=5, key:batch.tpm=50000, tier:external.priority=3. Given once, all is given anew.
-    #[arg(long = "set", value_name = "OF.KEY=VALUE", value_parser = setting)]
+    /// Setting to apply while the schedule is active, e.g. gpt-4.max_rpm=600, gpt-4@east.weight=5, key:batch.tpm=50000
+    /// or tier:external.priority=3. Can be repeated. The settings that you pass replace all of the schedule's existing
+    /// settings.
+    #[arg(long = "set", value_name = "SCOPE.SETTING=VALUE", value_parser = setting)]
     set: Vec<(String, String, Value)>,
 }
 
-/// Reads `OF.KEY=VALUE`. The name of a model may have points.
+/// Parses `SCOPE.SETTING=VALUE`. A model name in the scope can contain dots.
 fn setting(text: &str) -> Result<(String, String, Value), String> {
-    let wrong = || "must be like gpt-4.max_rpm=600 or key:batch.tpm=50000".to_owned();
+    let wrong = || "expected SCOPE.SETTING=VALUE, e.g. gpt-4.max_rpm=600 or key:batch.tpm=50000".to_owned();
     let (place, value) = text.rsplit_once('=').ok_or_else(wrong)?;
     let (of, key) = place.rsplit_once('.').filter(|(of, key)| !of.is_empty() && !key.is_empty()).ok_or_else(wrong)?;
     let value = super::limits::count(value).map_or_else(|_| Value::from(value), Value::from);
@@ -95,13 +105,14 @@ impl TimeRuleCommand {
                 let set: TimeRuleView = client.json(Call::put(&["time-rules", &args.rule], &args.body())).await?;
                 context.output.show(&set, |set| listed(std::slice::from_ref(set)))
             }
-            TimeRuleCommand::Remove { rule } => {
+            TimeRuleCommand::Delete { rule } => {
                 let removed: TimeRuleView = client.json(Call::delete(&["time-rules", &rule])).await?;
                 context.output.show(&removed, |removed| {
                     let again =
-                        "; the configuration still has it: take it out there, too, or the next start brings it back";
+                        " It is still in the configuration file. Remove it there too, or it will return at the next \
+                         restart.";
                     let again = if removed.in_file.is_some() { again } else { "" };
-                    format!("{rule}: removed{again}")
+                    format!("Deleted schedule \"{rule}\".{again}")
                 })
             }
         }
@@ -110,8 +121,9 @@ impl TimeRuleCommand {
 
 async fn list(context: &Context) -> Result<Vec<TimeRuleView>, Failure> {
     let mut all: Value = context.client.json(Call::get(&["time-rules"])).await?;
-    serde_json::from_value(all["time_rules"].take())
-        .map_err(|error| Failure::Unhealthy(format!("the list of rules by time cannot be read: {error}")))
+    serde_json::from_value(all["time_rules"].take()).map_err(|error| {
+        Failure::Unhealthy(format!("Cannot parse the list of schedules that the gateway returned: {error}."))
+    })
 }
 
 fn listed(rules: &[TimeRuleView]) -> String {
@@ -129,25 +141,30 @@ fn listed(rules: &[TimeRuleView]) -> String {
             settings(&rule.set),
         ]
     });
-    table(&["RULE", "DAYS", "HOURS", "TIME ZONE", "IN FORCE", "NEXT", "FILE", "SETS"], rows)
+    table(&["SCHEDULE", "DAYS", "HOURS", "TIME ZONE", "ACTIVE", "NEXT CHANGE", "CONFIG FILE", "SETTINGS"], rows)
 }
 
 fn coming(rules: &[TimeRuleView]) -> String {
     let rows = rules.iter().map(|view| {
         let at = cell(&Value::from(view.next_at.as_deref()));
-        [at, view.name.clone(), view.next.clone().unwrap_or_default(), settings(&view.rule.set)]
+        [at, view.name.clone(), event(view.next.as_deref().unwrap_or_default()).to_owned(), settings(&view.rule.set)]
     });
-    table(&["AT", "RULE", "WHAT", "SETS"], rows)
+    table(&["TIME", "SCHEDULE", "EVENT", "SETTINGS"], rows)
+}
+
+/// Returns the display name of a schedule's next event.
+fn event(name: &str) -> &str {
+    if name == "begins" { "starts" } else { name }
 }
 
 fn next(view: &TimeRuleView) -> String {
     match (&view.next, &view.next_at) {
-        (Some(what), Some(at)) => format!("{what} {}", cell(&Value::from(at.as_str()))),
+        (Some(what), Some(at)) => format!("{} {}", event(what), cell(&Value::from(at.as_str()))),
         _ => "-".to_owned(),
     }
 }
 
-/// What a rule sets, as the command line takes it.
+/// Formats a schedule's settings in command-line syntax.
 fn settings(lines: &[TimedSetting]) -> String {
     let of = |line: &TimedSetting| line.get("of").map(cell).unwrap_or_default();
     let values = lines.iter().flat_map(|line| {
@@ -169,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_typed_is_what_is_shown() {
+    fn a_schedule_is_shown_as_it_was_typed() {
         let line = "x set night --from 22:00 --to 06:00 --days mon-thu,sun --set gpt-4.1.max_rpm=600 \
                     --set key:batch.budget_usd=2.5 --set gpt-4.1.max_concurrent=8";
         let TimeRuleCommand::Set(args) = Line::try_parse_from(line.split_whitespace()).unwrap().run else {
@@ -189,14 +206,16 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_is_one_line() {
+    fn a_rule_is_formatted_as_one_line() {
         let view: TimeRuleView = serde_json::from_value(json!({
             "name": "night", "days": [], "from": "22:00", "to": "06:00", "time_zone": "UTC", "in_force": true,
             "next_at": "2026-12-22T06:00:00Z", "next": "ends", "set": [{ "of": "gpt-4", "max_rpm": 600 }],
         }))
         .unwrap();
-        let row = "night  all   22:00-06:00  UTC        yes       ends 2026-12-22T06:00:00Z  -     gpt-4.max_rpm=600";
-        assert!(listed(std::slice::from_ref(&view)).ends_with(row), "{}", listed(std::slice::from_ref(&view)));
-        assert!(coming(&[view]).ends_with("2026-12-22T06:00:00Z  night  ends  gpt-4.max_rpm=600"));
+        let words = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        let at = cell(&json!("2026-12-22T06:00:00Z"));
+        let list = words(listed(std::slice::from_ref(&view)));
+        assert!(list.ends_with(&format!("night all 22:00-06:00 UTC yes ends {at} - gpt-4.max_rpm=600")), "{list}");
+        assert!(words(coming(&[view])).ends_with(&format!("{at} night ends gpt-4.max_rpm=600")));
     }
 }

@@ -1,12 +1,13 @@
-//! `gateway top`: the cluster at a glance, drawn again every second: leader, nodes, utilization, queues, circuits.
+//! `gateway top`: a cluster overview that refreshes every second. It shows the leader, nodes, utilization, queues and
+//! circuit breakers.
 
 use super::Context;
 use super::client::{Call, Client, Scraped};
 use super::cluster::{node_state, notes, status};
 use super::failure::Failure;
 use super::output::{cell, number, table};
+use admin::ClusterStatus;
 use clap::Args;
-use operator::ClusterStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -14,46 +15,47 @@ use std::io::IsTerminal;
 use std::time::Duration;
 use store::priority_names;
 
-/// Clears a terminal and goes to its first line.
+/// The escape sequence that clears the terminal and moves the cursor to the first line.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  gateway top\n  gateway top --once --output json")]
 pub(super) struct TopArgs {
-    /// Show it once and end, for scripts.
+    /// Print one snapshot and exit.
     #[arg(long)]
     once: bool,
-    /// How often it is drawn again.
+    /// Refresh interval, e.g. 1s or 500ms.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = humantime::parse_duration)]
     every: Duration,
 }
 
-/// What is shown.
+/// One snapshot of the overview.
 #[derive(Debug, Serialize)]
 struct Glance {
     cluster: ClusterStatus,
-    /// What each endpoint that was named says of itself.
+    /// The state that each configured endpoint reports about itself.
     endpoints: Vec<Endpoint>,
-    /// By model, then dimension: the part of the limit that is used, 0 to 1.
+    /// The used fraction of each limit, from 0 to 1, by model and then by dimension.
     utilization: BTreeMap<String, BTreeMap<String, f64>>,
-    /// Requests that wait, by priority, over the endpoints.
+    /// The number of queued requests by priority, summed over all endpoints.
     waiting: BTreeMap<u64, u64>,
-    /// 0 closed, 1 open, 2 half-open, by target.
+    /// The circuit breaker state by target: 0 is closed, 1 is open and 2 is half-open.
     circuits: BTreeMap<String, f64>,
-    /// Who holds the capacity of models now, and who was refused most in the last minutes.
+    /// The keys that currently use model capacity, and the keys with the most rejections in the last few minutes.
     activity: Vec<Activity>,
 }
 
-/// What one endpoint says of keys.
+/// The key activity that one endpoint reports.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Activity {
     running: Vec<Value>,
-    /// Builds of before do not say.
+    /// The queued requests. Earlier releases do not report them.
     #[serde(default)]
     waiting: Vec<Value>,
     refused: Vec<Value>,
 }
 
-/// One endpoint.
+/// The state of one endpoint.
 #[derive(Debug, Serialize)]
 struct Endpoint {
     url: String,
@@ -89,7 +91,7 @@ impl Glance {
         let scraped = context.client.scrape().await;
         let clients: Vec<Client> = context.client.each().collect();
         let asked = clients.iter().map(|client| client.json(Call::get(&["activity"])));
-        // Builds of before have none, and a node may be down.
+        // Ignore failures, because earlier releases do not report activity and a node may be down.
         let activity = futures_util::future::join_all(asked).await.into_iter().flatten().collect();
         Ok(Self { activity, ..Self::of(cluster, &scraped) })
     }
@@ -132,9 +134,10 @@ impl Glance {
                     endpoint.degraded.extend(sample.label("mode").map(str::to_owned));
                 }
                 "tokligence_capacity_utilization" => {
-                    let (model, dimension) = (sample.label("model"), sample.label("dimension"));
+                    let model = sample.label("model");
+                    let dimension = sample.label("dimension");
                     let of_model = self.utilization.entry(model.unwrap_or_default().to_owned()).or_default();
-                    // Each node knows the whole from the ledger, and its own part more exactly.
+                    // Each node knows the total from the ledger, and its own share more precisely.
                     let used = of_model.entry(dimension.unwrap_or_default().to_owned()).or_default();
                     *used = used.max(sample.value);
                 }
@@ -171,23 +174,23 @@ impl Glance {
                 (true, modes) if modes.is_empty() => "ok".to_owned(),
                 (true, modes) => modes,
             };
-            let lease = format!("{:.1}s", endpoint.lease_age_seconds);
+            let lease = base::format::duration((endpoint.lease_age_seconds * 1e6) as u64);
             let url = endpoint.url.clone();
             [url, state, endpoint.in_flight.to_string(), endpoint.waiting.to_string(), lease]
         });
-        parts.push(table(&["ENDPOINT", "STATE", "IN FLIGHT", "WAITING", "LEASE AGE"], endpoints));
+        parts.push(table(&["ENDPOINT", "STATE", "IN FLIGHT", "QUEUED", "LEASE AGE"], endpoints));
         let models = self.utilization.iter().map(|(model, used)| {
             let part =
-                |name: &str| used.get(name).map_or_else(|| "-".to_owned(), |part| format!("{:.0} %", part * 100.0));
+                |name: &str| used.get(name).map_or_else(|| "-".to_owned(), |part| format!("{:.0}%", part * 100.0));
             [model.clone(), part("tokens"), part("requests"), part("concurrent")]
         });
-        parts.push(table(&["MODEL", "TOKENS", "REQUESTS", "CONCURRENT"], models));
+        parts.push(table(&["MODEL", "TOKENS", "REQUESTS", "CONCURRENCY"], models));
         let waiting =
             self.waiting.iter().map(|(priority, count)| [priority_names::shown(*priority), count.to_string()]);
-        parts.push(table(&["PRIORITY", "WAITING"], waiting));
+        parts.push(table(&["PRIORITY", "QUEUED"], waiting));
         if !self.circuits.is_empty() {
             let circuits = self.circuits.iter().map(|(target, state)| [target.clone(), circuit(*state).to_owned()]);
-            parts.push(table(&["TARGET", "CIRCUIT"], circuits));
+            parts.push(table(&["TARGET", "CIRCUIT BREAKER"], circuits));
         }
         let rows = |of: fn(&Activity) -> &Vec<Value>, columns: [&str; 3]| {
             let rows = self.activity.iter().flat_map(of);
@@ -196,14 +199,14 @@ impl Glance {
         let running = rows(|activity| &activity.running, ["model", "key", "running"]);
         let refused = rows(|activity| &activity.refused, ["key", "reason", "refused"]);
         if !running.is_empty() {
-            parts.push(table(&["MODEL", "KEY", "RUNNING NOW"], running));
+            parts.push(table(&["MODEL", "KEY", "IN FLIGHT"], running));
         }
         let waiting = rows(|activity| &activity.waiting, ["model", "key", "waiting"]);
         if !waiting.is_empty() {
-            parts.push(table(&["MODEL", "KEY", "WAITING NOW"], waiting));
+            parts.push(table(&["MODEL", "KEY", "QUEUED"], waiting));
         }
         if !refused.is_empty() {
-            parts.push(table(&["KEY", "REFUSED FOR", "IN 5 MINUTES"], refused));
+            parts.push(table(&["KEY", "REASON", "REJECTED (LAST 5 MIN)"], refused));
         }
         parts.join("\n\n")
     }
@@ -217,7 +220,7 @@ fn circuit(state: f64) -> &'static str {
     }
 }
 
-/// One line of Prometheus's text form.
+/// One sample in the Prometheus text format.
 struct Sample<'a> {
     name: &'a str,
     labels: &'a str,
@@ -234,7 +237,7 @@ impl<'a> Sample<'a> {
         Some(Self { name, labels: labels.trim_end_matches('}'), value: value.parse().ok()? })
     }
 
-    /// A label's value. Names of models and modes hold neither quotes nor backslashes.
+    /// Returns a label's value. Model and mode names contain no quotes or backslashes, so no unescaping is needed.
     fn label(&self, name: &str) -> Option<&'a str> {
         let (_, rest) = self.labels.split_once(&format!("{name}=\""))?;
         Some(rest.split_once('"')?.0)
@@ -246,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_endpoints_are_added_up() {
+    fn endpoint_metrics_are_summed() {
         let text = "# HELP x y\ntokligence_requests_in_flight 3\n\
                     tokligence_scheduling_queue_depth{priority=\"0\"} 1\n\
                     tokligence_scheduling_queue_depth{priority=\"9\"} 4\n\
@@ -258,8 +261,8 @@ mod tests {
         assert_eq!(glance.waiting, BTreeMap::from([(0, 2), (9, 8)]));
         let shown = glance.text();
         for line in [
-            "gpt-4  -       -         50 %",
-            "a         scheduling_fail_closed  3          5        0.0s",
+            "gpt-4  -       -         50%",
+            "a         scheduling_fail_closed  3          5       0 ms",
             "9 background  8",
         ] {
             assert!(shown.contains(line), "{line} is not in\n{shown}");

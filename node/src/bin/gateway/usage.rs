@@ -1,14 +1,15 @@
-//! `gateway usage`: usage rows, one per upstream call.
+//! `gateway usage`: works with usage records. There is one record per upstream request.
 
-mod bill;
+mod invoice;
 mod reconcile;
-mod sums;
+mod report_table;
 
 use super::Context;
 use super::client::Call;
 use super::describe::scope;
 use super::failure::Failure;
 use super::output::{cell, plain, table};
+use base::format::{count, duration, plural};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
@@ -17,116 +18,130 @@ use std::io::{BufWriter, IsTerminal, Seek, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 use store::usage::By;
-use store::written::moment;
 
 /// The headings of a table of usage totals, and the fields that they show.
 pub(super) const TOTAL_COLUMNS: [(&str, &str); 8] = [
-    ("CALLS", "calls"),
+    ("REQUESTS", "calls"),
     ("TOKENS", "charged_tokens"),
     ("COST", "cost_nano_usd"),
     ("SUCCEEDED", "ok"),
-    ("PROVIDER ERRORS", "provider_errors"),
+    ("UPSTREAM ERRORS", "provider_errors"),
     ("INTERRUPTED", "interrupted"),
     ("REJECTED", "rejected"),
     ("UNREACHABLE", "unreachable"),
 ];
 
-/// How soon is asked again.
+/// The polling interval.
 const AGAIN: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UsageCommand {
-    /// Write usage rows as CSV or JSON.
+    /// Export usage records, or totals grouped by team, model, month and more.
+    #[command(after_help = "Examples:\n  \
+                            gateway usage export --month 2026-12 --by team\n  \
+                            gateway usage export --by day,model --team search --from 2026-12-01\n  \
+                            gateway usage export --month 2026-12 --format xlsx --out december.xlsx")]
     Export {
-        /// The first moment, as 2026-11-23, a day of the quotas, or 2026-11-23T10:00:00Z.
+        /// Start of the period, e.g. 2026-11-23 or 2026-11-23T10:00:00Z. Dates use the time zone in `quotas.time_zone`.
         #[arg(long, value_name = "TIME")]
         from: Option<String>,
-        /// The first moment that is left out.
+        /// End of the period (exclusive), as a date or time.
         #[arg(long, value_name = "TIME", conflicts_with = "through")]
         to: Option<String>,
-        /// The last day or month, as 2026-12-31.
+        /// Last day or month to include, e.g. 2026-12-31.
         #[arg(long, value_name = "DAY")]
         through: Option<String>,
-        /// A whole month, as 2026-12.
+        /// Calendar month to export, e.g. 2026-12.
         #[arg(long, value_name = "MONTH", conflicts_with_all = ["from", "to", "through"])]
         month: Option<String>,
-        /// Say what each of these used, instead of writing every row; several with commas, as month,team. A tag is that of the request
-        /// (X-Tokligence-Tag), else of its key.
+        /// Export totals grouped by these fields instead of individual records, e.g. month,team. The `tag` field comes
+        /// from the request's X-Tokligence-Tag header, or from the API key if the header is missing.
         #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(By::ALL.map(By::as_str)))]
         by: Vec<String>,
         #[command(flatten)]
         only: Box<OnlyArgs>,
-        /// How rows are written: CSV for programs, JSON where `--output json` is given, and sums at a terminal as a table; xlsx is a spreadsheet, with costs in dollars; focus is
-        /// the form of FinOps (FOCUS 1.2), a row for each day, team, key, model and tag.
+        /// Export format. The default is CSV, or JSON if you pass `--output json`. In a terminal, totals are shown as a
+        /// table by default. `xlsx` creates an Excel file with costs in US dollars. `focus` uses the FinOps FOCUS 1.2
+        /// format, with one row per day, team, key, model and tag.
         #[arg(long, value_enum)]
         format: Option<RowFormat>,
-        /// Where to write them instead of standard output.
+        /// Write to this file instead of standard output.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// List the latest calls, of a key or a model.
+    /// List recent usage records, newest first.
+    #[command(after_help = "Examples:\n  \
+                            gateway usage list --key support-bot\n  \
+                            gateway usage list --model gpt-5 --from 2026-12-01 --limit 100")]
     List {
-        /// Those of this key, by its name or id.
+        /// Show only requests made with this API key (name or ID).
         #[arg(long)]
         key: Option<String>,
-        /// Those of this model.
+        /// Show only requests to this model.
         #[arg(long)]
         model: Option<String>,
-        /// Those from this moment on: 2026-11-23 or 2026-11-23T10:00:00Z.
+        /// Start of the period, e.g. 2026-11-23 or 2026-11-23T10:00:00Z.
         #[arg(long, value_name = "TIME")]
         from: Option<String>,
-        /// Those before this moment.
+        /// End of the period (exclusive), as a date or time.
         #[arg(long, value_name = "TIME")]
         to: Option<String>,
-        /// How many.
+        /// Maximum number of records to show, up to 1,000.
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
         limit: u32,
     },
-    /// Show what became of a request: each call that was made for it, by the id in its answer (`x-request-id`).
+    /// Show every upstream attempt for a request, with its status, tokens and latency.
     Show {
-        /// The id: `req_` and 32 digits.
+        /// Request ID from the `x-request-id` response header, starting with `req_`.
         id: String,
     },
-    /// Hold a provider's bill against the books, by day and model, and say why they differ; exit 3 when they do.
+    /// Compare a provider's invoice with recorded usage, by day and model. Exits with code 3 if they differ.
+    #[command(after_help = "Examples:\n  \
+                            gateway usage reconcile openai costs.csv\n  \
+                            gateway usage reconcile anthropic costs.csv usage.csv --all")]
     Reconcile(reconcile::ReconcileArgs),
-    /// List what prices from a past day have changed, and which months are closed.
+    /// List cost corrections caused by backdated prices, and show which months are closed.
     Corrections,
-    /// Close a month and all before it, for ever: what corrects them is a line in the open month.
+    /// Permanently close a month and all earlier months, which freezes their usage reports. Any later cost corrections
+    /// are recorded in the earliest month that is still open.
     Close {
-        /// As 2026-11.
+        /// Month to close, e.g. 2026-11.
         month: String,
     },
-    /// Hold usage rows against the ledger's totals, and name every difference and every gap; exit 3 when there is one.
+    /// Check that usage records match the budget and quota counters. Exits with code 3 if they differ or records are
+    /// missing.
     Verify {
-        /// How long to wait for rows that are on their way.
+        /// How long to wait for usage records that are still being written.
         #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = humantime::parse_duration)]
         wait: Duration,
     },
 }
 
+const FILTERS: &str = "Filters for totals (with --by or --format focus)";
+
 /// Which calls are summed up.
 #[derive(Debug, Args)]
 pub(super) struct OnlyArgs {
-    /// Only those of this key.
-    #[arg(long)]
+    /// Include only requests made with this API key.
+    #[arg(long, help_heading = FILTERS)]
     key: Option<String>,
-    /// Only those of this user.
-    #[arg(long)]
+    /// Include only requests from this user.
+    #[arg(long, help_heading = FILTERS)]
     user: Option<String>,
-    /// Only those of this team.
-    #[arg(long)]
+    /// Include only requests from this team.
+    #[arg(long, help_heading = FILTERS)]
     team: Option<String>,
-    /// Only those to this model.
-    #[arg(long)]
+    /// Include only requests to this model.
+    #[arg(long, help_heading = FILTERS)]
     model: Option<String>,
-    /// Only those that went to this target.
-    #[arg(long)]
+    /// Include only requests served by this target.
+    #[arg(long, value_name = "TARGET", help_heading = FILTERS)]
     provider: Option<String>,
-    /// Only those with this tag.
-    #[arg(long)]
+    /// Include only requests with this tag.
+    #[arg(long, help_heading = FILTERS)]
     tag: Option<String>,
-    /// Only the first N rows: those that cost most.
-    #[arg(long, value_name = "N")]
+    /// Include only the N rows with the highest cost.
+    #[arg(long, value_name = "N", help_heading = FILTERS)]
     top: Option<String>,
 }
 
@@ -175,14 +190,20 @@ impl UsageCommand {
         let as_workbook = match (format, &out) {
             (Some(RowFormat::Xlsx), Some(path)) => Some(path.clone()),
             (Some(RowFormat::Xlsx), None) => {
-                return Err(Failure::Usage("a spreadsheet needs a file: --out report.xlsx".to_owned()));
+                return Err(Failure::Usage(
+                    "`--format xlsx` requires an output file. Add `--out report.xlsx`.".to_owned(),
+                ));
             }
             _ => None,
         };
         let is_read = out.is_none() && std::io::stdout().is_terminal() && context.output.is_table();
         let as_table = format.map_or(is_read && !by.is_empty(), |format| format == RowFormat::Table);
         if as_table && (by.is_empty() || out.is_some()) {
-            return Err(Failure::Usage("a table is of sums, on the screen: name --by month, and no --out".to_owned()));
+            return Err(Failure::Usage(
+                "`--format table` shows totals in the terminal. Use it with `--by`, e.g. `--by month`, and without \
+                 `--out`."
+                    .to_owned(),
+            ));
         }
         let format = match format {
             Some(RowFormat::Json) => "json",
@@ -192,7 +213,7 @@ impl UsageCommand {
         };
         let is_sum = !by.is_empty() || format == "focus";
         if let Some((name, _)) = only.named().iter().find(|(_, value)| value.is_some() && !is_sum) {
-            return Err(Failure::Usage(format!("--{name} is for sums: name what they are by, as --by month")));
+            return Err(Failure::Usage(format!("`--{name}` applies only to totals. Add `--by`, e.g. `--by month`.")));
         }
         let path: &[&str] = if is_sum { &["usage", "summary"] } else { &["usage"] };
         let mut call =
@@ -202,9 +223,10 @@ impl UsageCommand {
         }
         let mut answer = context.client.stream(call).await?;
         if as_table {
-            let rows =
-                answer.bytes().await.map_err(|error| Failure::Unreachable(format!("the report broke off: {error}")))?;
-            return writeln!(std::io::stdout(), "{}", sums::as_table(&rows)?).or_else(had_enough);
+            let rows = answer.bytes().await.map_err(|error| {
+                Failure::Unreachable(format!("The report download was interrupted: {error}. Try again."))
+            })?;
+            return writeln!(std::io::stdout(), "{}", report_table::as_table(&rows)?).or_else(had_enough);
         }
         let mut gathered = as_workbook.as_ref().map(|_| tempfile::tempfile()).transpose().map_err(Failure::io)?;
         let mut rows: Box<dyn Write + Send> = match &out {
@@ -213,14 +235,17 @@ impl UsageCommand {
             }
             None => Box::new(std::io::stdout()),
             Some(path) => Box::new(BufWriter::new(
-                File::create(path).map_err(|error| Failure::Refused(format!("{}: {error}", path.display())))?,
+                File::create(path)
+                    .map_err(|error| Failure::Refused(format!("Cannot write {}: {error}.", path.display())))?,
             )),
         };
         let mut ends_line = true;
         loop {
             let chunk = answer.chunk().await;
             let chunk = chunk.map_err(|error| {
-                Failure::Unreachable(format!("the export broke off, what is written so far is not all: {error}"))
+                Failure::Unreachable(format!(
+                    "The export was interrupted and the output is incomplete: {error}. Try again."
+                ))
             })?;
             let Some(chunk) = chunk else { break };
             ends_line = chunk.ends_with(b"\n");
@@ -236,8 +261,9 @@ impl UsageCommand {
         match (as_workbook, &mut gathered) {
             (Some(path), Some(gathered)) => {
                 gathered.rewind().map_err(Failure::io)?;
-                let book = operator::workbook::of_csv(gathered).map_err(Failure::Refused)?;
-                std::fs::write(&path, book).map_err(|error| Failure::Refused(format!("{}: {error}", path.display())))
+                let book = admin::workbook::of_csv(gathered).map_err(Failure::Refused)?;
+                std::fs::write(&path, book)
+                    .map_err(|error| Failure::Refused(format!("Cannot write {}: {error}.", path.display())))
             }
             _ => Ok(()),
         }
@@ -245,20 +271,21 @@ impl UsageCommand {
 }
 
 async fn close(context: &Context, month: &str) -> Result<(), Failure> {
-    context.confirm("This closes the month and all before it, for ever", month)?;
+    context.confirm(&format!("This permanently closes {month} and all earlier months"), month)?;
     let closed: Value =
         context.client.json(Call::put(&["usage", "closed"], &serde_json::json!({ "month": month }))).await?;
-    context.output.show(&closed, |closed| format!("closed through {}", cell(&closed["closed_through"])))
+    context.output.show(&closed, |closed| format!("Closed all months through {}.", cell(&closed["closed_through"])))
 }
 
-/// The calls of a request; its rows are written within a second after its end.
+/// Prints the attempts of a request. Its usage records are written within a second of its completion.
 async fn show(context: &Context, id: &str) -> Result<(), Failure> {
     let id = id.trim();
     let found: Result<Value, Failure> = context.client.json(Call::get(&["usage", id])).await;
     let found = found.map_err(|failure| match failure {
         Failure::Refused(why) => Failure::Refused(format!(
-            "{why}: a request that still runs has none yet, and one that the gateway refused has none at all: \
-             gateway refusals --id {}",
+            "{}. Requests that are still running or that the gateway rejected have no usage record. To find out \
+             what happened, run `gateway why {}`.",
+            why.trim_end_matches('.'),
             plain(id)
         )),
         other => other,
@@ -281,24 +308,50 @@ fn calls(all: &Value) -> String {
         "request_id",
         "provider_request_id",
     ];
-    let head =
-        ["BEGAN", "STATUS", "HTTP", "KEY", "MODEL", "PROVIDER", "PROMPT", "ANSWER", "TOOK", "WAITED", "ID", "ID THERE"];
+    let head = [
+        "TIME",
+        "STATUS",
+        "HTTP",
+        "KEY",
+        "MODEL",
+        "TARGET",
+        "INPUT",
+        "OUTPUT",
+        "LATENCY",
+        "QUEUE TIME",
+        "REQUEST ID",
+        "PROVIDER REQUEST ID",
+    ];
     let shown = |call: &Value, column: &str| match (column, call[column].as_u64()) {
-        ("started_at", Some(at)) => cell(&Value::from(moment(at))),
+        ("started_at", Some(at)) => base::format::time(at),
+        ("status", _) => status(&call[column]),
         ("prompt_tokens", Some(0)) if call["units"].is_string() => cell(&call["units"]),
-        ("prompt_tokens", Some(tokens)) if call["units"].is_string() => format!("{tokens}, {}", cell(&call["units"])),
-        ("latency_us" | "queue_wait_us", Some(took)) => format!("{} ms", took / 1_000),
+        ("prompt_tokens", Some(tokens)) if call["units"].is_string() => {
+            format!("{}, {}", count(tokens), cell(&call["units"]))
+        }
+        ("prompt_tokens" | "completion_tokens", Some(tokens)) => count(tokens),
+        ("latency_us" | "queue_wait_us", Some(took)) => duration(took),
         _ => cell(&call[column]),
     };
     table(&head, all.as_array().into_iter().flatten().map(|call| columns.map(|column| shown(call, column))))
 }
 
-/// A reader that had enough (`| head`) is no failure.
+/// Returns the display name of a usage record's status. There, `refused` is a provider's 4xx, not a rejection by the
+/// gateway.
+fn status(status: &Value) -> String {
+    match status.as_str() {
+        Some("refused" | "failed") => "upstream error".to_owned(),
+        Some("cut") => "interrupted".to_owned(),
+        _ => cell(status),
+    }
+}
+
+/// Converts a write error to a failure. A broken pipe, as with `| head`, is not an error.
 fn had_enough(error: std::io::Error) -> Result<(), Failure> {
     if error.kind() == std::io::ErrorKind::BrokenPipe { Ok(()) } else { Err(Failure::io(error)) }
 }
 
-/// Asks until rows and ledger agree, or the time is over.
+/// Polls until the usage records match the ledger or `wait` elapses.
 async fn verify(context: &Context, wait: Duration) -> Result<(), Failure> {
     let asking = async {
         loop {
@@ -317,7 +370,11 @@ async fn verify(context: &Context, wait: Duration) -> Result<(), Failure> {
     context.output.show(&found, described)?;
     match found["agree"] == true {
         true => Ok(()),
-        false => Err(Failure::Unhealthy("usage rows and the ledger differ, or rows are lost".to_owned())),
+        false => Err(Failure::Unhealthy(
+            "Usage records do not match the budget and quota counters, or some records are missing. See the details \
+             above."
+                .to_owned(),
+        )),
     }
 }
 
@@ -326,8 +383,8 @@ fn described(found: &Value) -> String {
         let rows = found[name].as_array().into_iter().flatten();
         rows.map(|row| columns.iter().map(|column| cell(&row[column])).collect()).collect()
     };
-    let verdict = if found["agree"] == true { ": usage rows and the ledger agree" } else { "" };
-    let mut text = format!("{} windows compared{verdict}", cell(&found["windows"]));
+    let verdict = if found["agree"] == true { " Usage records match the budget and quota counters." } else { "" };
+    let mut text = format!("Compared {}.{verdict}", plural(found["windows"].as_u64().unwrap_or(0), "quota period"));
     let mut differences = rows("differences", &["scope", "quota", "window", "ledger", "pending", "rows"]);
     for (shown, row) in differences.iter_mut().zip(found["differences"].as_array().into_iter().flatten()) {
         shown[0] = scope(row);
@@ -337,12 +394,12 @@ fn described(found: &Value) -> String {
         shown[1] = super::describe::label(&shown[1]);
     }
     if !differences.is_empty() {
-        let head = ["SCOPE", "QUOTA", "WINDOW", "LEDGER", "HELD", "ROWS"];
+        let head = ["SCOPE", "QUOTA", "PERIOD", "COUNTER", "RESERVED", "RECORDED"];
         text.push_str(&format!("\n\n{}", table(&head, differences)));
     }
     let gaps = rows("gaps", &["node", "from", "to"]);
     if !gaps.is_empty() {
-        text.push_str(&format!("\n\n{}", table(&["LOST ON NODE", "FROM", "TO"], gaps)));
+        text.push_str(&format!("\n\n{}", table(&["NODE WITH MISSING RECORDS", "FROM", "TO"], gaps)));
     }
     text
 }
@@ -353,19 +410,24 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn every_difference_and_every_gap_is_named() {
+    fn every_difference_and_gap_is_reported() {
         let difference =
             json!({ "scope": "key:0a", "quota": "tokens_per_day", "window": 7, "ledger": 5, "pending": 0, "rows": 4 });
         let found =
             json!({ "windows": 2, "differences": [difference], "gaps": [{ "node": 1, "from": "a", "to": "b" }] });
-        let text = described(&found);
-        assert!(
-            text.contains("key:0a  tokens_per_day  7       5       0     4") && text.ends_with("1             a     b"),
-            "{text}"
-        );
+        let text = described(&found).split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(text.contains("key:0a tokens_per_day 7 5 0 4") && text.ends_with("TO 1 a b"), "{text}");
         assert_eq!(
             described(&json!({ "windows": 2, "differences": [], "gaps": [], "agree": true })),
-            "2 windows compared: usage rows and the ledger agree"
+            "Compared 2 quota periods. Usage records match the budget and quota counters."
         );
+    }
+
+    #[test]
+    fn a_providers_error_is_shown_as_an_upstream_error() {
+        for (status, http_status) in [("refused", 400), ("failed", 500)] {
+            let text = calls(&json!([{ "status": status, "http_status": http_status }]));
+            assert!(text.contains("upstream error") && !text.contains(status), "{text}");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! `gateway user` and `gateway team`: who keys belong to.
+//! `gateway user` and `gateway team`: manage the owners of API keys.
 
 mod sync;
 
@@ -6,10 +6,11 @@ use super::Context;
 use super::client::Call;
 use super::describe::{described, limits};
 use super::failure::Failure;
-use super::key::{some, suspended};
+use super::key::{ACCESS, NewName, some, suspended};
 use super::limits::Limits;
 use super::output::{cell, table};
 use super::sheet::{self, Sheet};
+use base::format::plural;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -19,51 +20,67 @@ use unicode_normalization::UnicodeNormalization;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UserCommand {
-    /// Make a user.
+    /// Create a user.
+    #[command(after_help = "Examples:\n  \
+                            gateway user create ann --email ann@example.com --team search\n  \
+                            gateway user create bob --role team_lead --team search --budget-usd 100")]
     Create(Box<NewUser>),
-    /// Make the users of a table, all or nobody: CSV, or as a spreadsheet saves it, with the columns name, email, role, team and limits.
+    /// Create users from a CSV or spreadsheet file. If any row is invalid, no users are created.
+    #[command(after_help = "Examples:\n  \
+                            gateway user import users.csv")]
     Import {
-        /// The file.
+        /// CSV or spreadsheet file to import. It must have a `name` column, and can also have columns for `email`,
+        /// `role`, `team` and limits.
         file: PathBuf,
     },
-    /// Bring people in line with a table, next month again: new ones are made, and what it says of the others is changed, after a preview.
+    /// Create and update users from a CSV or spreadsheet file. The command previews the changes before applying them.
+    /// You can safely run it more than once.
+    #[command(after_help = "Examples:\n  \
+                            gateway user sync users.csv --dry-run\n  \
+                            gateway user sync users.xlsx --suspend-missing --keys new-keys.csv")]
     Sync(sync::SyncArgs),
-    /// Refuse all keys of a user until it is resumed.
+    /// Suspend a user. Their API keys stop working until you resume the user.
     Suspend {
-        /// Its id, its name or its e-mail address.
+        /// User name, ID or email address.
         user: String,
     },
-    /// Let the keys of a suspended user in again.
+    /// Resume a suspended user so that their API keys work again.
     Resume {
-        /// Its id, its name or its e-mail address.
+        /// User name, ID or email address.
         user: String,
     },
-    /// List the users.
+    /// List users.
     List {
-        /// Only those with this in their names.
+        /// Show only users whose name contains this text.
         #[arg(long, value_name = "TEXT")]
         find: Option<String>,
     },
-    /// Show a user.
+    /// Show a user's details and limits.
     Show {
-        /// Its id, its name or its e-mail address.
+        /// User name, ID or email address.
         user: String,
     },
-    /// Change a user; what is not named stays.
+    /// Update a user. Only the settings that you specify are changed.
+    #[command(after_help = "Examples:\n  \
+                            gateway user update ann --budget-usd 200 --rpm 120\n  \
+                            gateway user update ann --role auditor")]
     Update(Box<ChangedUser>),
-    /// Remove a user, and take the name and address out of records, reports and audit; all sums stay.
+    /// Delete a user and erase their name and email address from usage records, reports and the audit log. Usage totals
+    /// are kept.
     Forget {
-        /// Its id, its name or its e-mail address.
+        /// User name, ID or email address.
         user: String,
     },
-    /// Unlink a user from its identity provider account and sign it out. The next sign-in with its verified email address links it again.
+    /// Unlink a user from their identity provider account and sign them out. The user is linked again the next time
+    /// they sign in with their verified email address.
     Unlink {
-        /// The user's ID, name or email address.
+        /// User name, ID or email address.
         user: String,
     },
-    /// Remove a user, with all keys, for ever.
-    Remove {
-        /// Its id, its name or its e-mail address.
+    /// Permanently delete a user and revoke their API keys.
+    #[command(alias = "remove")]
+    Delete {
+        /// User name, ID or email address.
         user: String,
     },
 }
@@ -71,26 +88,25 @@ pub(super) enum UserCommand {
 /// A user that is to be made.
 #[derive(Debug, Args, Serialize)]
 pub(super) struct NewUser {
-    /// Its name.
-    #[arg(long)]
-    name: String,
-    /// Its e-mail address.
+    #[command(flatten)]
+    name: NewName,
+    /// Email address of the user.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     email: Option<String>,
-    /// What it may do on the admin routes.
+    /// Role that determines what the user can do in the admin API, the CLI and the console.
     #[arg(long, value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     role: Option<Role>,
-    /// Its team, by id or name.
+    /// Name or ID of the user's team.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     team: Option<String>,
-    /// What its calls are tagged with in reports, where neither they nor their key have a tag.
+    /// Default tag for usage reports, used when neither the request nor the API key has a tag.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     tag: Option<String>,
-    /// The profile that gives it limits.
+    /// Limit profile to apply (see `gateway profile list`).
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     profile: Option<String>,
@@ -102,38 +118,41 @@ pub(super) struct NewUser {
 /// What is to change of a user.
 #[derive(Debug, Args, Serialize)]
 pub(super) struct ChangedUser {
-    /// Its id, its name or its e-mail address.
+    /// User name, ID or email address.
     #[serde(skip)]
     user: String,
-    /// Its new name.
+    /// New name for the user.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
-    /// Its new e-mail address; empty for none.
+    /// New email address. Pass an empty string to remove the address.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     email: Option<String>,
-    /// What it may do on the admin routes.
+    /// Role that determines what the user can do in the admin API, the CLI and the console.
     #[arg(long, value_enum)]
     #[serde(skip_serializing_if = "Option::is_none")]
     role: Option<Role>,
-    /// Its team, by id or name; empty for none.
+    /// Name or ID of the user's team. Pass an empty string to remove the user from their team.
     #[arg(long)]
     #[serde(skip_serializing_if = "Option::is_none")]
     team: Option<String>,
-    /// What its calls are tagged with in reports, where neither they nor their key have a tag; none takes it off.
+    /// Default tag for usage reports, used when neither the request nor the API key has a tag. Use `none` to remove the
+    /// tag.
     #[arg(long)]
     #[serde(serialize_with = "some", skip_serializing_if = "Option::is_none")]
     tag: Option<String>,
-    /// The profile that gives it limits; none takes it off, with its limits.
+    /// Limit profile to apply. Use `none` to remove the profile and its limits.
     #[arg(long)]
     #[serde(serialize_with = "some", skip_serializing_if = "Option::is_none")]
     profile: Option<String>,
-    /// Change this version only; exit 6 when it is not the present one.
+    /// Update the user only if the current version of the user record matches this number. Exits with code 6 if the
+    /// versions differ.
     #[arg(long, value_name = "VERSION")]
     #[serde(rename = "version", skip_serializing_if = "Option::is_none")]
     if_version: Option<u64>,
-    /// Rules by time leave these limits until they are set again, and not only until the next change.
+    /// Prevent schedules from overriding these limits until you update them again. By default, your change lasts only
+    /// until the next scheduled change.
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     keep: bool,
@@ -147,40 +166,44 @@ pub(super) struct ChangedUser {
 #[serde(rename_all = "snake_case")]
 #[value(rename_all = "snake_case")]
 pub(super) enum Role {
-    /// Everything.
+    /// Full access.
     RootAdmin,
-    /// Users, teams, keys, limits, prices and usage.
+    /// Can manage users, teams, API keys, limits and prices, and view usage.
     GatewayAdmin,
-    /// People, keys and budgets of the own team.
+    /// Can manage the users, API keys and budgets of their own team.
     TeamLead,
-    /// Sees what admins see, and changes nothing.
+    /// Read-only access to everything that admins can see.
     Auditor,
-    /// Sees usage, prices and budgets.
+    /// Can view usage, prices and budgets.
     Finance,
-    /// What is their own.
+    /// Can access only their own API keys and usage.
     GatewayUser,
 }
+
+const MEMBER_KEYS: &str = "Member key options";
 
 /// What a team gives the keys of its members, where nothing else is said of them.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct MemberKeys {
-    /// The profile that gives them limits; none for none.
-    #[arg(long, value_name = "PROFILE")]
+    /// Default limit profile for team members' API keys. Use `none` to remove it.
+    #[arg(long, value_name = "PROFILE", help_heading = MEMBER_KEYS)]
     member_profile: Option<String>,
-    /// The models that they may use, and no other; empty for all.
-    #[arg(long, value_name = "MODELS", value_delimiter = ',')]
+    /// Comma-separated list of models that team members' API keys can use. Pass an empty string to allow all models.
+    #[arg(long, value_name = "MODELS", value_delimiter = ',', help_heading = MEMBER_KEYS)]
     member_models: Option<Vec<String>>,
-    /// How urgent their requests are: 0 to 9, 0 is first, or a name as high.
-    #[arg(long, value_name = "PRIORITY", value_parser = crate::key::priority)]
+    /// Default priority of team members' API keys: 0 (highest) to 9 (lowest), or a name such as `high`.
+    #[arg(long, value_name = "PRIORITY", value_parser = crate::key::priority, help_heading = MEMBER_KEYS)]
     member_priority: Option<u8>,
-    /// How many keys each member may make alone.
-    #[arg(long, value_name = "KEYS")]
+    /// Maximum number of API keys that each team member can create for themselves.
+    #[arg(long, value_name = "N", help_heading = MEMBER_KEYS)]
     member_keys: Option<u64>,
-    /// The regions that no request of the team leaves, as eu or eu,uk; empty for anywhere.
-    #[arg(long, value_name = "REGIONS", value_delimiter = ',')]
+    /// Send the team's requests only to targets in these regions, e.g. eu or eu,uk. Pass an empty string to allow any
+    /// region.
+    #[arg(long, value_name = "REGIONS", value_delimiter = ',', help_heading = ACCESS)]
     regions: Option<Vec<String>>,
-    /// Addresses or networks that the team's requests must come from, e.g. 10.0.0.0/8,192.0.2.7; none allows any.
-    #[arg(long, value_name = "CIDR,..", value_delimiter = ',')]
+    /// Allow the team's requests only from these IP addresses or CIDR ranges, e.g. 10.0.0.0/8,192.0.2.7. Use `none` to
+    /// allow any address.
+    #[arg(long, value_name = "CIDR,..", value_delimiter = ',', help_heading = ACCESS)]
     allowed_ips: Option<Vec<String>>,
 }
 
@@ -210,15 +233,18 @@ impl MemberKeys {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TeamCommand {
-    /// Make a team.
+    /// Create a team.
+    #[command(after_help = "Examples:\n  \
+                            gateway team create search --budget-usd 500\n  \
+                            gateway team create support --rpm 600 --tpm 200k --member-keys 3")]
     Create {
-        /// Its name.
-        #[arg(long)]
-        name: String,
-        /// Its cost centre: the tag of its calls in reports, where neither they nor their key have one.
+        #[command(flatten)]
+        name: NewName,
+        /// Default tag for usage reports, such as a cost center. Used when neither the request nor the API key has a
+        /// tag.
         #[arg(long)]
         tag: Option<String>,
-        /// The profile that gives it limits.
+        /// Limit profile to apply (see `gateway profile list`).
         #[arg(long)]
         profile: Option<String>,
         #[command(flatten)]
@@ -226,44 +252,49 @@ pub(super) enum TeamCommand {
         #[command(flatten)]
         limits: Limits,
     },
-    /// Refuse all keys of a team until it is resumed.
+    /// Suspend a team. Its API keys stop working until you resume the team.
     Suspend {
-        /// Its id or its name.
+        /// Team name or ID.
         team: String,
     },
-    /// Let the keys of a suspended team in again.
+    /// Resume a suspended team so that its API keys work again.
     Resume {
-        /// Its id or its name.
+        /// Team name or ID.
         team: String,
     },
-    /// List the teams.
+    /// List teams.
     List {
-        /// Only those with this in their names.
+        /// Show only teams whose name contains this text.
         #[arg(long, value_name = "TEXT")]
         find: Option<String>,
     },
-    /// Show a team.
+    /// Show a team's details and limits.
     Show {
-        /// Its id or its name.
+        /// Team name or ID.
         team: String,
     },
-    /// Change a team; what is not named stays.
+    /// Update a team. Only the settings that you specify are changed.
+    #[command(after_help = "Examples:\n  \
+                            gateway team update search --budget-usd 1000\n  \
+                            gateway team update legal --regions eu")]
     Update {
-        /// Its id or its name.
+        /// Team name or ID.
         team: String,
-        /// Its new name.
+        /// New name for the team.
         #[arg(long)]
         name: Option<String>,
-        /// Its cost centre: the tag of its calls in reports, where neither they nor their key have one; none takes it off.
+        /// Default tag for usage reports, such as a cost center. Used when neither the request nor the API key has a
+        /// tag. Use `none` to remove the tag.
         #[arg(long)]
         tag: Option<String>,
-        /// The profile that gives it limits; none takes it off, with its limits.
+        /// Limit profile to apply. Use `none` to remove the profile and its limits.
         #[arg(long)]
         profile: Option<String>,
-        /// Change this version only; exit 6 when it is not the present one.
+        /// Update the team only if its current version matches this number. Exits with code 6 if the versions differ.
         #[arg(long, value_name = "VERSION")]
         if_version: Option<u64>,
-        /// Rules by time leave these limits until they are set again, and not only until the next change.
+        /// Prevent schedules from overriding these limits until you update them again. By default, your change lasts
+        /// only until the next scheduled change.
         #[arg(long)]
         keep: bool,
         #[command(flatten)]
@@ -271,9 +302,10 @@ pub(super) enum TeamCommand {
         #[command(flatten)]
         limits: Limits,
     },
-    /// Remove a team, with all of its keys, for ever.
-    Remove {
-        /// Its id or its name.
+    /// Permanently delete a team and revoke all of its API keys.
+    #[command(alias = "remove")]
+    Delete {
+        /// Team name or ID.
         team: String,
     },
 }
@@ -293,19 +325,23 @@ impl UserCommand {
             UserCommand::Update(change) => show(context, Call::patch(&["users", &change.user], &change)).await,
             UserCommand::Forget { user } => {
                 tell_keys(context, &user).await?;
-                context.confirm("This removes the user, and nobody can say afterwards who it was", &user)?;
+                let warning =
+                    format!("This deletes user \"{user}\" and permanently erases their identity from all records");
+                context.confirm(&warning, &user)?;
                 show(context, Call::post(&["users", &user, "forget"], &json!({}))).await
             }
             UserCommand::Unlink { user } => {
                 context.confirm(
-                    "The next account that signs in with this user's email address gets the user's role and keys",
+                    "The next account that signs in with this user's email address will get the user's role and API \
+                     keys",
                     &user,
                 )?;
                 show(context, Call::post(&["users", &user, "unlink"], &json!({}))).await
             }
-            UserCommand::Remove { user } => {
+            UserCommand::Delete { user } => {
                 tell_keys(context, &user).await?;
-                context.confirm("This removes the user and refuses all of its keys for ever", &user)?;
+                context
+                    .confirm(&format!("This permanently deletes user \"{user}\" and revokes their API keys"), &user)?;
                 show(context, Call::delete(&["users", &user])).await
             }
         }
@@ -316,7 +352,7 @@ impl TeamCommand {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         match self {
             TeamCommand::Create { name, tag, profile, members, limits } => {
-                let mut body = body(Some(name), [("tag", tag), ("profile", profile)], None, limits);
+                let mut body = body(Some(name.as_str().to_owned()), [("tag", tag), ("profile", profile)], None, limits);
                 members.over(&mut body);
                 show(context, Call::post(&["teams"], &body)).await
             }
@@ -332,20 +368,22 @@ impl TeamCommand {
                 }
                 show(context, Call::patch(&["teams", &team], &body)).await
             }
-            TeamCommand::Remove { team } => {
-                context.confirm("This removes the team and refuses all of its keys for ever", &team)?;
+            TeamCommand::Delete { team } => {
+                context
+                    .confirm(&format!("This permanently deletes team \"{team}\" and revokes its API keys"), &team)?;
                 show(context, Call::delete(&["teams", &team])).await
             }
         }
     }
 }
 
-/// Says which keys stop with a person and which stay, where the gateway can say it.
+/// Prints which keys are revoked with a user and which stay active, if the gateway can report them.
 async fn tell_keys(context: &Context, user: &str) -> Result<(), Failure> {
     let Ok(keys) = context.client.json::<Value>(Call::get(&["users", user, "keys"])).await else { return Ok(()) };
-    for (list, what) in
-        [("stop", "keys that stop"), ("stay", "keys of the team that stay (rotate those that the person knows)")]
-    {
+    for (list, what) in [
+        ("stop", "API keys that will be revoked"),
+        ("stay", "Team API keys that will stay active (rotate any that this user has seen)"),
+    ] {
         let names: Vec<String> = keys[list].as_array().into_iter().flatten().map(|key| cell(&key["name"])).collect();
         context
             .output
@@ -376,7 +414,7 @@ async fn show(context: &Context, call: Call<'_>) -> Result<(), Failure> {
     context.output.notes(&shown)
 }
 
-/// Reads and shows all pages.
+/// Fetches and prints all pages of a list.
 async fn list(context: &Context, what: &str, find: Option<String>, columns: &[&str]) -> Result<(), Failure> {
     let path = [what];
     let all = context.client.pages(what, || Call::get(&path).query("find", find.as_ref())).await?;
@@ -388,12 +426,12 @@ async fn list(context: &Context, what: &str, find: Option<String>, columns: &[&s
     })
 }
 
-/// Makes a user for each row, or nobody when a row is refused.
+/// Creates a user for each row. If any row is rejected, no users are created.
 async fn import(context: &Context, file: &std::path::Path) -> Result<(), Failure> {
     let Sheet { head, rows } = sheet::read(file, "name")?;
     let (users, mut refused) = users_of(&head, &rows);
     let bodies: Vec<&Value> = users.iter().map(|(_, user)| user).collect();
-    // Also where a row is refused here, so that all that are refused are shown at once.
+    // Send the request even if a row was rejected locally, so that all rejected rows are reported together.
     let body = json!({ "users": bodies, "dry_run": !refused.is_empty() });
     let Imported { made, refused: others } = context.client.json(Call::put(&["users"], &body)).await?;
     refused.extend(others.into_iter().filter_map(|row| {
@@ -403,22 +441,23 @@ async fn import(context: &Context, file: &std::path::Path) -> Result<(), Failure
     refused.sort_by_key(|row| row["line"].as_u64());
     context.output.show(&json!({ "made": made, "refused": refused }), |_| {
         let rows = refused.iter().map(|row| ["line", "name", "why"].map(|name| cell(&row[name])));
-        let table = if refused.is_empty() {
-            String::new()
-        } else {
-            format!("\n\n{}", table(&["LINE", "NAME", "REFUSED"], rows))
-        };
-        format!("made {made}, refused {}{table}", refused.len())
+        let table =
+            if refused.is_empty() { String::new() } else { format!("\n\n{}", table(&["LINE", "NAME", "ERROR"], rows)) };
+        format!("Created {}, rejected {}.{table}", plural(made, "user"), plural(refused.len() as u64, "row"))
     })?;
     match refused.len() {
         0 => Ok(()),
-        rows => Err(Failure::Refused(format!("nobody was made: mend the {rows} rows above and import the file again"))),
+        rows => Err(Failure::Refused(format!(
+            "No users were created. Fix the {} listed above and import the file again.",
+            plural(rows as u64, "row")
+        ))),
     }
 }
 
-/// The request for each row with its line, and the rows that are refused.
+/// Returns the request body and line number of each valid row, and the rejected rows.
 fn users_of<'a>(head: &[String], rows: &'a [(u64, Vec<String>)]) -> (Vec<(&'a u64, Value)>, Vec<Value>) {
-    let (mut users, mut refused) = (Vec::new(), Vec::new());
+    let mut users = Vec::new();
+    let mut refused = Vec::new();
     let is_text =
         |name: &String| ["name", "email", "role", "team", "tag", "profile", "time_zone"].contains(&name.as_str());
     let numbers = rows.iter().flat_map(|(_, row)| head.iter().zip(row).filter(|(name, _)| !is_text(name)));
@@ -438,7 +477,11 @@ fn users_of<'a>(head: &[String], rows: &'a [(u64, Vec<String>)]) -> (Vec<(&'a u6
             }
             false => Err((
                 written,
-                format!("looks like the name in line {}, and has other letters: write both alike", known.1),
+                format!(
+                    "the name looks the same as the one on line {} but uses different Unicode characters; spell \
+                     both the same way",
+                    known.1
+                ),
             )),
         };
         match read {
@@ -449,7 +492,7 @@ fn users_of<'a>(head: &[String], rows: &'a [(u64, Vec<String>)]) -> (Vec<(&'a u6
     (users, refused)
 }
 
-/// What became of a list of users.
+/// The result of importing a list of users.
 #[derive(Debug, Deserialize)]
 struct Imported {
     made: u64,
@@ -462,32 +505,34 @@ struct RefusedRow {
     why: String,
 }
 
-/// The request for a row, or its name and what is wrong with it.
+/// Returns the request body for a row, or the row's name and its problem.
 fn user_of(head: &[String], row: &[String]) -> Result<Value, (String, String)> {
     let named = || head.iter().position(|name| name == "name").and_then(|at| row.get(at)).cloned().unwrap_or_default();
     let has_email = head.iter().zip(row).any(|(name, value)| name == "email" && !value.is_empty());
     if !has_email && sheet::is_sum(&named()) {
-        return Err((named(), "this is a line of sums: take it out".to_owned()));
+        return Err((named(), "this row looks like a totals row; remove it from the file".to_owned()));
     }
     let said = head.iter().zip(row).filter(|(name, value)| !name.is_empty() && !value.is_empty());
     let fields = said.map(|(name, value)| {
         let value = match name.as_str() {
-            // Letters with marks have two spellings that look alike: one of them is kept.
+            // Accented letters have two Unicode forms that look the same, so normalize to NFC.
             "name" | "team" | "profile" => value.nfc().collect::<String>().into(),
             "email" | "role" => Value::from(value.as_str()),
             name if sheet::whole(value) == Some(0) || value.trim_matches(['0', '.', ',']).is_empty() => {
-                return Err(format!("{name}: 0 is no limit: leave the cell empty; `none` takes a limit away"));
+                return Err(format!(
+                    "{name}: 0 is not a valid limit; leave the cell empty, or use `none` to remove the limit"
+                ));
             }
             _ if value == "none" => 0.into(),
             name if name.ends_with("_usd") && !name.ends_with("_nano_usd") => {
                 sheet::amount(value).map_err(|why| format!("{name}: {why}"))?.into()
             }
-            // What looks like a number is a limit.
+            // A numeric value is a limit.
             name => match sheet::whole(value) {
                 Some(number) => number.into(),
                 None if sheet::has_thousands(value) => {
                     return Err(format!(
-                        "{name}: `{value}` may have thousands or decimals: write it without `,` and `.`"
+                        "{name}: \"{value}\" is ambiguous; write the number without commas or periods"
                     ));
                 }
                 None => value.as_str().into(),
@@ -504,26 +549,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_becomes_a_user_and_an_empty_cell_is_not_said() {
+    fn a_row_becomes_a_user_and_empty_cells_are_omitted() {
         let head = ["name", "email", "team", "tokens_per_day"].map(str::to_owned);
         let row = ["007", "", "core", "1000"].map(str::to_owned);
         assert_eq!(user_of(&head, &row), Ok(json!({ "name": "007", "team": "core", "tokens_per_day": 1_000 })));
         let refused = user_of(&head, &["a", "", "", "70,000"].map(str::to_owned)).unwrap_err();
-        assert!(refused.1.starts_with("tokens_per_day: `70,000` may have thousands"), "{refused:?}");
+        assert!(refused.1.starts_with("tokens_per_day: \"70,000\" is ambiguous"), "{refused:?}");
         let head = ["name", "budget_usd"].map(str::to_owned);
         assert_eq!(user_of(&head, &["a", "2,5"].map(str::to_owned)), Ok(json!({ "name": "a", "budget_usd": "2.5" })));
         let refused = user_of(&head, &["a", "1,250"].map(str::to_owned)).unwrap_err();
-        assert!(refused.0 == "a" && refused.1.starts_with("budget_usd: `1,250` may be"), "{refused:?}");
+        assert!(refused.0 == "a" && refused.1.starts_with("budget_usd: \"1,250\" could mean"), "{refused:?}");
         for nothing in ["0", "0,00"] {
             let refused = user_of(&head, &["a", nothing].map(str::to_owned)).unwrap_err();
-            assert!(refused.1.contains("0 is no limit"), "{refused:?}");
+            assert!(refused.1.contains("0 is not a valid limit"), "{refused:?}");
         }
         assert_eq!(user_of(&head, &["a", "none"].map(str::to_owned)), Ok(json!({ "name": "a", "budget_usd": 0 })));
-        assert!(user_of(&head, &["Summe", "4815"].map(str::to_owned)).unwrap_err().1.contains("line of sums"));
+        assert!(user_of(&head, &["Summe", "4815"].map(str::to_owned)).unwrap_err().1.contains("totals row"));
     }
 
     #[test]
-    fn two_spellings_of_one_name_are_refused() {
+    fn two_spellings_of_one_name_are_rejected() {
         let rows = [(2, vec!["Mu\u{308}ller".to_owned()]), (3, vec!["M\u{fc}ller".to_owned()])];
         let (users, refused) = users_of(&["name".to_owned()], &rows);
         assert_eq!((users[0].1["name"].as_str(), refused.len()), (Some("M\u{fc}ller"), 1));

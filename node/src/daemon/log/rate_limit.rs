@@ -1,5 +1,7 @@
-//! Keeps a fault from filling the disk: a node that is cut off logs each try to reach the others, a hundred times a second, and a fault
-//! that hits every request is logged with each.
+//! Rate limits log lines so that a fault cannot fill the disk.
+//!
+//! A partitioned node logs every attempt to reach its peers, a hundred times per second. A fault that affects every
+//! request is logged for each request.
 
 use base::clock::boot_us;
 use std::collections::HashMap;
@@ -9,22 +11,22 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Each place in the code has so many lines within a window.
+/// The maximum number of lines per call site and window for noisy log targets.
 const LINES_MAX: u32 = 10;
 
-/// Any other place that warns: one a second.
+/// The maximum number of warnings per window for any other call site: one per second.
 const WARNINGS_MAX: u32 = 60;
 
-/// Units: microseconds.
+/// The length of a window, in microseconds.
 const WINDOW_US: u64 = 60_000_000;
 
-/// Those whose lines are counted.
+/// The noisy log targets whose lines are counted.
 const LOUD: [&str; 2] = ["openraft", "raft"];
 
-/// A store that fails and answers in turns is logged each time.
+/// A noisy module that logs every time a store alternates between failing and responding.
 const LOUD_PLACE: &str = "store::identity::breaker";
 
-/// Lines of the present window, by place.
+/// The number of lines logged in the current window, by call site.
 #[derive(Debug, Default)]
 pub(super) struct Flood(Mutex<HashMap<Identifier, (u64, u32)>>);
 
@@ -76,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_in_consensus_has_its_lines_and_no_more_and_others_have_theirs() {
+    fn each_consensus_call_site_has_its_own_log_limit() {
         let text = Text::default();
         let of_test = text.clone();
         let lines = tracing_subscriber::registry().with(Flood::default());
@@ -90,7 +92,7 @@ mod tests {
             }
         });
         let text = String::from_utf8(text.0.lock().unwrap().clone()).unwrap();
-        // A window may begin in between.
+        // A new window may start during the test.
         for (said, most) in [("unreachable", 20), ("not committed", 20), ("request failed", 120), ("changed", 100)] {
             let count = text.matches(said).count();
             assert!((10..=most).contains(&count), "{said}: {count}");
@@ -99,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_come_again_in_the_next_window() {
+    fn logging_resumes_in_the_next_window() {
         tracing::subscriber::with_default(tracing_subscriber::registry(), || {
             let place = tracing::info_span!("place").metadata().map(|about| about.callsite()).unwrap();
             let flood = Flood::default();

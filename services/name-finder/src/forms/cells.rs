@@ -1,12 +1,14 @@
-//! The cells of tables in a text, as CSV and Markdown write them.
+//! Extracts the cells of CSV and Markdown tables from a text.
 
 use std::ops::Range;
 
 const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 
-/// Each cell with the head of its column. A line is a head until one comes with another number of cells.
+/// Returns each cell with its column header. A line serves as the header row until a line with a different number of
+/// cells follows.
 pub(super) fn cells(text: &str) -> Vec<(&str, Range<usize>)> {
-    let (mut all, mut begin) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut begin = 0;
     let mut table: Option<(char, Vec<Range<usize>>)> = None;
     for line in text.split_inclusive('\n') {
         let row = |separator| row(line, begin, separator);
@@ -21,7 +23,7 @@ pub(super) fn cells(text: &str) -> Vec<(&str, Range<usize>)> {
     all
 }
 
-/// The cells of a line that begins at a place, without their quotes and the spaces around them.
+/// Returns the cell ranges of a line that starts at offset `begin`, excluding quotes and surrounding whitespace.
 fn row(line: &str, mut begin: usize, separator: char) -> Vec<Range<usize>> {
     let mut is_quoted = false;
     let parts = |letter: char| {

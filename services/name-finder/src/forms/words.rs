@@ -1,11 +1,13 @@
-//! The words and shapes of forms in English, German, French, Spanish, Italian, Dutch, Polish, Portuguese, Swedish, Japanese and Chinese.
-//! Labels are in small letters, with one space for whatever stands between their words.
+//! The labels and value patterns of forms in English, German, French, Spanish, Italian, Dutch, Polish, Portuguese,
+//! Swedish, Japanese and Chinese.
+//!
+//! Labels are lowercase, with a single space in place of any separator between words.
 
-/// What stands before a birth date.
+/// The labels that precede a birth date.
 pub(super) const BIRTH: &str = "born|dob|d o b|date of birth|birth ?date|birthday|geb|geboren|geburts(?:datum|tag)|née?|naissance|nacimiento|nacid[oa]|\
     nació|nascita|nat[oa]|geboortedatum|urodzenia|urodzon[ya]|ur|nascimento|nascid[oa]|född|födelsedatum|生年月日|出生日期|出生于|生日";
 
-/// What may stand between that and the date.
+/// The words that can appear between a birth date's label and the date.
 pub(super) const BEFORE_DATE: &str =
     " (?:on|is|was|the|am|ist|datum|le|est|el|es|il|è|op|dnia|to|em|é|den|är)|は|是|为";
 
@@ -23,13 +25,13 @@ pub(super) fn date() -> String {
     .join("|")
 }
 
-/// Capitals and digits, perhaps in groups.
+/// The pattern for a document number: uppercase letters and digits, optionally in groups.
 pub(super) const NUMBER: &str =
     r"(?-u:\b)(?:[A-Z]{1,4}[-/]|[A-Z]{1,2} )?[A-Z]*[0-9][A-Z0-9]*(?:[-/.][A-Z0-9]+| [0-9]{2,}[A-Z]?)*(?-u:\b)";
 
 const WORD_FOR_NUMBER: &str = "number|no|nr|num|id|nummer|numéro|número|numero|numer|n|nº";
 
-/// What stands before the number of a document, or of a person in somebody's books.
+/// Returns the pattern for labels that precede a document number or an organization's ID for a person.
 pub(super) fn document() -> String {
     let alone = "passport|mrn|driv(?:ing|er s|ers?) licen[cs]e|id card|identity card|residence permit|reisepass|personalausweis|führerschein|\
         passeport|permis de conduire|carte d identité|titre de séjour|matricule|pasaporte|historia clínica|nhc|passaporto|patente|\
@@ -47,17 +49,18 @@ pub(super) fn before_number() -> String {
     format!(" (?:{WORD_FOR_NUMBER}|is|was|ist|lautet|est|es|è|to|é|är)|は|是|为")
 }
 
-/// Members and columns that hold a name; `name` alone is that of anything.
+/// The field names and column headers that contain a person's name. Plain `name` is excluded, because it can refer to
+/// anything.
 pub(super) const OF_NAME: &str = "(?:first|last|given|family|full|middle|maiden|sur|fore|patient|customer|employee|contact|holder|vor|nach) ?name|\
     patient|account holder|cardholder|prénom|nom de famille|apellidos?|cognome|voornaam|achternaam|imię|nazwisko|sobrenome|förnamn|efternamn|氏名|姓名";
 
 pub(super) const OF_ADDRESS: &str = "(?:[a-z]+ )?(?:address|street)(?: line)?(?: ?[12])?|adresse|anschrift|straße|dirección|indirizzo|adres|morada|endereço|adress|住所|地址";
 
-/// A word with a capital.
+/// The pattern for a capitalized word.
 const WORD: &str = r"\p{Lu}[\p{L}'’-]*\p{L}";
 const PARTICLE: &str = "(?:van|von|der|den|de|del|della|di|da|dos|du|la|le|ten|ter|al|bin)";
 
-/// A name behind a title or a label; its group is the first that matches.
+/// Returns the pattern for a name that follows a title or label. The name is the first capture group that matches.
 pub(super) fn titled() -> String {
     let part = format!(r"(?:(?:{PARTICLE}|\p{{Lu}}\.) ?){{0,3}}{WORD}");
     let name = format!(r"({part}(?:[ \u{{a0}}]{part}){{0,3}})");
@@ -73,7 +76,7 @@ pub(super) fn titled() -> String {
     .join("|")
 }
 
-/// A street with its number, and the town where its code stands beside it.
+/// Returns the pattern for a street and house number, including the town if it appears with a postal code.
 pub(super) fn address() -> String {
     let number = "[0-9]{1,4}(?:[A-Za-z]| bis| ter)?(?:[-/][0-9]{1,4})?(?-u:\\b)";
     let name = format!("(?:(?:{PARTICLE}|des|do|das|dei|las|los) |[dl]['’]){{0,2}}{WORD}");

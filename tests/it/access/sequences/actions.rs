@@ -128,7 +128,7 @@ impl World {
         holder
     }
 
-    /// Adds the user, key and secret that a successful request returned to the model.
+    /// Updates the reference model with the user, key and secret that a successful request returned.
     fn record(&mut self, used: &Credential, route: &str, response: &Value) {
         let name = response["name"].as_str().unwrap_or_default().to_owned();
         if route == "POST ~/users" {

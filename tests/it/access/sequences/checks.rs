@@ -170,7 +170,8 @@ fn listed_models(reply: &ChatReply) -> Vec<String> {
 /// The rights that a credential was seen to have.
 #[derive(Default)]
 struct Rights {
-    /// The teams that pay for it, each with the models that it can use. `None` is the credential's default team.
+    /// The teams that pay for the credential's requests, each with the models that the credential can use. `None` is
+    /// the credential's default team.
     models: Vec<(Option<&'static str>, Vec<String>)>,
     routes: Vec<(&'static str, &'static [&'static str])>,
     leads: Vec<&'static str>,

@@ -24,7 +24,7 @@ pub(super) struct Person {
 pub(super) struct Credential {
     pub(super) secret: String,
     pub(super) holder: String,
-    /// Whether it acts as its holder, so that it must lose the rights that its holder loses.
+    /// Whether the credential acts as its holder, and so must lose any rights that the holder loses.
     pub(super) is_personal: bool,
     pub(super) is_sign_in: bool,
 }

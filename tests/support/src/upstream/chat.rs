@@ -1,6 +1,6 @@
-//! OpenAI chat completions: what is read from a request, and the bytes of its answer.
+//! Parses OpenAI chat completion requests and serializes their responses.
 
-use super::forms::{self, Form, Said};
+use super::formats::{self, Form, Said};
 use super::script::{Reply, Usage};
 use super::wire::Request;
 use serde::Deserialize;
@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
-/// The fields of a request that the answer depends on.
+/// The request fields that determine the response.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Ask<'a> {
     #[serde(borrow, default)]
@@ -51,7 +51,7 @@ struct Metadata {
 }
 
 impl Ask<'_> {
-    /// The request's own cap on output tokens.
+    /// Returns the request's output token limit.
     pub(crate) fn cap(&self) -> Option<u64> {
         let gemini = self.generation.as_ref().and_then(|generation| generation.max_output_tokens);
         self.max_completion_tokens.or(self.max_tokens).or(self.max_output_tokens).or(gemini)
@@ -61,19 +61,19 @@ impl Ask<'_> {
 const DEFAULT_OUTPUT: u64 = 16;
 const WORD: &str = "word ";
 
-/// A body whose members come more than once, read as most parsers do: the last one counts.
+/// Removes duplicate keys from a JSON body. The last value wins, as in most parsers.
 pub(crate) fn without_repeats(body: &[u8]) -> Option<Vec<u8>> {
     let once: Value = serde_json::from_slice(body).ok()?;
     serde_json::to_vec(&once).ok()
 }
 
-/// An answer, all but its bytes.
+/// A response before serialization.
 #[derive(Debug)]
 pub(crate) struct Answer {
     seq: u64,
     model: String,
     choices: u64,
-    /// Output tokens of one choice.
+    /// The number of output tokens per choice.
     output: u64,
     finish: &'static str,
     text: Option<String>,
@@ -113,23 +113,23 @@ impl Answer {
         }
     }
 
-    /// Whether the client will read the usage: always in a plain reply, on request in a stream.
+    /// Returns whether the response includes usage. Only OpenAI chat streams omit it, unless the client requests it.
     pub(crate) fn tells_usage(&self, stream: bool) -> bool {
         !stream || self.include_usage || self.form != Form::Openai
     }
 
-    /// Prompt and output tokens as reported, where they are numbers.
+    /// Returns the reported input and output token counts, if they are numbers.
     pub(crate) fn reported(&self) -> (Option<i64>, Option<i64>) {
         let field = |name: &str| self.usage.as_ref().and_then(|usage| usage.get(name)).and_then(Value::as_i64);
         (field("prompt_tokens"), field("completion_tokens"))
     }
 
-    /// How many content chunks a stream has.
+    /// Returns the number of content chunks in the stream.
     pub(crate) fn chunks(&self) -> u64 {
         if self.text.is_some() { 1 } else { self.output.div_ceil(self.per_chunk) }
     }
 
-    /// Output tokens in content chunk `index`.
+    /// Returns the number of output tokens in content chunk `index`.
     pub(crate) fn tokens_in(&self, index: u64) -> u64 {
         let one = if self.text.is_some() {
             self.output
@@ -139,15 +139,15 @@ impl Answer {
         one * self.choices
     }
 
-    /// All output tokens, over all choices.
+    /// Returns the total number of output tokens across all choices.
     pub(crate) fn tokens(&self) -> u64 {
         self.output * self.choices
     }
 
-    /// The body of a plain reply.
+    /// Returns the body of a non-streaming response.
     pub(crate) fn body(&self) -> Vec<u8> {
         if self.form != Form::Openai {
-            return forms::body(self.form, &self.said()).into_bytes();
+            return formats::body(self.form, &self.said()).into_bytes();
         }
         let content = match &self.text {
             Some(text) => serde_json::to_string(text).expect("a string is JSON"),
@@ -176,37 +176,37 @@ impl Answer {
         out.into_bytes()
     }
 
-    /// The event that opens a stream.
+    /// Returns the events that open a stream.
     pub(crate) fn opening(&self) -> Vec<String> {
         if self.form != Form::Openai {
-            return forms::opening(self.form, &self.said());
+            return formats::opening(self.form, &self.said());
         }
         self.per_choice(r#"{"role":"assistant","content":""}"#, "null")
     }
 
-    /// Content chunk `index`: one event for each choice.
+    /// Returns the events for content chunk `index`, one per choice.
     pub(crate) fn content(&self, index: u64) -> Vec<String> {
         let content = match &self.text {
             Some(text) => serde_json::to_string(text).expect("a string is JSON"),
             None => format!("\"{}\"", self.words(self.tokens_in(index) / self.choices)),
         };
         if self.form != Form::Openai {
-            return forms::content(self.form, &self.said(), index, &content);
+            return formats::content(self.form, &self.said(), index, &content);
         }
         self.per_choice(&format!(r#"{{"content":{content}}}"#), "null")
     }
 
-    /// What follows the content: the finish reason, and the usage where it was asked for.
+    /// Returns the events that follow the content, including the finish reason and any requested usage.
     pub(crate) fn closing(&self) -> Vec<String> {
         if self.form != Form::Openai {
-            return forms::closing(self.form, &self.said(), self.chunks());
+            return formats::closing(self.form, &self.said(), self.chunks());
         }
         let mut events = Vec::new();
         for (index, (id, name, arguments)) in self.tools.iter().enumerate() {
             let call =
                 json!({"index": index, "id": id, "type": "function", "function": {"name": name, "arguments": ""}});
             events.extend(self.per_choice(&json!({"tool_calls": [call]}).to_string(), "null"));
-            // In two pieces, neither of which is JSON.
+            // Split the arguments into two chunks, neither of which is valid JSON.
             let (head, tail) = arguments.split_at(arguments.len().min(3));
             for piece in [head, tail] {
                 let call = json!({"index": index, "function": {"arguments": piece}});
@@ -220,7 +220,7 @@ impl Answer {
         events
     }
 
-    /// Whether a stream of this form ends with a mark of its own.
+    /// Returns whether streams in this API format end with a `[DONE]` marker.
     pub(crate) fn has_done(&self) -> bool {
         self.form == Form::Openai
     }
@@ -265,15 +265,15 @@ impl Answer {
     }
 }
 
-/// An error in the envelope of the dialect whose route this is.
+/// Returns an error body in the API format of the route `path`.
 pub(crate) fn error_of(path: &str, status: u16, message: &str) -> Vec<u8> {
     match Form::of(path) {
         Form::Openai | Form::Responses => error_body(status, message),
-        form => forms::error(form, status, message).into_bytes(),
+        form => formats::error(form, status, message).into_bytes(),
     }
 }
 
-/// An error in OpenAI's envelope.
+/// Returns an error body in OpenAI's format.
 pub(crate) fn error_body(status: u16, message: &str) -> Vec<u8> {
     let (kind, code) = match status {
         429 => ("requests", "rate_limit_exceeded"),
@@ -285,7 +285,7 @@ pub(crate) fn error_body(status: u16, message: &str) -> Vec<u8> {
     body.to_string().into_bytes()
 }
 
-/// The body of `GET /v1/models`.
+/// Returns the response body for `GET /v1/models`.
 pub(crate) fn models_body(models: &[String]) -> Vec<u8> {
     let data: Vec<Value> = models
         .iter()
@@ -294,7 +294,9 @@ pub(crate) fn models_body(models: &[String]) -> Vec<u8> {
     json!({"object": "list", "data": data}).to_string().into_bytes()
 }
 
-/// Output tokens that the request itself asks its mock for: a header, or a metadata field for gateways that drop it.
+/// Returns the number of output tokens that the request tells the mock to generate.
+///
+/// The number comes from a header, or from a metadata field for gateways that drop the header.
 fn wished(request: &Request, ask: &Ask<'_>) -> Option<u64> {
     if let Some(tokens) = request.header("x-bench-output-tokens") {
         return tokens.parse().ok();

@@ -1,20 +1,20 @@
-//! The control routes, for an upstream that runs as a process of its own.
+//! Control routes for an upstream that runs as a standalone process.
 //!
-//! | route | does |
+//! | Route | Effect |
 //! |---|---|
-//! | `PUT /_control/script` | takes a [`Script`] as JSON |
-//! | `GET /_control/record` | every [`super::Call`] so far |
-//! | `DELETE /_control/record` | forgets them |
-//! | `POST /_control/take` | every call that is over, which it then forgets: for records longer than memory |
-//! | `GET /_control/stats` | the [`super::Stats`] |
-//! | `POST /_control/release/{gate}/{n}` | lets `n` held requests go |
-//! | `POST /_control/open/{gate}` | lets all held requests go, and all that come |
+//! | `PUT /_control/script` | Replaces the [`Script`] with the JSON body |
+//! | `GET /_control/record` | Returns every recorded [`super::Call`] |
+//! | `DELETE /_control/record` | Clears the recorded calls |
+//! | `POST /_control/take` | Removes and returns all ended calls, for recordings that would not fit in memory |
+//! | `GET /_control/stats` | Returns the [`super::Stats`] |
+//! | `POST /_control/release/{gate}/{n}` | Releases `n` held requests |
+//! | `POST /_control/open/{gate}` | Releases all held and future requests |
 
 use super::script::Script;
 use super::wire::{self, Framing, Request};
 use super::{Shared, chat};
 
-/// Answers a control request: the whole reply, head and body.
+/// Handles a control request and returns the complete HTTP response.
 pub(crate) fn answer(shared: &Shared, request: &Request) -> Vec<u8> {
     let path = request.path.trim_start_matches("/_control/");
     let parts: Vec<&str> = path.split('/').collect();
@@ -52,7 +52,7 @@ fn json<T: serde::Serialize>(value: &T) -> Vec<u8> {
     reply(200, serde_json::to_vec(value).expect("records are JSON"))
 }
 
-/// A reply with a JSON body.
+/// Builds an HTTP response with a JSON body.
 pub(crate) fn reply(status: u16, body: Vec<u8>) -> Vec<u8> {
     let mut out = wire::head(status, "application/json", &[], &Framing::Length(body.len()));
     out.extend_from_slice(&body);

@@ -1,9 +1,10 @@
-//! The scripted upstream's answers in other forms than chat completions; those of Anthropic and Gemini stand here.
+//! Builds scripted responses in API formats other than chat completions. The Anthropic and Gemini formats are
+//! implemented here.
 
 use super::responses;
 use serde_json::{Value, json};
 
-/// What a route speaks.
+/// The API format of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     Openai,
@@ -27,22 +28,22 @@ impl Form {
     }
 }
 
-/// The model that stands in a path of Gemini's.
+/// Extracts the model name from a Gemini request path.
 pub(crate) fn model_in(path: &str) -> Option<&str> {
     let (before, _) = path.split('?').next()?.rsplit_once(':')?;
     before.split_once("/models/").map(|(_, model)| model)
 }
 
-/// What an answer says, whatever its form.
+/// The content of a response, independent of its API format.
 pub(crate) struct Said<'a> {
     pub(crate) id: u64,
-    /// As JSON.
+    /// The model name, encoded as a JSON string.
     pub(crate) model: &'a str,
     pub(crate) text: String,
-    /// OpenAI's word.
+    /// The finish reason, using OpenAI's values.
     pub(crate) finish: &'static str,
     pub(crate) tools: &'a [(String, String, String)],
-    /// OpenAI's form.
+    /// The usage object in OpenAI's format.
     pub(crate) usage: Option<&'a Value>,
 }
 
@@ -92,7 +93,7 @@ fn parsed(arguments: &str) -> Value {
     serde_json::from_str(arguments).expect("a script's arguments are JSON")
 }
 
-/// The body of a plain reply.
+/// Returns the body of a non-streaming response.
 pub(crate) fn body(form: Form, said: &Said<'_>) -> String {
     match form {
         Form::Responses => responses::body(said),
@@ -127,7 +128,7 @@ fn event(value: Value) -> String {
     format!("event: {}\ndata: {value}", value["type"].as_str().expect("an event has a type"))
 }
 
-/// The events that open a stream.
+/// Returns the events that open a stream.
 pub(crate) fn opening(form: Form, said: &Said<'_>) -> Vec<String> {
     match form {
         Form::Gemini => return Vec::new(),
@@ -147,7 +148,7 @@ pub(crate) fn opening(form: Form, said: &Said<'_>) -> Vec<String> {
     ]
 }
 
-/// The events of the piece of text that so many came before, which is JSON already.
+/// Returns the events for text chunk `index`. `text` must already be encoded as JSON.
 pub(crate) fn content(form: Form, said: &Said<'_>, index: u64, text: &str) -> Vec<String> {
     let text: Value = serde_json::from_str(text).expect("a text is JSON");
     match form {
@@ -162,7 +163,7 @@ pub(crate) fn content(form: Form, said: &Said<'_>, index: u64, text: &str) -> Ve
     }
 }
 
-/// The events behind the text, which so many pieces came of.
+/// Returns the events that close a stream after `pieces` text chunks.
 pub(crate) fn closing(form: Form, said: &Said<'_>, pieces: u64) -> Vec<String> {
     match form {
         Form::Gemini => return vec![gemini(said, "", true).to_string()],
@@ -173,7 +174,7 @@ pub(crate) fn closing(form: Form, said: &Said<'_>, pieces: u64) -> Vec<String> {
     for (index, id, name, arguments) in said.calls() {
         let block = json!({"type": "tool_use", "id": id, "name": name, "input": {}});
         events.push(event(json!({"type": "content_block_start", "index": index, "content_block": block})));
-        // In two pieces, neither of which is JSON.
+        // Split the arguments into two chunks, neither of which is valid JSON.
         let (head, tail) = arguments.split_at(arguments.len().min(3));
         for piece in ["", head, tail] {
             let delta = json!({"type": "input_json_delta", "partial_json": piece});
@@ -188,7 +189,7 @@ pub(crate) fn closing(form: Form, said: &Said<'_>, pieces: u64) -> Vec<String> {
     events
 }
 
-/// An error in the envelope of a form.
+/// Returns an error body in the given API format.
 pub(crate) fn error(form: Form, status: u16, message: &str) -> String {
     if form == Form::Anthropic {
         let kind = match status {

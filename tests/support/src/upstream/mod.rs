@@ -1,24 +1,26 @@
-//! The scripted upstream: a real HTTP/1.1 server that speaks OpenAI chat completions and responses, Anthropic messages and
-//! Gemini's generateContent, does what its script says, and
-//! records what reached it. It runs inside a test or, with control routes, as the process `scripted-upstream`; it is
-//! the mock of the benchmarks too, where `lean` leaves the records out.
+//! The scripted upstream: a real HTTP/1.1 server that responds according to a script and records the requests that it
+//! receives.
+//!
+//! It supports OpenAI chat completions and responses, Anthropic messages and Gemini's `generateContent`. It runs inside
+//! a test, or as the `scripted-upstream` process with control routes. Benchmarks also use it as their mock, with `lean`
+//! set to disable request recording.
 
-mod allowance;
 mod chat;
 mod control;
-mod forms;
-mod play;
+mod formats;
+mod playback;
+mod rate_limits;
 mod record;
 mod responses;
 mod script;
 mod wire;
 
-pub use allowance::Allowance;
+pub use rate_limits::Allowance;
 pub use record::{Call, ModelStats, Stats};
 pub use script::{Act, Reply, Rule, Script, Usage};
 
-use allowance::Buckets;
-use play::After;
+use playback::After;
+use rate_limits::Buckets;
 use record::Recorder;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -33,14 +35,14 @@ use wire::{Conn, Gone, Request};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// How to start an [`Upstream`].
+/// Options for starting an [`Upstream`].
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Address to bind; port 0 picks a free one. Absent: `127.0.0.1:0`.
+    /// The address to bind, by default `127.0.0.1:0`. Port 0 selects a free port.
     pub listen: Option<SocketAddr>,
-    /// Counts only: no headers, bodies or calls are kept.
+    /// Whether to keep only counters and discard headers, bodies and call records.
     pub lean: bool,
-    /// What to do at first.
+    /// The initial script.
     pub script: Script,
 }
 
@@ -53,18 +55,18 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    /// Starts one on a free port of loopback, recording everything, answering properly.
+    /// Starts an upstream on a free loopback port that records all requests and responds normally.
     ///
     /// # Panics
-    /// When no port can be bound.
+    /// Panics if no port can be bound.
     pub async fn start() -> Self {
         Self::start_with(Options::default()).await.expect("a free port on loopback")
     }
 
-    /// Starts one as told.
+    /// Starts an upstream with the given options.
     ///
     /// # Errors
-    /// When the address cannot be bound.
+    /// Returns an error if the address cannot be bound.
     pub async fn start_with(options: Options) -> io::Result<Self> {
         let listen = options.listen.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)));
         let socket = tokio::net::TcpSocket::new_v4()?;
@@ -81,60 +83,60 @@ impl Upstream {
         Ok(Self { addr, shared, server })
     }
 
-    /// Where it listens.
+    /// Returns the address that the upstream listens on.
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// The base URL for a provider's config: `http://ADDR/v1`.
+    /// Returns the base URL for a provider configuration, `http://ADDR/v1`.
     pub fn base_url(&self) -> String {
         format!("http://{}/v1", self.addr)
     }
 
-    /// Replaces the script; requests already being answered go on as they began.
+    /// Replaces the script. Requests that are already in progress keep using the old script.
     pub fn set(&self, script: impl Into<Script>) {
         self.shared.set(script.into());
     }
 
-    /// Every call so far, in order of arrival.
+    /// Returns all recorded calls in arrival order.
     pub fn calls(&self) -> Vec<Call> {
         self.shared.recorder.calls()
     }
 
-    /// The counts.
+    /// Returns the current counters.
     pub fn stats(&self) -> Stats {
         self.shared.recorder.stats()
     }
 
-    /// Forgets every call and count but what is in flight.
+    /// Clears the recorded calls and counters, except for requests in flight.
     pub fn clear(&self) {
         self.shared.recorder.clear();
     }
 
-    /// Lets so many requests through the gate `main`, in order of arrival; permits not used yet wait for who comes.
+    /// Releases `count` requests from the `main` gate in arrival order. Unused permits apply to later requests.
     pub fn release(&self, count: usize) {
         self.shared.gates.release("main", count);
     }
 
-    /// Lets so many requests through a named gate.
+    /// Releases `count` requests from the named gate.
     pub fn release_at(&self, gate: &str, count: usize) {
         self.shared.gates.release(gate, count);
     }
 
-    /// Opens the gate `main` for good.
+    /// Opens the `main` gate permanently.
     pub fn open(&self) {
         self.shared.gates.open("main");
     }
 
-    /// Opens a named gate for good.
+    /// Opens the named gate permanently.
     pub fn open_at(&self, gate: &str) {
         self.shared.gates.open(gate);
     }
 
-    /// Waits until the counts satisfy `is_so`.
+    /// Waits until the counters satisfy `is_so`.
     ///
     /// # Panics
-    /// After 20 seconds, with the counts as they are.
+    /// Panics if the condition is not met within 20 seconds. The message includes the current counters.
     pub async fn wait_until(&self, what: &str, is_so: impl Fn(&Stats) -> bool) -> Stats {
         let waiting = async {
             loop {
@@ -154,24 +156,24 @@ impl Upstream {
         }
     }
 
-    /// Waits until so many requests have arrived.
+    /// Waits until at least `count` requests have arrived.
     pub async fn arrived(&self, count: u64) -> Stats {
         self.wait_until(&format!("{count} arrivals"), |stats| stats.requests >= count).await
     }
 
-    /// Waits until so many requests are over.
+    /// Waits until at least `count` requests have ended.
     pub async fn ended(&self, count: u64) -> Stats {
         self.wait_until(&format!("{count} ends"), |stats| stats.ended >= count).await
     }
 
-    /// Waits until exactly so many requests are in flight.
+    /// Waits until exactly `count` requests are in flight.
     pub async fn in_flight(&self, count: u64) -> Stats {
         self.wait_until(&format!("{count} in flight"), |stats| stats.in_flight == count).await
     }
 
-    /// Serves until the process ends.
+    /// Serves requests until the process exits.
     pub async fn serve_forever(mut self) {
-        // The server task ends only by being aborted.
+        // The server task ends only when it is aborted.
         let _ = (&mut self.server).await;
     }
 }
@@ -199,7 +201,7 @@ impl Shared {
     }
 }
 
-/// A script and how often its rules may still apply.
+/// A script, with the number of remaining uses of each rule.
 #[derive(Debug)]
 struct Playbook {
     script: Script,
@@ -235,7 +237,7 @@ fn matches(rule: &Rule, request: &Request, model: &str) -> bool {
         && rule.body_contains.as_ref().is_none_or(|t| memchr::memmem::find(&request.body, t.as_bytes()).is_some())
 }
 
-/// Semaphores by name, where held replies wait.
+/// The named semaphores on which held responses wait.
 #[derive(Debug, Default)]
 pub(crate) struct Gates(Mutex<HashMap<String, Arc<Semaphore>>>);
 
@@ -263,7 +265,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
                     shared.recorder.connected();
                     connections.spawn(converse(Conn::new(stream), Arc::clone(&shared)));
                 }
-                // Out of file descriptors: the next turn may find some.
+                // The process may be out of file descriptors, so retry after a short delay.
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             },
             Some(_) = connections.join_next() => {}
@@ -285,7 +287,7 @@ async fn answer(conn: &mut Conn, shared: &Shared, request: &Request) -> Result<A
     let out = if path.starts_with("/_control/") {
         control::answer(shared, request)
     } else if request.method == "POST"
-        && (path.ends_with("/chat/completions") || forms::Form::of(path) != forms::Form::Openai)
+        && (path.ends_with("/chat/completions") || formats::Form::of(path) != formats::Form::Openai)
     {
         return answer_chat(conn, shared, request).await;
     } else if request.method == "GET" && path.ends_with("/models") {
@@ -306,7 +308,7 @@ async fn answer_chat(conn: &mut Conn, shared: &Shared, request: &Request) -> Res
             parsed = serde_json::from_slice(once);
         }
     }
-    if let (Ok(ask), Some(model)) = (&mut parsed, forms::model_in(&request.path)) {
+    if let (Ok(ask), Some(model)) = (&mut parsed, formats::model_in(&request.path)) {
         ask.model = model.to_owned().into();
         ask.stream = Some(request.path.contains(":stream"));
     }
@@ -334,7 +336,7 @@ async fn answer_chat(conn: &mut Conn, shared: &Shared, request: &Request) -> Res
                     reply.act = Act::Status { status: 429, body: None };
                 }
             }
-            play::play(conn, request, &ask, &reply, &shared.gates, &mut open).await
+            playback::play(conn, request, &ask, &reply, &shared.gates, &mut open).await
         }
         Err(error) => {
             open.said.status = 400;

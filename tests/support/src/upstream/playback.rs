@@ -1,22 +1,22 @@
-//! Plays one [`Reply`] on a connection.
+//! Executes one scripted [`Reply`] on a connection.
 
 use super::Gates;
 use super::chat::{self, Answer, Ask};
-use super::forms::Form;
+use super::formats::Form;
 use super::record::Open;
 use super::script::{Act, Reply};
 use super::wire::{self, Conn, Framing, Gone, LAST_CHUNK, Request};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// What becomes of the connection.
+/// The action to take on the connection after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum After {
     KeepOpen,
     Close,
 }
 
-/// Answers one chat completion as told.
+/// Responds to one chat completion request as `reply` specifies.
 pub(crate) async fn play(
     conn: &mut Conn,
     request: &Request,
@@ -27,7 +27,7 @@ pub(crate) async fn play(
 ) -> Result<After, Gone> {
     if let Some(gate) = &reply.hold {
         let gate = gates.get(gate);
-        // A closed gate semaphore is an open gate: everyone passes.
+        // A closed semaphore represents an open gate, which lets all requests pass.
         if let Ok(permit) = conn.during(gate.acquire()).await? {
             permit.forget();
         }
@@ -175,9 +175,9 @@ async fn pause(conn: &mut Conn, until: Instant) -> Result<(), Gone> {
     if until > Instant::now() { conn.during(sleep_until(until)).await } else { Ok(()) }
 }
 
-/// Collects events and writes them as the script wants them cut.
+/// A writer that buffers events and splits them into chunks as the script specifies.
 ///
-/// Without pauses and cuts a stream is written in few large pieces, as a fast server's socket would see it.
+/// Without delays or splitting, a stream is sent in a few large writes, as a fast server would send it.
 struct EventWriter {
     out: Vec<u8>,
     events: Vec<u8>,

@@ -1,25 +1,27 @@
-//! A provider's own limits: buckets that fill evenly up to what they allow in a minute, as Anthropic describes its own. What does not fit is
-//! refused with 429, and every answer says what is left.
+//! Simulates a provider's rate limits with token buckets that refill continuously up to the per-minute limit, as
+//! Anthropic documents.
+//!
+//! Requests over the limit are rejected with 429. Every response reports the remaining capacity.
 
 use serde::{Deserialize, Serialize};
 use std::sync::{Mutex, PoisonError};
 use tokio::time::Instant;
 
-/// What the provider allows; 0 is no limit.
+/// The provider's rate limits. A limit of 0 means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allowance {
-    /// Requests each minute.
+    /// The limit on requests per minute.
     pub requests_per_min: u64,
-    /// Tokens of prompts each minute, those of a cache not counted.
+    /// The limit on input tokens per minute, excluding cached tokens.
     pub input_tokens_per_min: u64,
-    /// How many of them each request has.
+    /// The number of input tokens charged for each request.
     pub input_tokens_each: u64,
-    /// What is there at first of each, in seconds of its rate.
+    /// The initial level of each bucket, in seconds of its rate.
     pub begins_with_s: u64,
 }
 
-/// The buckets of an [`Allowance`].
+/// The token buckets that enforce an [`Allowance`].
 #[derive(Debug)]
 pub(crate) struct Buckets {
     allowance: Allowance,
@@ -32,11 +34,12 @@ impl Buckets {
         Self { allowance, levels: Mutex::new((first, Instant::now())) }
     }
 
-    /// Takes one request; false when it does not fit. Gives the headers that say what is left.
+    /// Tries to admit one request. Returns whether the request was admitted, and the rate limit headers.
     pub(crate) fn take(&self) -> (bool, Vec<(String, String)>) {
         let mut guard = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
         let (levels, at) = &mut *guard;
-        let (now, costs) = (Instant::now(), [1.0, self.allowance.input_tokens_each as f64]);
+        let now = Instant::now();
+        let costs = [1.0, self.allowance.input_tokens_each as f64];
         let passed = now.duration_since(std::mem::replace(at, now)).as_secs_f64();
         let rates = self.allowance.rates();
         let mut fits = true;
@@ -55,7 +58,7 @@ impl Buckets {
             if per_min > 0.0 {
                 let full = (per_min - level) * 60.0 / per_min;
                 let full = time::OffsetDateTime::now_utc() + time::Duration::seconds_f64(full);
-                // In whole seconds, as Anthropic writes them.
+                // Anthropic reports reset times in whole seconds.
                 let full = full.replace_nanosecond(0).expect("no second is without its beginning");
                 let full = full.format(&time::format_description::well_known::Rfc3339).expect("a moment has a form");
                 for (what, value) in

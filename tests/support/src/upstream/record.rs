@@ -1,4 +1,4 @@
-//! What the scripted upstream saw: every call, and the counts that tests wait for.
+//! Records the requests that the scripted upstream receives, and the counters that tests wait on.
 
 use crate::clock;
 use serde::{Deserialize, Serialize, Serializer};
@@ -6,54 +6,54 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// One inference request, as the upstream saw it.
+/// An inference request as the upstream received it.
 ///
-/// Units: stamps are boot-clock microseconds ([`crate::clock::boot_us`]).
+/// Timestamps are in boot clock microseconds ([`crate::clock::boot_us`]).
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Call {
-    /// Order of arrival, from 0.
+    /// The position in arrival order, starting at 0.
     pub seq: u64,
-    /// Path with query.
+    /// The request path, including the query string.
     pub path: String,
-    /// The model asked for; empty if the body had none.
+    /// The requested model, or an empty string if the body specified none.
     pub model: String,
-    /// Whether a stream was asked for.
+    /// Whether the client requested a stream.
     pub stream: bool,
-    /// `max_completion_tokens` or `max_tokens`.
+    /// The request's output token limit, e.g. `max_completion_tokens` or `max_tokens`.
     pub max_tokens: Option<u64>,
-    /// When its head had arrived.
+    /// The time at which the request headers arrived.
     pub arrived_us: u64,
-    /// When it was over: right before the last bytes were written, or when the client was seen gone.
+    /// The time at which the call ended: just before the last bytes were written, or when a disconnect was detected.
     pub ended_us: Option<u64>,
-    /// When the client closed before the reply was complete.
+    /// The time at which the client disconnected, if the response was incomplete.
     pub closed_early_at: Option<u64>,
-    /// Status that was sent; 0 if none was.
+    /// The response status code, or 0 if none was sent.
     pub status: u16,
-    /// Inference requests in flight at its arrival, itself included.
+    /// The number of inference requests in flight when this request arrived, including this request.
     pub in_flight_at_arrival: u64,
-    /// Prompt tokens that were reported.
+    /// The number of input tokens reported in the response.
     pub prompt_tokens: Option<i64>,
-    /// Output tokens that were reported.
+    /// The number of output tokens reported in the response.
     pub completion_tokens: Option<i64>,
-    /// Output tokens that were really written.
+    /// The number of output tokens actually written.
     pub emitted_tokens: u64,
-    /// Names in lower case.
+    /// The request headers, with lowercase names.
     pub headers: Vec<(String, String)>,
-    /// The whole body; as text in JSON.
+    /// The complete request body, which is serialized to JSON as a string.
     #[serde(serialize_with = "as_text")]
     pub body: Vec<u8>,
 }
 
 impl Call {
-    /// The value of a request header.
+    /// Returns the value of a request header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, v)| v.as_str())
     }
 
-    /// The body as JSON.
+    /// Parses the body as JSON.
     ///
     /// # Panics
-    /// When it is none.
+    /// Panics if the body is not valid JSON.
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).expect("the recorded body is JSON")
     }
@@ -63,37 +63,37 @@ fn as_text<S: Serializer>(body: &[u8], serializer: S) -> Result<S::Ok, S::Error>
     serializer.serialize_str(&String::from_utf8_lossy(body))
 }
 
-/// Counts over all inference requests since the start or the last clearing.
+/// Counters for all inference requests since the upstream started or was last cleared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stats {
-    /// Arrived.
+    /// The number of requests that have arrived.
     pub requests: u64,
-    /// Over, in whatever way.
+    /// The number of requests that have ended, with any outcome.
     pub ended: u64,
-    /// Of those, closed early by the client.
+    /// The number of ended requests whose client disconnected early.
     pub closed_early: u64,
-    /// In flight now.
+    /// The number of requests currently in flight.
     pub in_flight: u64,
-    /// The most that ever were in flight.
+    /// The peak number of requests in flight.
     pub peak_in_flight: u64,
-    /// Prompt tokens reported.
+    /// The total input tokens reported.
     pub prompt_tokens: i64,
-    /// Output tokens reported.
+    /// The total output tokens reported.
     pub completion_tokens: i64,
-    /// Connections accepted.
+    /// The number of accepted connections.
     pub connections: u64,
-    /// By model.
+    /// The counters for each model.
     pub models: BTreeMap<String, ModelStats>,
 }
 
-/// Counts of one model.
+/// Request counters for one model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelStats {
-    /// Arrived.
+    /// The number of requests that have arrived.
     pub requests: u64,
-    /// In flight now.
+    /// The number of requests currently in flight.
     pub in_flight: u64,
-    /// The most that ever were in flight.
+    /// The peak number of requests in flight.
     pub peak_in_flight: u64,
 }
 
@@ -105,7 +105,7 @@ struct Book {
     calls: BTreeMap<u64, Call>,
 }
 
-/// The upstream's record; lean means counts only.
+/// The upstream's request recorder. In `lean` mode, it keeps only counters.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     pub(crate) lean: bool,
@@ -122,7 +122,7 @@ impl Recorder {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes an arrival; the guard notes the end.
+    /// Records the arrival of a call and returns a guard that records its end.
     pub(crate) fn arrive(self: &Arc<Self>, mut call: Call) -> Open {
         let mut guard = self.book();
         let book = &mut *guard;
@@ -164,7 +164,7 @@ impl Recorder {
         self.book().calls.values().cloned().collect()
     }
 
-    /// Gives every call that is over and forgets it; the counts stay.
+    /// Removes and returns all calls that have ended. The counters are unchanged.
     pub(crate) fn take_ended(&self) -> Vec<Call> {
         let mut book = self.book();
         let (ended, open) = std::mem::take(&mut book.calls).into_iter().partition(|(_, call)| call.ended_us.is_some());
@@ -173,7 +173,7 @@ impl Recorder {
         ended.into_values().collect()
     }
 
-    /// Forgets everything but what is in flight.
+    /// Clears the recorded calls and counters, except for requests in flight.
     pub(crate) fn clear(&self) {
         let mut book = self.book();
         book.calls.retain(|_, call| call.ended_us.is_none());
@@ -187,7 +187,7 @@ impl Recorder {
     }
 }
 
-/// What was told to the client so far.
+/// The status and token counts that have been sent to the client so far.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Said {
     pub(crate) status: u16,
@@ -196,7 +196,8 @@ pub(crate) struct Said {
     pub(crate) emitted_tokens: u64,
 }
 
-/// A call in flight. Dropped before [`Open::finish`], it counts as closed early by the client.
+/// A guard for a call in flight. If it is dropped before [`Open::finish`], the call counts as closed early by the
+/// client.
 #[derive(Debug)]
 pub(crate) struct Open {
     recorder: Arc<Recorder>,
@@ -207,8 +208,10 @@ pub(crate) struct Open {
 }
 
 impl Open {
-    /// Ends the call. Called right before the last bytes are written, so that a client which answers to them with its
-    /// next request is never counted twice at once.
+    /// Marks the call as ended.
+    ///
+    /// This is called just before the last bytes are written. A client that immediately sends its next request is
+    /// therefore never counted as having two requests in flight.
     pub(crate) fn finish(&mut self) {
         self.end(false);
     }

@@ -1,9 +1,9 @@
-//! The scripted upstream's answers in the form of OpenAI's Responses.
+//! Builds scripted responses in the format of OpenAI's Responses API.
 
-use super::forms::Said;
+use super::formats::Said;
 use serde_json::{Value, json};
 
-/// Events that open a stream; those behind them go on counting.
+/// The number of events that open a stream. The sequence numbers of later events continue from this value.
 const OPENING: u64 = 4;
 
 fn usage(said: &Said<'_>) -> Value {
@@ -48,7 +48,7 @@ fn status(said: &Said<'_>) -> &'static str {
     if said.finish == "length" { "incomplete" } else { "completed" }
 }
 
-/// The body of a plain reply.
+/// Returns the body of a non-streaming response.
 pub(super) fn body(said: &Said<'_>) -> String {
     response(said, status(said), &output(said)).to_string()
 }
@@ -62,7 +62,7 @@ fn numbered(from: u64, events: Vec<Value>) -> Vec<String> {
     (from..).zip(events).map(|(sequence, value)| event(sequence, value)).collect()
 }
 
-/// The events that open a stream.
+/// Returns the events that open a stream.
 pub(super) fn opening(said: &Said<'_>) -> Vec<String> {
     let begun = response(said, "in_progress", &[]);
     let events = vec![
@@ -75,14 +75,14 @@ pub(super) fn opening(said: &Said<'_>) -> Vec<String> {
     numbered(0, events)
 }
 
-/// The event of the piece of text that so many came before.
+/// Returns the event for text chunk `index`.
 pub(super) fn content(said: &Said<'_>, index: u64, text: &Value) -> String {
     let value = json!({"type": "response.output_text.delta", "item_id": format!("msg_{}", said.id), "output_index": 0,
         "content_index": 0, "delta": text, "logprobs": []});
     event(OPENING + index, value)
 }
 
-/// The events behind the text, which so many pieces came of.
+/// Returns the events that close a stream after `pieces` text chunks.
 pub(super) fn closing(said: &Said<'_>, pieces: u64) -> Vec<String> {
     let id = format!("msg_{}", said.id);
     let mut events = vec![
@@ -95,7 +95,7 @@ pub(super) fn closing(said: &Said<'_>, pieces: u64) -> Vec<String> {
     for (index, id, name, arguments) in said.calls() {
         events.push(json!({"type": "response.output_item.added", "output_index": index,
             "item": call(index, id, name, "", "in_progress")}));
-        // In two pieces, neither of which is JSON.
+        // Split the arguments into two chunks, neither of which is valid JSON.
         let (head, tail) = arguments.split_at(arguments.len().min(3));
         for piece in [head, tail] {
             events.push(json!({"type": "response.function_call_arguments.delta", "item_id": format!("fc_{index}"),

@@ -1,20 +1,21 @@
-//! What the scripted upstream is told to do: plain data, the same in a test's code and over the control routes.
+//! Scripts that define the behavior of the scripted upstream. They are plain data, shared by test code and the control
+//! routes.
 
-use super::allowance::Allowance;
+use super::rate_limits::Allowance;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Rules in order, the first that matches wins; `otherwise` answers the rest.
+/// An ordered list of response rules. The first matching rule applies, and `otherwise` handles all other requests.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Script {
-    /// Tried in order.
+    /// The rules, in the order in which they are tried.
     pub rules: Vec<Rule>,
-    /// The answer when no rule matches.
+    /// The response to send when no rule matches.
     pub otherwise: Reply,
-    /// What `GET /v1/models` lists.
+    /// The models that `GET /v1/models` lists.
     pub models: Vec<String>,
-    /// What the provider allows; what is beyond it gets 429 instead of its reply.
+    /// The provider's rate limits. Requests over a limit receive 429 instead of the scripted response.
     pub allowance: Option<Allowance>,
 }
 
@@ -31,31 +32,31 @@ impl From<Reply> for Script {
 }
 
 impl Script {
-    /// Answers one model with `reply`, whatever else the script says.
+    /// Adds a rule that responds to requests for `model` with `reply`.
     #[must_use]
     pub fn on_model(self, model: &str, reply: Reply) -> Self {
         self.rule(Rule { model: Some(model.to_owned()), ..Rule::every(reply) })
     }
 
-    /// Answers requests whose body contains `text` with `reply`.
+    /// Adds a rule that responds with `reply` to requests whose body contains `text`.
     #[must_use]
     pub fn on_body(self, text: &str, reply: Reply) -> Self {
         self.rule(Rule { body_contains: Some(text.to_owned()), ..Rule::every(reply) })
     }
 
-    /// Answers the next `times` requests with `reply`, then goes on with the rest of the script.
+    /// Adds a rule that responds to the next `times` requests with `reply`. The rest of the script applies afterward.
     #[must_use]
     pub fn first(self, times: u64, reply: Reply) -> Self {
         self.rule(Rule { times: Some(times), ..Rule::every(reply) })
     }
 
-    /// Limits what is answered at all.
+    /// Sets the provider's rate limits.
     #[must_use]
     pub fn allowing(self, allowance: Allowance) -> Self {
         Self { allowance: Some(allowance), ..self }
     }
 
-    /// Adds a rule behind those already there.
+    /// Appends a rule after the existing rules.
     #[must_use]
     pub fn rule(mut self, rule: Rule) -> Self {
         self.rules.push(rule);
@@ -63,62 +64,64 @@ impl Script {
     }
 }
 
-/// One line of a [`Script`]: what it matches and how it answers. What is absent matches everything.
+/// A rule in a [`Script`], with match conditions and a response. An unset condition matches every request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Rule {
-    /// Matches requests for this model only.
+    /// The model that a request must specify.
     pub model: Option<String>,
-    /// Matches bodies that contain this text.
+    /// Text that the request body must contain.
     pub body_contains: Option<String>,
-    /// Matches requests that carry this header with this value; the name in lower case.
+    /// The lowercase name and the value of a header that the request must have.
     pub header: Option<(String, String)>,
-    /// Applies to so many requests, then never again.
+    /// The maximum number of requests to which the rule applies.
     pub times: Option<u64>,
-    /// The answer.
+    /// The response to send.
     pub reply: Reply,
 }
 
 impl Rule {
-    /// A rule that matches everything.
+    /// Creates a rule that matches every request.
     pub fn every(reply: Reply) -> Self {
         Self { reply, ..Self::default() }
     }
 }
 
-/// How one request is answered.
+/// The scripted response to one request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Reply {
-    /// What happens at all.
+    /// The overall behavior, such as responding, hanging or disconnecting.
     pub act: Act,
-    /// Waits at the gate of this name, before anything is written, until a release lets it go.
+    /// The name of a gate at which the response waits for release before anything is written.
     pub hold: Option<String>,
-    /// Wait before the reply's head.
+    /// The delay before the response headers.
     pub head_delay_ms: u64,
-    /// Wait before each content chunk of a stream.
+    /// The delay before each content chunk of a stream.
     pub chunk_delay_ms: u64,
-    /// Spreads a stream's content chunks evenly over this time; a plain reply waits for it before its head.
+    /// The time over which a stream's content chunks are evenly spread. A non-streaming response waits this long before
+    /// its headers.
     pub spread_ms: u64,
-    /// Output tokens per choice, never more than the request's cap; absent: exactly the cap.
+    /// The number of output tokens per choice, up to the request's limit. The default is the request's limit.
     pub output_tokens: Option<u64>,
-    /// Output tokens in one content chunk of a stream.
+    /// The number of output tokens in each content chunk of a stream.
     pub tokens_per_chunk: u64,
-    /// Prompt tokens to report; absent: a quarter of the bytes of `messages`.
+    /// The number of input tokens to report. The default is a quarter of the byte length of `messages`.
     pub prompt_tokens: Option<u64>,
-    /// The truth of the reported usage.
+    /// The accuracy of the reported usage.
     pub usage: Usage,
-    /// The text of the answer, in one chunk; absent: a word for each output token.
+    /// The response text, which is sent in one chunk. The default is one word per output token.
     pub text: Option<String>,
-    /// Calls of tools behind the text: id, name, arguments as JSON.
+    /// The tool calls that follow the text, each as ID, name and JSON arguments.
     pub tools: Vec<(String, String, String)>,
-    /// Ends the lines of a stream with CR LF.
+    /// Whether the lines of a stream end with CRLF.
     pub crlf: bool,
-    /// Leaves out `data: [DONE]`.
+    /// Whether to omit `data: [DONE]`.
     pub no_done: bool,
-    /// Cuts a stream's bytes into HTTP chunks of this size, each written alone; 1 splits every UTF-8 character.
+    /// The size of the HTTP chunks into which a stream is split. Each chunk is written separately, and a size of 1
+    /// splits every multibyte UTF-8 character.
     pub split_bytes: Option<usize>,
-    /// Headers added to the reply's head.
+    /// Additional response headers.
     pub headers: Vec<(String, String)>,
 }
 
@@ -144,181 +147,181 @@ impl Default for Reply {
     }
 }
 
-/// What happens to a request.
+/// The action that the upstream takes for a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Act {
-    /// A proper answer.
+    /// Sends a normal response.
     Answer,
-    /// An error status with this body, or an OpenAI error envelope.
+    /// Sends the given status code with a custom body or an OpenAI error envelope.
     Status {
-        /// The HTTP status.
+        /// The HTTP status code.
         status: u16,
-        /// The body as it is.
+        /// The body to send verbatim, or `None` for the error envelope.
         body: Option<String>,
     },
-    /// Never a byte; ends when the client goes.
+    /// Sends nothing and waits for the client to disconnect.
     Hang,
-    /// The head and so many content chunks (of a plain reply: half the body), then nothing more.
+    /// Sends the headers and `chunks` content chunks (half the body if not streaming), and then hangs.
     HangAfter {
-        /// How many content chunks still come.
+        /// The number of content chunks to send first.
         chunks: u64,
     },
-    /// The head and so many content chunks (of a plain reply: half the body), then the connection closes.
+    /// Sends the headers and `chunks` content chunks (half the body if not streaming), and then closes the connection.
     CutAfter {
-        /// How many content chunks still come.
+        /// The number of content chunks to send first.
         chunks: u64,
-        /// Closes with a TCP reset.
+        /// Whether to close the connection with a TCP reset.
         reset: bool,
     },
-    /// So many content chunks, then a `data: {"error":..}` event and the end of the stream.
+    /// Sends `chunks` content chunks and a `data: {"error":..}` event, and then ends the stream.
     ErrorAfter {
-        /// How many content chunks still come.
+        /// The number of content chunks to send first.
         chunks: u64,
     },
-    /// Closes the connection without a byte.
+    /// Closes the connection without sending anything.
     Close,
-    /// These bytes instead of an HTTP reply, then closes.
+    /// Sends raw bytes instead of an HTTP response, and then closes the connection.
     Raw {
-        /// The bytes.
+        /// The bytes to send.
         bytes: Vec<u8>,
     },
 }
 
-/// What the reply says about the tokens it used.
+/// The token usage that a response reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Usage {
-    /// What was really sent.
+    /// Reports the tokens that were actually sent.
     Honest,
-    /// No usage at all.
+    /// Omits the usage.
     Missing,
-    /// The real output tokens plus this, which may be negative.
+    /// Reports the actual output tokens plus this offset, which may be negative.
     Off(i64),
-    /// This value in the place of the usage object.
+    /// Sends this value in place of the usage object.
     Raw(serde_json::Value),
 }
 
 impl Reply {
-    /// A proper answer of so many output tokens.
+    /// Creates a normal response with `output` output tokens.
     pub fn tokens(output: u64) -> Self {
         Self { output_tokens: Some(output), ..Self::default() }
     }
 
-    /// An error status with an OpenAI error envelope.
+    /// Creates an error response with an OpenAI error envelope.
     pub fn status(status: u16) -> Self {
         Self { act: Act::Status { status, body: None }, ..Self::default() }
     }
 
-    /// A 429 with `Retry-After`.
+    /// Creates a 429 response with a `Retry-After` header.
     pub fn too_many(retry_after_s: u64) -> Self {
         Self::status(429).header("retry-after", &retry_after_s.to_string())
     }
 
-    /// Never answers.
+    /// Creates a reply that hangs without sending anything.
     pub fn hang() -> Self {
         Self { act: Act::Hang, ..Self::default() }
     }
 
-    /// Closes the connection after so many content chunks, or in the middle of a plain body.
+    /// Creates a response that disconnects after `chunks` content chunks, or halfway through a non-streaming body.
     pub fn cut_after(chunks: u64) -> Self {
         Self { act: Act::CutAfter { chunks, reset: false }, ..Self::default() }
     }
 
-    /// Bytes that are not HTTP.
+    /// Creates a reply whose bytes are not valid HTTP.
     pub fn garbage() -> Self {
         Self { act: Act::Raw { bytes: b"\x16\x03\x01\xff\xfe garbage \x00\r\n\r\n".to_vec() }, ..Self::default() }
     }
 
-    /// A 200 whose body is not JSON.
+    /// Creates a 200 response whose body is not valid JSON.
     pub fn garbage_json() -> Self {
         Self::raw_body("application/json", "{\"id\": \"chatcmpl-1\", \"choices\": [{oops")
     }
 
-    /// A 200 event stream whose events are not JSON.
+    /// Creates a 200 event stream whose events are not valid JSON.
     pub fn garbage_events() -> Self {
         Self::raw_body("text/event-stream", "data: {not json\n\ndata: [[[\n\ndata: [DONE]\n\n")
     }
 
-    /// A 200 with exactly this body.
+    /// Creates a 200 response with exactly this body.
     pub fn raw_body(content_type: &str, body: &str) -> Self {
         let reply = Self { act: Act::Status { status: 200, body: Some(body.to_owned()) }, ..Self::default() };
         reply.header("content-type", content_type)
     }
 
-    /// An answer whose one content line has so many bytes.
+    /// Creates a response whose content is a single line of `bytes` bytes.
     pub fn giant_line(bytes: usize) -> Self {
         Self::default().text("x".repeat(bytes))
     }
 
-    /// An answer with characters of 2, 3 and 4 bytes, every byte in an HTTP chunk of its own.
+    /// Creates a response with 2-, 3- and 4-byte characters that sends each byte in a separate HTTP chunk.
     pub fn split_utf8() -> Self {
         Self { split_bytes: Some(1), ..Self::default().text("zażółć gęślą jaźń, 漢字, 🙂") }
     }
 
-    /// Waits at the gate `main` until [`super::Upstream::release`] lets it go.
+    /// Holds the response at the `main` gate until [`super::Upstream::release`] releases it.
     #[must_use]
     pub fn held(self) -> Self {
         self.held_at("main")
     }
 
-    /// Waits at a named gate.
+    /// Holds the response at the named gate.
     #[must_use]
     pub fn held_at(mut self, gate: &str) -> Self {
         self.hold = Some(gate.to_owned());
         self
     }
 
-    /// Adds a header to the reply.
+    /// Adds a response header.
     #[must_use]
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.headers.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Sets the text of the answer.
+    /// Sets the response text.
     #[must_use]
     pub fn text(mut self, text: impl Into<String>) -> Self {
         self.text = Some(text.into());
         self
     }
 
-    /// Adds the call of a tool; `arguments` are JSON.
+    /// Adds a tool call. `arguments` must be JSON.
     #[must_use]
     pub fn tool(mut self, id: &str, name: &str, arguments: &str) -> Self {
         self.tools.push((id.to_owned(), name.to_owned(), arguments.to_owned()));
         self
     }
 
-    /// Sets the truth of the reported usage.
+    /// Sets the accuracy of the reported usage.
     #[must_use]
     pub fn usage(mut self, usage: Usage) -> Self {
         self.usage = usage;
         self
     }
 
-    /// Sets the reported prompt tokens.
+    /// Sets the number of input tokens to report.
     #[must_use]
     pub fn prompt_tokens(mut self, tokens: u64) -> Self {
         self.prompt_tokens = Some(tokens);
         self
     }
 
-    /// Waits before the head.
+    /// Sets the delay before the response headers.
     #[must_use]
     pub fn head_delay(mut self, delay: Duration) -> Self {
         self.head_delay_ms = millis(delay);
         self
     }
 
-    /// Waits before each content chunk.
+    /// Sets the delay before each content chunk.
     #[must_use]
     pub fn chunk_delay(mut self, delay: Duration) -> Self {
         self.chunk_delay_ms = millis(delay);
         self
     }
 
-    /// Spreads the content over a time, in chunks of so many tokens.
+    /// Spreads the content over the duration `over`, in chunks of `tokens_per_chunk` tokens.
     #[must_use]
     pub fn spread(mut self, over: Duration, tokens_per_chunk: u64) -> Self {
         self.spread_ms = millis(over);

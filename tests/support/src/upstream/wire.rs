@@ -1,5 +1,7 @@
-//! HTTP/1.1 as bytes: reads requests, frames replies. Written by hand because the scripted upstream has to do to a
-//! connection what a proper HTTP server will not: stop in mid-body, close, reset, send garbage.
+//! A minimal HTTP/1.1 implementation that parses requests and frames responses.
+//!
+//! It is handwritten because the scripted upstream must misbehave in ways that a real HTTP server does not: stopping
+//! mid-body, closing or resetting the connection, and sending garbage.
 
 use crate::clock;
 use bytes::{Buf, Bytes, BytesMut};
@@ -12,27 +14,27 @@ use tokio::net::TcpStream;
 const MAX_HEAD: usize = 256 * 1024;
 const MAX_AHEAD: usize = 1024 * 1024;
 
-/// One request as it came.
+/// An HTTP request as it was received.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) method: String,
     pub(crate) path: String,
-    /// Names in lower case.
+    /// The request headers, with lowercase names.
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) body: Bytes,
     pub(crate) keep_alive: bool,
-    /// When the whole head had been read, on the boot clock.
+    /// The time at which all request headers had been read, on the boot clock.
     pub(crate) arrived_us: u64,
 }
 
 impl Request {
-    /// The value of a header, its name in lower case.
+    /// Returns the value of a header. `name` must be lowercase.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(n, _)| n == name).map(|(_, v)| v.as_str())
     }
 }
 
-/// The client went away, or its bytes make no sense.
+/// An error indicating that the client disconnected or sent a malformed request.
 #[derive(Debug)]
 pub(crate) struct Gone;
 
@@ -42,7 +44,7 @@ impl From<io::Error> for Gone {
     }
 }
 
-/// A connection and what was read ahead of it.
+/// A connection with its read buffer.
 #[derive(Debug)]
 pub(crate) struct Conn {
     stream: TcpStream,
@@ -51,12 +53,12 @@ pub(crate) struct Conn {
 
 impl Conn {
     pub(crate) fn new(stream: TcpStream) -> Self {
-        // Without it small chunks wait for the peer's delayed acknowledgement; a failure only costs time.
+        // Without TCP_NODELAY, small chunks wait for the peer's delayed ACK. A failure here only adds latency.
         let _ = stream.set_nodelay(true);
         Self { stream, ahead: BytesMut::with_capacity(8 * 1024) }
     }
 
-    /// Reads the next request; `None` at a clean end.
+    /// Reads the next request. Returns `None` if the client closed the connection cleanly.
     pub(crate) async fn read(&mut self) -> Result<Option<Request>, Gone> {
         let head = loop {
             if let Some(head) = parse_head(&self.ahead)? {
@@ -82,12 +84,12 @@ impl Conn {
         Ok(Some(request))
     }
 
-    /// Writes all of it.
+    /// Writes all of `bytes` to the connection.
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Gone> {
         Ok(self.stream.write_all(bytes).await?)
     }
 
-    /// Does `work`, unless the client closes first.
+    /// Runs `work` to completion, unless the client disconnects first.
     pub(crate) async fn during<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Gone> {
         tokio::pin!(work);
         loop {
@@ -106,9 +108,9 @@ impl Conn {
         }
     }
 
-    /// Makes the close that follows a TCP reset.
+    /// Configures the socket so that closing it sends a TCP reset.
     pub(crate) fn reset(&self) {
-        // When the option cannot be set, the close is an ordinary one: a weaker fault, not a wrong one.
+        // If the option cannot be set, the socket closes normally, which is a weaker but still valid fault.
         let _ = self.stream.set_zero_linger();
     }
 
@@ -201,13 +203,13 @@ fn parse_head(bytes: &[u8]) -> Result<Option<Head>, Gone> {
     Ok(Some(Head { request, len, length, expects_continue }))
 }
 
-/// How long a reply's body is.
+/// The method that delimits a response body.
 pub(crate) enum Framing {
     Length(usize),
     Chunked,
 }
 
-/// The head of a reply, with its final empty line.
+/// Serializes the status line and headers of a response, including the final empty line.
 pub(crate) fn head(status: u16, content_type: &str, extra: &[(String, String)], framing: &Framing) -> Vec<u8> {
     let mut text = String::with_capacity(160);
     let typed = extra.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
@@ -233,7 +235,7 @@ pub(crate) fn chunk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// What ends a chunked body.
+/// The terminator of a chunked body.
 pub(crate) const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 
 fn reason(status: u16) -> &'static str {

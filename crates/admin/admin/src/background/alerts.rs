@@ -1,12 +1,15 @@
-//! Tells a webhook of quotas that reached 80, 90 or 100 percent: once for each level of a window, tried again until it is
-//! taken, signed. It also gets those of providers whose usage cannot be (`alerts/implausible.rs`), and of requests that the firewall refused
-//! (`alerts/refusals.rs`).
+//! Sends signed alerts to a webhook, and retries each alert until the webhook accepts it.
 //!
-//! Every node learns of quotas from its own copy of the ledger, and the leader sends. A new leader sends those of the last
-//! minutes once more, since nobody knows how far the one before came: receivers go by `id`.
+//! A quota alert is sent once per window for each threshold: 80, 90 and 100 percent. The webhook also receives alerts
+//! about implausible provider usage (`admin/src/background/alerts/implausible_usage.rs`) and about requests that the firewall blocked
+//! (`admin/src/background/alerts/blocked_requests.rs`).
+//!
+//! Every node detects quota thresholds in its own copy of the ledger, but only the leader sends the alerts. A new
+//! leader resends the alerts of the last few minutes, because the previous leader's progress is unknown. Receivers
+//! deduplicate alerts by `id`.
 
-mod implausible;
-mod refusals;
+mod blocked_requests;
+mod implausible_usage;
 
 use engine::webhook::Webhook;
 use futures_util::future::BoxFuture;
@@ -24,19 +27,19 @@ use store::usage::{Intent, Settled};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
-/// Alerts that wait; beyond them the oldest are lost.
+/// The maximum number of queued alerts. When the quota alert queue is full, its oldest alert is dropped.
 const WAITING_MAX: usize = 1_000;
-/// How long a node that does not lead keeps one, in case it leads soon.
+/// The time for which a follower keeps an alert in case it becomes the leader.
 const KEPT_US: u64 = 120_000_000;
-/// How long the leader goes on trying.
+/// The time for which delivery of an alert is retried.
 const TRIED_US: u64 = 24 * 3_600 * 1_000_000;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Something that the webhook gets.
+/// An alert for the webhook.
 struct Alert {
     at: Stamp,
-    /// Whose name goes with it.
+    /// The key, user or team whose name is added to the alert.
     scope: Option<Scope>,
     id: String,
     body: serde_json::Value,
@@ -56,10 +59,10 @@ pub fn start(
         of_quotas(effects, sender, reporter)
     });
     jobs.supervise(Job::new("usage-alerts"), (calls, sender.clone()), |(calls, sender), reporter| {
-        implausible::run(calls, sender, reporter)
+        implausible_usage::run(calls, sender, reporter)
     });
     jobs.supervise(Job::new("guardrail-alerts").uses_database(), sender, |sender, reporter| {
-        refusals::run(sender, reporter)
+        blocked_requests::run(sender, reporter)
     });
 }
 
@@ -92,12 +95,12 @@ fn of_quotas<'a>(
                 effect = effects.recv() => match effect {
                     Ok((at, effect)) => {
                         let alert = alert(at, &effect);
-                        // What is replayed at a start was sent long ago.
+                        // Old effects are replayed at startup, and their alerts were sent long ago.
                         if age(&alert) < KEPT_US {
                             push(&mut waiting, alert, leads);
                         }
                     }
-                    Err(RecvError::Lagged(missed)) => tracing::warn!(missed, "alerts of quotas were missed here"),
+                    Err(RecvError::Lagged(missed)) => tracing::warn!(missed, "this node fell behind and missed quota alerts"),
                     Err(RecvError::Closed) => return,
                 },
                 changed = leadership.changed() => match changed {
@@ -107,7 +110,7 @@ fn of_quotas<'a>(
                 () = tokio::time::sleep(pause), if leads && !waiting.is_empty() => {
                     pause = send(&mut waiting, identity, webhook.as_ref(), pause, reporter).await;
                 }
-                // Those that are too old go.
+                // Wake up periodically to drop expired alerts.
                 () = tokio::time::sleep(Duration::from_micros(KEPT_US)) => {}
             }
         }
@@ -116,17 +119,17 @@ fn of_quotas<'a>(
 
 fn push(waiting: &mut VecDeque<Alert>, alert: Alert, leads: bool) {
     if leads {
-        tracing::warn!(id = alert.id, alert = %alert.body, "a quota reached a level");
+        tracing::warn!(id = alert.id, alert = %alert.body, "quota usage reached an alert threshold");
     }
     if waiting.len() == WAITING_MAX
         && let Some(lost) = waiting.pop_front()
     {
-        tracing::error!(id = lost.id, "an alert is lost: too many wait for the webhook");
+        tracing::error!(id = lost.id, "dropped an alert because the webhook queue is full");
     }
     waiting.push_back(alert);
 }
 
-/// Tells the oldest alert; says how long to wait before the next try.
+/// Sends the oldest alert, and returns the delay before the next attempt.
 async fn send(
     waiting: &mut VecDeque<Alert>,
     identity: &Identity,
@@ -145,7 +148,7 @@ async fn send(
     }
     match webhook.send(&alert.body).await {
         Ok(()) => {
-            tracing::info!(id = alert.id, "the webhook took an alert");
+            tracing::info!(id = alert.id, "delivered an alert to the webhook");
             reporter.success();
             waiting.pop_front();
             Duration::ZERO
@@ -159,7 +162,8 @@ async fn send(
 
 fn alert(at: Stamp, effect: &Effect) -> Alert {
     let Effect::QuotaReached { scope, kind, window, percent, used, most } = *effect;
-    let (scope_name, quota) = (store::written::scope(scope), quota_name(kind));
+    let scope_name = store::format::scope(scope);
+    let quota = quota_name(kind);
     let digest = Sha256::digest(format!("{scope_name} {quota} {window} {percent}"));
     let id = hex::encode(&digest[..16]);
     let body = json!({
@@ -169,7 +173,7 @@ fn alert(at: Stamp, effect: &Effect) -> Alert {
     Alert { at, scope: Some(scope), id, body }
 }
 
-/// The name of a key, a user or a team, if the database answers.
+/// Returns the name of a key, user or team, if the database is available.
 async fn name(identity: &Identity, scope: Scope) -> Option<String> {
     identity.names(&[scope]).await.remove(&scope)
 }

@@ -1,14 +1,17 @@
-//! The clusters that use one database. After a recovery, and after a restore from a backup, the nodes of the old cluster may come back, and
-//! would admit every limit a second time: they read here that they are over, and end. Nodes that reach each other say it directly
-//! (`raft/src/network/peer_credentials.rs`).
+//! Detects other clusters that use the same database, and fences a cluster that has been replaced.
 //!
-//! A restore may be a drill beside a production that lives. So a restored cluster takes the place of the old one only where that is silent;
-//! else it ends itself.
+//! After a recovery or a restore from a backup, the old cluster's nodes may come back and would admit every limit a
+//! second time. These nodes read from the database that their cluster was replaced, and exit. Nodes that can reach each
+//! other also report the replacement directly (`raft/src/network/peer_credentials.rs`).
 //!
-//! Two clusters on one database would each admit the whole of every limit. A new one is refused while another lives there; of two that are
-//! there already, each says so. In a file of SQLite a cluster beats only while somebody new is there: else it would write for nothing.
+//! A restore may be a drill while production is still running. A restored cluster therefore replaces the old cluster
+//! only if the old cluster sends no heartbeats. Otherwise, the restored cluster shuts down.
+//!
+//! Two clusters on one database would each admit the full amount of every limit. A new cluster is rejected while
+//! another cluster is running on the database. If two clusters already exist, both report the conflict. With SQLite, a
+//! cluster writes heartbeats only after a new cluster has appeared, which avoids needless writes.
 
-use engine::doubles::Doubles;
+use engine::duplicate_instances::Doubles;
 use futures_util::future::BoxFuture;
 use jobs::{Job, Reporter};
 use raft::ReplacementStatus;
@@ -19,39 +22,41 @@ use store::db::Database;
 use store::db::sql::sql;
 use store::identity::Identity;
 
-/// How often a node looks.
+/// The interval between database checks.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// How soon it is tried again whether there is a database to look into.
+/// The polling interval while the database is not ready.
 const SOON: Duration = Duration::from_millis(50);
 
 /// The timeout of one check. The measured distance to the database is added.
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// An old cluster counts as silent when so many looks in a row found nothing new.
+/// The number of consecutive checks without a new heartbeat after which an old cluster is considered stopped.
 const SILENT_LOOKS: u32 = 5;
 
-/// A cluster in its first life looks so often whether another one lives on its database.
+/// The number of checks that a new cluster makes at its first start for another running cluster on its database.
 const FIRST_LOOKS: u32 = 5;
 
-/// For so many looks a cluster in a file of SQLite says that it lives, once somebody new is there.
+/// The number of checks for which a cluster on SQLite writes heartbeats after a new cluster has appeared.
 const ANSWERED_LOOKS: u32 = 30;
 
-/// What was seen of an old cluster: its beats, and how often they were the same.
+/// For each old cluster, its heartbeat count and the number of checks for which that count has not changed.
 type Seen = BTreeMap<[u8; 16], (u64, u32)>;
 
-/// Looks whether another cluster lives on the database of one that begins its first life.
+/// Checks that no other cluster is running on the database when a cluster starts for the first time.
 ///
 /// # Errors
-/// Says so, and what to do.
+/// Returns a message that describes the conflict and its fix if another cluster is running.
 pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'static, Result<(), String>> {
-    let (identity, group) = (identity.clone(), group.clone());
+    let identity = identity.clone();
+    let group = group.clone();
     Box::pin(async move {
-        // Without a database nobody can know; the node looks again while it serves.
+        // The check needs a database. The node checks again while it serves requests.
         let (Some(own), true) = (group.cluster_id().map(hex::encode), identity.database().is_prepared()) else {
             return Ok(());
         };
-        let (database, mut others) = (identity.database(), Others::default());
+        let database = identity.database();
+        let mut others = Others::default();
         for _ in 0..FIRST_LOOKS {
             let looked = async {
                 beat(database, &own).await?;
@@ -62,12 +67,13 @@ pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'sta
                 _ => return Ok(()),
             }
             if let Some(other) = others.living() {
-                // It never was one.
+                // This cluster never ran, so remove its row.
                 let _ = database.run(sql("DELETE FROM clusters WHERE id = $1").bind(&*own)).await;
                 return Err(format!(
-                    "cluster {other} lives and uses the same database; each of the two would admit the whole of every limit. To take this node \
-                     into that one: clear its data directory, set `cluster.join = true`, and `gateway cluster add` it there. Else give it a \
-                     database of its own: `identity.database_url`"
+                    "cluster {other} is running and uses the same database, so each cluster would allow the full \
+                     amount of every limit. To join that cluster, clear this node's data directory, set \
+                     `cluster.join = true` and run `gateway cluster add` there. Otherwise, set \
+                     `identity.database_url` to a separate database"
                 ));
             }
             if others.0.is_empty() {
@@ -79,7 +85,8 @@ pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'sta
     })
 }
 
-/// The other clusters of a database: their beats, how often these have grown lately, and for how many looks they have not.
+/// The other clusters in the database. Each has a heartbeat count, the number of recent increases of that count, and
+/// the number of checks since the last increase.
 #[derive(Debug, Default)]
 struct Others(BTreeMap<String, (u64, u32, u32)>);
 
@@ -89,7 +96,8 @@ impl Others {
         let rows = database.all(sql(text).bind(own)).await?;
         let mut now = BTreeMap::new();
         for row in rows {
-            let (id, beats) = (row.text("id")?, row.whole("beats")?);
+            let id = row.text("id")?;
+            let beats = row.whole("beats")?;
             let (last, grown, silent) = self.0.get(&id).copied().unwrap_or((beats, 0, 0));
             let seen = if beats > last { (beats, grown + 1, 0) } else { (beats, grown, silent + 1) };
             now.insert(id, if seen.2 > SILENT_LOOKS { (beats, 0, seen.2) } else { seen });
@@ -98,12 +106,13 @@ impl Others {
         Ok(())
     }
 
-    /// One that lives: a single beat may be its last.
+    /// Returns the ID of a running cluster. Two increases are required, because a single heartbeat may be a cluster's
+    /// last.
     fn living(&self) -> Option<&str> {
         self.0.iter().find(|(_, (_, grown, _))| *grown >= 2).map(|(id, _)| id.as_str())
     }
 
-    /// Whether somebody may wait to see whether this cluster lives.
+    /// Returns whether another cluster may be waiting for this cluster's heartbeats.
     fn are_new(&self) -> bool {
         self.0.values().any(|(_, _, silent)| *silent < ANSWERED_LOOKS)
     }
@@ -123,7 +132,7 @@ async fn check_repeatedly(identity: &Identity, group: &Participant, doubles: &Do
     let mut others = Others::default();
     let mut beats = OwnBeats::default();
     while group.fatal().borrow().is_none() {
-        // At the start, too: who comes back from a cluster that is over serves until it has looked.
+        // Poll quickly, also at startup: a node of a replaced cluster serves requests until its first check.
         if !reporter.may_run() || !identity.database().is_prepared() {
             tokio::time::sleep(SOON).await;
             continue;
@@ -145,13 +154,14 @@ async fn check_repeatedly(identity: &Identity, group: &Participant, doubles: &Do
     }
 }
 
-/// Looks once; says why this node has to end, if it has.
+/// Runs one check, and returns the reason if this node must exit.
 async fn look(database: &Database, group: &Participant, seen: &mut Seen) -> Result<Option<String>, sqlx::Error> {
     let Some(own) = group.cluster_id() else { return Ok(None) };
     let id = hex::encode(own);
     if let (_, Some(by)) = read(database, &id).await? {
         return Ok(Some(format!(
-            "cluster {id} is over: it went on as cluster {by}. To bring this node back, clear its data directory and take it in with a new id"
+            "cluster {id} was replaced by cluster {by}. To bring this node back, clear its data directory and add \
+             it to the new cluster with a new node ID"
         )));
     }
     if !group.leadership().borrow().is_leader {
@@ -160,15 +170,15 @@ async fn look(database: &Database, group: &Participant, seen: &mut Seen) -> Resu
     for (old, over) in group.replaced() {
         let is_silent = match over {
             ReplacementStatus::Now => true,
-            // Nobody beats there.
+            // With SQLite, clusters write no regular heartbeats.
             ReplacementStatus::IfSilent if !database.is_server() => continue,
             ReplacementStatus::IfSilent => {
                 let (beats, _) = read(database, &hex::encode(old)).await?;
                 let (last, looks) = seen.get(&old).copied().unwrap_or((beats, 0));
                 if beats != last {
                     return Ok(Some(format!(
-                        "cluster {}, whose backup this one was restored from, lives and uses the same database. For a drill, give this one a \
-                         database of its own: `identity.database_url`",
+                        "this cluster was restored from a backup of cluster {}, which is running and uses the same \
+                         database. To rehearse a restore, set `identity.database_url` to a separate database",
                         hex::encode(old)
                     )));
                 }
@@ -183,14 +193,15 @@ async fn look(database: &Database, group: &Participant, seen: &mut Seen) -> Resu
     Ok(None)
 }
 
-/// How this cluster's own beats grow: by more than one where two processes beat.
+/// Tracks this cluster's own heartbeat count, which grows by more than one per check if two processes write heartbeats.
 #[derive(Debug, Default)]
 struct OwnBeats {
     last: Option<u64>,
     twice: u32,
 }
 
-/// The leader says that its cluster lives, and looks whether another one does, or the same a second time.
+/// On the leader, writes this cluster's heartbeat and checks for another running cluster or a second copy of this
+/// cluster.
 async fn look_beside(
     database: &Database,
     group: &Participant,
@@ -204,7 +215,7 @@ async fn look_beside(
         return Ok(());
     };
     others.look(database, &own).await?;
-    let two = others.living().map(|other| format!("cluster {other} uses the same database as this one, {own}"));
+    let two = others.living().map(|other| format!("cluster {other} uses the same database as this cluster ({own})"));
     doubles.set(Doubles::TWO_CLUSTERS, two);
     if !database.is_server() && !others.are_new() {
         *own_beats = OwnBeats::default();
@@ -215,14 +226,14 @@ async fn look_beside(
     let is_twice = own_beats.last.is_some_and(|last| beats > last + 1);
     own_beats.twice = if is_twice { own_beats.twice + 1 } else { 0 };
     own_beats.last = Some(beats);
-    // After a change of leaders two may beat for a moment.
+    // Two nodes may briefly both write heartbeats after a leader change.
     let twice = (own_beats.twice >= SILENT_LOOKS)
-        .then(|| format!("two processes lead cluster {own}: its data was copied, and both run"));
+        .then(|| format!("cluster {own} has two leaders because its data was copied and both copies are running"));
     doubles.set(Doubles::NODE_TWICE, twice);
     Ok(())
 }
 
-/// The beats of a cluster, and who took its place.
+/// Returns a cluster's heartbeat count and the ID of the cluster that replaced it, if any.
 async fn read(database: &Database, id: &str) -> Result<(u64, Option<String>), sqlx::Error> {
     let row = database.first(sql("SELECT beats, over_by FROM clusters WHERE id = $1").bind(id)).await?;
     row.map_or(Ok((0, None)), |row| Ok((row.whole("beats")?, row.optional_text("over_by")?)))
@@ -234,7 +245,7 @@ async fn beat(database: &Database, id: &str) -> Result<(), sqlx::Error> {
     database.run(sql(text).bind(id)).await.map(drop)
 }
 
-/// Notes, once, that a cluster is over.
+/// Records that a cluster was replaced, unless a replacement is already recorded.
 async fn end(database: &Database, old: &str, by: &str) -> Result<(), sqlx::Error> {
     let text = "INSERT INTO clusters (id, beats, over_by) VALUES ($1, 0, $2) \
                 ON CONFLICT (id) DO UPDATE SET over_by = $2 WHERE clusters.over_by IS NULL";
@@ -248,7 +259,7 @@ mod tests {
     use raft::group::{Group, Settings};
 
     #[tokio::test]
-    async fn a_node_of_a_cluster_that_is_over_ends_at_once_when_it_has_a_database() {
+    async fn a_node_of_a_replaced_cluster_exits_immediately_if_it_has_a_database() {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}/i.db", dir.path().display())).await.unwrap();
         let group = Group::start(Settings::new(dir.path(), 1), Replica::new()).await.unwrap();
@@ -258,6 +269,6 @@ mod tests {
         end(identity.database(), &hex::encode(group.cluster_id().unwrap()), "another").await.unwrap();
         tokio::time::timeout(EVERY, follow(identity, (*group).clone(), Doubles::default())).await.unwrap().unwrap();
         let reason = group.fatal().borrow().clone().unwrap();
-        assert!(reason.contains("is over: it went on as cluster another"), "{reason}");
+        assert!(reason.contains("was replaced by cluster another"), "{reason}");
     }
 }

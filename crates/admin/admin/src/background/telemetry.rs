@@ -1,4 +1,4 @@
-//! Tells the makers of the gateway that it runs, where an operator has agreed to it: once a day, for a whole cluster, and no more than
+//! Opt-in telemetry for the gateway's developers. The cluster sends one report per day, which contains only what
 //! `gateway telemetry show` prints.
 
 use base::clock;
@@ -12,24 +12,24 @@ use std::time::Duration;
 use store::config;
 use store::identity::Identity;
 
-/// The version of [`TERMS`]. Who agreed to another one has not agreed to this.
+/// The current version of [`TERMS`]. Accepting another version does not count as accepting this one.
 pub const TERMS_VERSION: &str = "1";
 
-/// What an operator agrees to.
-pub const TERMS: &str = "Once a day the cluster sends: a random id of the installation, the version of the gateway, the platform, the kind of its \
-                         database, and the number of its nodes. The receiver keeps no address. Nothing else is sent: no name, no key, no model, no \
-                         request.";
+/// The terms that an operator accepts to enable telemetry.
+pub const TERMS: &str = "Once a day, the cluster sends a random installation ID, the gateway version, the platform, the database \
+    type and the number of nodes. The receiver does not store IP addresses. Nothing else is sent: no names, API \
+    keys, models or requests.";
 
-/// How long a node leads before it reports: until then others may still be joining.
+/// The time that a new leader waits before it reports, because other nodes may still be joining.
 const SETTLED: Duration = Duration::from_secs(5);
-/// How often the leader looks whether the day's report is due, or did not arrive.
+/// The interval at which the leader checks whether the daily report is due or needs a retry.
 const LOOKS_EVERY: Duration = Duration::from_secs(1_800);
 const DAY_US: u64 = 86_400_000_000;
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Longer answers are not read.
+/// The response size after which the rest of the body is not read.
 const ANSWER_BYTES_MAX: usize = 4_096;
 
-/// What is sent, where, and whether. Clones share it.
+/// The telemetry reporter and its settings. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Telemetry {
     config: config::Telemetry,
@@ -39,26 +39,26 @@ pub struct Telemetry {
 }
 
 impl Telemetry {
-    /// That of this node.
+    /// Creates the reporter for this node.
     pub fn new(config: config::Telemetry, identity: Identity, leader: Leader) -> Self {
         Self { config, identity, leader, newest: Arc::default() }
     }
 
-    /// Why nothing is sent, if nothing is.
+    /// Returns the reason that telemetry is not sent, or `None` if it is sent.
     fn silence(&self) -> Option<&'static str> {
         match () {
             () if !self.config.enabled => Some("telemetry.enabled is false"),
             () if self.config.consent != TERMS_VERSION => {
-                Some("telemetry.consent does not name the version of these terms")
+                Some("telemetry.consent does not match the current version of the terms")
             }
             () => None,
         }
     }
 
-    /// The whole report.
+    /// Builds the complete report.
     fn report(&self) -> Value {
         let group = self.leader.group();
-        // Nobody learns the cluster's id from it, and another `renewal` makes another installation of it.
+        // The hash hides the cluster ID. Changing `renewal` yields a new installation ID.
         let id = Sha256::new().chain_update(b"telemetry").chain_update(group.cluster_id().unwrap_or_default());
         let id = hex::encode(&id.chain_update(&self.config.renewal).finalize()[..16]);
         json!({
@@ -70,12 +70,12 @@ impl Telemetry {
         })
     }
 
-    /// The newest version that the receiver named.
+    /// Returns the newest gateway version that the receiver reported.
     pub fn newest_version(&self) -> Option<String> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What an operator sees of it.
+    /// Returns the telemetry status as shown to operators.
     pub fn shown(&self) -> Value {
         json!({
             "sends": self.silence().is_none(), "silent_since": self.silence(), "to": store::redact::url(&self.address()), "report": self.report(),
@@ -88,8 +88,9 @@ impl Telemetry {
         format!("{}/v1/telemetry", self.config.base_url.trim_end_matches('/'))
     }
 
-    /// The name under which the ledger knows that a day's report is on its way: whoever leads, it is sent once. Installations begin their days
-    /// at other times, so that not all of them report at midnight.
+    /// Returns the ledger claim key for today's report, which ensures that it is sent once regardless of the leader.
+    ///
+    /// Each installation starts its day at a different time, so that they do not all report at midnight.
     fn of_today(&self) -> [u8; 16] {
         let cluster = Sha256::digest(self.leader.group().cluster_id().unwrap_or_default());
         let begins_us = u64::from_be_bytes(std::array::from_fn(|at| cluster[at])) % DAY_US;
@@ -98,9 +99,10 @@ impl Telemetry {
         std::array::from_fn(|at| name[at])
     }
 
-    /// Sends the day's report, unless a node has done that.
+    /// Sends today's report, unless a node has already sent it.
     async fn report_today(&self, own: [u8; 16]) -> Result<(), String> {
-        let (key, node) = (self.of_today(), NodeId(self.leader.group().identity().node_id));
+        let key = self.of_today();
+        let node = NodeId(self.leader.group().identity().node_id);
         let claim = Op::Claim { key, node, request: own, asked: key, ttl_us: 2 * DAY_US };
         let is_first = self.leader.with_state(|state| state.claim_of(&key, self.leader.stamp())).is_none();
         if !is_first || !matches!(self.leader.propose(vec![claim]).await.as_deref(), Ok([Outcome::Done])) {
@@ -108,7 +110,7 @@ impl Telemetry {
         }
         let sent = self.send().await;
         if sent.is_err() {
-            // One that is not taken back is missing that day.
+            // If releasing the claim fails, today's report is skipped.
             let _ = self.leader.propose(vec![Op::Release { key, request: own }]).await;
         }
         sent
@@ -118,7 +120,7 @@ impl Telemetry {
     pub fn start(&self) {
         if let Some(why) = self.silence() {
             if self.config.enabled {
-                tracing::warn!(why, "no telemetry is sent: `gateway telemetry show` has the terms");
+                tracing::warn!(why, "telemetry is not being sent; run `gateway telemetry show` to read the terms");
             }
             return;
         }
@@ -139,7 +141,7 @@ impl Telemetry {
             let sent = self.report_today(own).await;
             reporter.report(&sent);
             if let Err(why) = sent {
-                tracing::info!(why, "telemetry did not arrive; it is tried again in half an hour");
+                tracing::info!(why, "failed to send telemetry; retrying in 30 min");
             }
             tokio::time::sleep(LOOKS_EVERY).await;
         }
@@ -153,7 +155,7 @@ impl Telemetry {
         let failed = |error: reqwest::Error| error.without_url().to_string();
         let mut answer = request.send().await.map_err(failed)?;
         if !answer.status().is_success() {
-            return Err(format!("it answered {}", answer.status().as_u16()));
+            return Err(format!("the server returned HTTP status {}", answer.status().as_u16()));
         }
         let mut read = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(failed)?.filter(|_| read.len() < ANSWER_BYTES_MAX) {
@@ -161,12 +163,12 @@ impl Telemetry {
         }
         let said: Value = serde_json::from_slice(&read).unwrap_or_default();
         *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = version(&said["newest_version"]);
-        tracing::debug!(at_us = clock::wall_us(), "telemetry arrived");
+        tracing::debug!(at_us = clock::wall_us(), "sent telemetry");
         Ok(())
     }
 }
 
-/// What a stranger says is the newest version: digits and dots, or nothing.
+/// Validates the untrusted version string from the receiver. Only digits and periods are accepted.
 fn version(said: &Value) -> Option<String> {
     let text = said.as_str()?;
     let is_version =
@@ -179,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newer_version_is_digits_and_dots() {
+    fn a_newer_version_consists_of_digits_and_dots() {
         assert_eq!(version(&json!("0.12.3")).as_deref(), Some("0.12.3"));
         for wrong in [json!("1.0 <b>"), json!(""), json!(7), json!("\u{1b}[2J1.0"), json!("1".repeat(30))] {
             assert_eq!(version(&wrong), None, "{wrong}");

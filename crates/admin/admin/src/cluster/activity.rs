@@ -1,4 +1,4 @@
-//! Whose requests run, wait, and were refused lately: at this node, or at all of them.
+//! Running, queued and recently rejected requests by API key, for one node or the whole cluster.
 
 use crate::peers;
 use engine::App;
@@ -9,27 +9,27 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// What nodes ask each other for.
+/// The name of the peer request for a node's activity.
 pub(crate) const ASKED: &str = "activity/";
 /// The maximum time that another node can take to report its activity. The exchange adds the measured round trip.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
-/// Lines of each list.
+/// The maximum number of rows in each list.
 const SHOWN: usize = 20;
-/// Who was refused most is shown for the last five minutes.
+/// The period for which rejections are reported: the last five minutes.
 const LATELY_US: u64 = 300_000_000;
 
-/// The keys with most requests of each kind, the first with most.
+/// The API keys with the most running, queued and rejected requests, each list in descending order.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Activity {
     running: Vec<Running>,
     waiting: Vec<Waiting>,
     refused: Vec<Refused>,
-    /// Nodes that were asked and did not say.
+    /// The nodes that were queried and did not respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     silent_nodes: Vec<u64>,
 }
 
-/// A key at a model.
+/// An API key and the model that it calls.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Caller {
     model: String,
@@ -49,7 +49,7 @@ struct Waiting {
     #[serde(flatten)]
     caller: Caller,
     waiting: u64,
-    /// How long the first of them has waited.
+    /// The time that the oldest queued request has waited.
     longest_us: u64,
 }
 
@@ -61,9 +61,10 @@ struct Refused {
     refused: u64,
 }
 
-/// That of this node.
+/// Returns this node's activity.
 pub(crate) async fn here(app: &App) -> Activity {
-    let (mut running, mut waiting) = (app.running.busiest(), app.admission.waiting_keys());
+    let mut running = app.running.busiest();
+    let mut waiting = app.admission.waiting_keys();
     running.truncate(SHOWN);
     waiting.truncate(SHOWN);
     let scope = |id: [u8; 16]| Scope { kind: ScopeKind::Key, id };
@@ -95,7 +96,7 @@ pub(crate) async fn here(app: &App) -> Activity {
     }
 }
 
-/// That of all nodes together.
+/// Returns the combined activity of all nodes.
 pub(crate) fn everywhere<'a>(app: &'a App, leader: &'a Leader) -> BoxFuture<'a, Activity> {
     Box::pin(async move {
         let (mut all, others) = tokio::join!(here(app), peers::ask::<Activity>(leader, ASKED, ANSWER_WITHIN));
@@ -129,7 +130,7 @@ impl Activity {
             }
         }
         for more in other.refused {
-            // Who has no key is known by the address alone.
+            // A client without an API key is identified only by its address.
             let is_same = |known: &&mut Refused| {
                 known.key == more.key
                     && known.reason == more.reason

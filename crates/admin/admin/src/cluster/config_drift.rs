@@ -1,4 +1,5 @@
-//! Whether the files of the nodes name the same models: what a slip in one of them makes of a model is served at some nodes, and 404 at others.
+//! Checks that all nodes' configuration files declare the same models. After a mistake in one file, a model is served
+//! by some nodes and returns 404 on others.
 
 use crate::peers;
 use engine::App;
@@ -10,22 +11,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::config::Config;
 
-/// What nodes ask each other for: the sum of all, and the models one by one.
+/// The prefix of the peer requests for a checksum of all models (`SUM`) and for the individual models (`EACH`).
 pub(crate) const ASKED: &str = "file-models/";
 const SUM: &str = "file-models/sum";
 const EACH: &str = "file-models/each";
 
-/// The kind of finding.
+/// The finding kind for configuration files with different models.
 pub(crate) const FINDING: &str = "models_differ";
 
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Models that are named in one sentence.
+/// The maximum number of models that one message lists.
 const NAMED_MAX: usize = 5;
 
-/// Each model and alias of a file with a hash of what is said of it. Keys count by their source: nodes may read them from places of their own.
+/// A hash of the settings of each model and alias in a file, by name. API keys are compared by their source, because
+/// each node may read them from its own location.
 type Entries = BTreeMap<String, String>;
 
 fn entries(file: &Config) -> Entries {
@@ -40,7 +42,7 @@ fn sum(entries: &Entries) -> String {
     hex::encode(Sha256::digest(serde_json::to_vec(entries).unwrap_or_default()))
 }
 
-/// Answers another node.
+/// Responds to a peer request for the models in this node's file.
 pub(crate) fn answer(app: &App, name: &str) -> raft::SettingsMessage {
     let entries = entries(&app.pools.configured().file);
     if name == SUM { peers::answer(name, &sum(&entries)) } else { peers::answer(name, &entries) }
@@ -75,7 +77,7 @@ async fn look(app: &App, leader: &Leader) -> Vec<String> {
     compared(&std::iter::once((id, own)).chain(all).collect())
 }
 
-/// What differs, one sentence for each kind of difference.
+/// Describes the differences between the files, with one message for each kind of difference.
 fn compared(all: &BTreeMap<u64, Entries>) -> Vec<String> {
     let names: BTreeSet<&String> = all.values().flat_map(BTreeMap::keys).collect();
     let mut found: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -85,13 +87,19 @@ fn compared(all: &BTreeMap<u64, Entries>) -> Vec<String> {
             all.iter().filter(|(_, entries)| !entries.contains_key(name)).map(|(id, _)| *id).collect();
         let hashes: BTreeSet<&String> = all.values().filter_map(|entries| entries.get(name)).collect();
         if !without.is_empty() {
-            found.entry(format!("the file of node {} has no", listed(without))).or_default().push(name);
+            found
+                .entry(format!("the configuration file of node {} is missing", listed(without)))
+                .or_default()
+                .push(name);
         } else if hashes.len() > 1 {
-            found.entry("the nodes' files do not say the same of".to_owned()).or_default().push(name);
+            found
+                .entry("the nodes' configuration files have different settings for".to_owned())
+                .or_default()
+                .push(name);
         }
     }
     let sentence = |(what, names): (String, Vec<&str>)| {
-        let first = names.iter().take(NAMED_MAX).map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ");
+        let first = names.iter().take(NAMED_MAX).map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(", ");
         let more = names.len().saturating_sub(NAMED_MAX);
         if more > 0 { format!("{what} {first} and {more} more") } else { format!("{what} {first}") }
     };
@@ -103,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_lacks_a_model_and_what_is_said_otherwise_are_named() {
+    fn missing_and_differing_models_are_reported_by_node() {
         let entries = |all: &[(&str, &str)]| -> Entries {
             all.iter().map(|(name, hash)| ((*name).to_owned(), (*hash).to_owned())).collect()
         };
@@ -111,6 +119,12 @@ mod tests {
         assert_eq!(compared(&[(1, same.clone()), (2, same.clone())].into()), Vec::<String>::new());
         let other = entries(&[("b", "2")]);
         let found = compared(&[(1, same.clone()), (2, other), (3, same)].into());
-        assert_eq!(found, ["the file of node 2 has no `a`", "the nodes' files do not say the same of `b`"]);
+        assert_eq!(
+            found,
+            [
+                "the configuration file of node 2 is missing \"a\"",
+                "the nodes' configuration files have different settings for \"b\""
+            ]
+        );
     }
 }

@@ -1,8 +1,9 @@
-//! Whether the nodes use one database, and whether it knows the people that the ledger counts for: a node whose `database_url` was changed without
-//! its rows refuses every key.
+//! Checks that all nodes use the same database, and that it contains the keys, users and teams that the ledger tracks.
+//!
+//! If a node's `database_url` is changed without moving the data, the node rejects every API key.
 
+use crate::limits::quotas::QuotaLedger;
 use crate::peers;
-use crate::quotas::QuotaLedger;
 use engine::App;
 use jobs::{Job, Reporter};
 use ledger::model::{Scope, ScopeKind};
@@ -11,35 +12,36 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use store::written;
+use store::format;
 
-/// What nodes ask each other for.
+/// The prefix of peer requests about a node's database.
 pub(crate) const ASKED: &str = "database/";
 const OWN: &str = "database/own";
 
-/// The kinds of findings.
+/// The finding kind for nodes that use different databases. `STRANGERS` is the kind for missing tenants.
 pub(crate) const DIFFERENT: &str = "databases_differ";
 pub(crate) const STRANGERS: &str = "people_missing";
 
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// After a start it is looked sooner: who changed the address waits for what comes of it.
+/// The number of checks after startup that run at a shorter interval. An operator who has just changed the database URL
+/// is waiting for the result.
 const FIRST_LOOKS: u32 = 100;
 const FIRST_EVERY: Duration = Duration::from_millis(50);
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Nobody changes the limits of a key so often.
+/// An upper bound on tenant versions from the database. No key's limits are changed this often.
 const VERSION_MAX: u64 = 1_000_000_000;
 
-/// Those of whom the database is asked: some are enough to see whether it is theirs.
+/// The maximum number of tenants that are looked up. A sample is enough to show whether this is the right database.
 const ASKED_MAX: usize = 200;
 
 /// The database that a node uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Used {
-    /// What tells it from any other; none as long as it does not answer.
+    /// The database's unique ID, or `None` while the database is not responding.
     pub(crate) id: Option<String>,
-    /// Its file, or its host and name.
+    /// The database's file, or its host and name.
     pub(crate) name: String,
 }
 
@@ -49,12 +51,13 @@ async fn own(app: &App) -> Used {
     Used { id, name: database.name().to_owned() }
 }
 
-/// Answers another node.
+/// Responds to a peer request with the database that this node uses.
 pub(crate) async fn answer(app: &App, name: &str) -> raft::SettingsMessage {
     peers::answer(name, &own(app).await)
 }
 
-/// That of every node; none where one does not answer, or is of a build that does not say.
+/// Returns the database of every node. The entry is `None` if the node does not respond or its build does not support
+/// the request.
 pub(crate) async fn of_all(app: &App, leader: &Leader) -> BTreeMap<u64, Option<Used>> {
     let mut all: BTreeMap<u64, Option<Used>> = peers::ask(leader, OWN, ANSWER_WITHIN).await.into_iter().collect();
     all.insert(leader.group().identity().node_id, Some(own(app).await));
@@ -73,7 +76,7 @@ async fn run(app: &App, quotas: &QuotaLedger, reporter: &Reporter) {
         reporter.report(&strangers);
         let strangers = strangers.unwrap_or_default();
         if let (Some(what), false) = (strangers.first(), app.notices().contains_key(STRANGERS)) {
-            tracing::error!("{what}: `gateway database move` brings them along");
+            tracing::error!("{what}; run `gateway database move` to copy them from the previous database");
         }
         let is_known = !strangers.is_empty() || look >= FIRST_LOOKS;
         if !strangers.is_empty() || app.notices().contains_key(STRANGERS) {
@@ -87,10 +90,10 @@ async fn run(app: &App, quotas: &QuotaLedger, reporter: &Reporter) {
     }
 }
 
-/// Says so where the ledger counts for people and keys of whom the database has nobody.
+/// Returns a message if the ledger tracks keys, users or teams and the database contains none of them.
 async fn strangers(app: &App, quotas: &QuotaLedger) -> Result<Vec<String>, String> {
     let known = quotas.list(None, ASKED_MAX);
-    // Limits of the marketplace are nobody's in the database: their versions are seconds since 1970.
+    // Marketplace limits have no owner in the database. Their versions are seconds since 1970.
     let is_of_database = |scope: &Scope| {
         let limits = quotas.leader.with_state(|state| state.limits_of(*scope));
         scope.kind != ScopeKind::Session
@@ -100,20 +103,20 @@ async fn strangers(app: &App, quotas: &QuotaLedger) -> Result<Vec<String>, Strin
     };
     let scopes: Vec<Scope> = known.into_iter().map(|(scope, _)| scope).filter(is_of_database).collect();
     let names = app.identity.names_or_why(&scopes).await.map_err(|error| error.to_string())?;
-    // A removed one keeps its name, so some may be missing only where a backup is older than the ledger.
+    // A deleted tenant keeps its name, so a subset can be missing only if a backup is older than the ledger.
     if scopes.is_empty() || !names.is_empty() {
         return Ok(Vec::new());
     }
     let count = |kind| scopes.iter().filter(|scope| scope.kind == kind && !names.contains_key(scope)).count();
-    let missing = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team].map(|kind| (count(kind), written::kind(kind)));
+    let missing = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team].map(|kind| (count(kind), format::kind(kind)));
     let missing = missing.into_iter().filter(|(count, _)| *count > 0);
     let missing: Vec<String> =
         missing.map(|(count, kind)| format!("{count} {kind}{}", if count == 1 { "" } else { "s" })).collect();
     let name = app.identity.database().name();
-    Ok(vec![format!("the database {name} knows nothing of {} that the ledger counts for", missing.join(", "))])
+    Ok(vec![format!("the database {name} is missing {} that the cluster has usage for", missing.join(", "))])
 }
 
-/// Who uses which, where they are not the same.
+/// Returns a message that lists each node's database, if the nodes use different databases.
 fn compared(all: &BTreeMap<u64, Option<Used>>) -> Vec<String> {
     let mut nodes: BTreeMap<&str, (&str, Vec<String>)> = BTreeMap::new();
     for (node, used) in all {
@@ -136,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_uses_another_database_is_named_and_who_does_not_say_is_not() {
+    fn nodes_on_another_database_are_listed_and_non_reporting_nodes_are_not() {
         let used = |id: &str, name: &str| Some(Used { id: Some(id.to_owned()), name: name.to_owned() });
         let same = [(1, used("a", "db/x")), (2, used("a", "10.0.0.1/x")), (3, None)];
         assert!(compared(&same.clone().into()).is_empty());

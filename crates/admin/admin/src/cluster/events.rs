@@ -1,113 +1,116 @@
-//! The log as the admin routes show it: what happened, and the ledger as it was.
+//! Admin API views of the Raft log: past events, and the state of the ledger at an earlier index.
 
-use crate::capacity::Capacity;
-use crate::circuits;
-use crate::circuits::CircuitView;
+use crate::cluster::op_display::readable;
 use crate::error::AdminError;
-use crate::pool_view::{PoolUsage, PoolView};
-use crate::readable_op::readable;
+use crate::limits::capacity::Capacity;
+use crate::limits::pool_view::{PoolUsage, PoolView};
+use crate::targets::circuits;
+use crate::targets::circuits::CircuitView;
 use base::clock;
 use ledger::model::{NodeId, Scope};
 use ledger::state::{NodeStatus, QuotaView, State};
 use ledger::time::Stamp;
-use raft::past::{Event, Past, PastUnavailable, What};
+use raft::history::{Event, Past, PastUnavailable, What};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::time::Duration;
+use store::format::{self, moment};
 use store::identity::quota_name;
-use store::written::{self, moment};
 
-/// Scopes whose quotas are shown of one moment.
+/// The maximum number of scopes whose quotas are shown for one log index.
 const QUOTAS_MAX: usize = 1_000;
 
-/// Among so many entries there is one with a time.
+/// The number of consecutive log entries that are expected to include an entry with a timestamp.
 const TIMED_WITHIN: usize = 20;
 
-/// Events, and where to go on.
+/// A page of events, with the cursor for the next page.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct EventPage {
-    /// In the order of the log.
+    /// The events, in log order.
     pub events: Vec<EventView>,
-    /// The index to ask for next, of any node.
+    /// The index to request next. The index is valid on any node.
     pub next: u64,
 }
 
 /// One entry of the log.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct EventView {
-    /// Its place, the same on every node.
+    /// The entry's log index, which is the same on every node.
     pub index: u64,
-    /// The term that it was appended in.
+    /// The term in which the entry was appended.
     pub term: u64,
-    /// When it happened, as this node reckons: ledger time stands still while nobody leads.
+    /// This node's estimate of the entry's time. It is an estimate because ledger time pauses while there is no leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
-    /// Its proposer's term had ended, so nothing happened.
+    /// Whether the entry had no effect because its proposer's term had ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub void: bool,
-    /// What happened, in order: objects that name it as `op`.
+    /// The entry's operations, in order. Each object has the operation's name in `op`.
     pub ops: Vec<Value>,
 }
 
-/// The ledger at an index.
+/// The state of the ledger at a log index.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LedgerAt {
-    /// The index.
+    /// The log index.
     pub index: u64,
-    /// The ledger's digest then, the same on every node.
+    /// The ledger's digest at that index, which is the same on every node.
     pub digest: String,
-    /// The snapshot that the replay began with; absent when it began with the first entry.
+    /// The index of the snapshot from which the replay started; absent if it started from the first entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshot_index: Option<u64>,
-    /// When that was, as this node reckons.
+    /// This node's estimate of the time at that index.
     pub time: String,
-    /// Pools: limits and what was used of them.
+    /// The pools, with their limits and usage.
     pub pools: Vec<PoolView>,
-    /// Nodes and their part in it.
+    /// The nodes and their status in the ledger.
     pub nodes: Vec<NodeAt>,
-    /// Quotas of which something was used.
+    /// The quotas that had any usage.
     pub quotas: Vec<QuotaAt>,
-    /// Whether there were more quotas than these.
+    /// Whether `quotas` was truncated.
     pub more_quotas: bool,
-    /// Circuits that were not at rest.
+    /// The circuit breakers that were open or had recorded failures.
     pub circuits: Vec<CircuitView>,
-    /// Keys, users and teams that were revoked.
+    /// The number of revoked keys, users and teams.
     pub revoked: u64,
 }
 
-/// A node at an index.
+/// The state of a node at a log index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAt {
-    /// Its id.
+    /// The node's ID.
     pub id: u64,
-    /// The index at which its process had begun.
+    /// The log index at which the node's process had started.
     pub incarnation: u64,
-    /// How often its lease had ended since, and one.
+    /// One plus the number of times that the node's lease had ended since the process started.
     pub epoch: u64,
-    /// How it took part: `whole`, `draining`, `drained` or `fenced`.
+    /// The node's status: `whole`, `draining`, `drained` or `fenced`.
     pub part: String,
 }
 
-/// A quota at an index.
+/// The state of a quota at a log index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaAt {
-    /// Whose: `key:ID`, `user:ID` or `team:ID`.
+    /// The quota's owner: `key:ID`, `user:ID` or `team:ID`.
     pub scope: String,
-    /// Which.
+    /// The name of the quota.
     pub quota: String,
-    /// What it allowed.
+    /// The amount that the quota allowed.
     pub limit: u64,
-    /// What was used of it.
+    /// The amount that had been used.
     pub used: u64,
-    /// What running requests held of it.
+    /// The amount that was reserved by running requests.
     pub pending: u64,
 }
 
 impl Capacity {
-    /// Committed entries from an index on; without one, those that come next and the `last` before them. Waits for the first.
+    /// Returns the committed entries starting at `from`, waiting for the first entry if necessary.
+    ///
+    /// If `from` is `None`, returns the `last` most recent entries and the entries that follow them.
     ///
     /// # Errors
-    /// [`AdminError::Invalid`] when the log does not reach back so far; the sentence names the lowest index that it has.
+    /// Returns [`AdminError::Invalid`] if the log does not go back that far. The message includes the lowest available
+    /// index.
     pub(crate) async fn events_since(
         &self,
         from: Option<u64>,
@@ -118,7 +121,7 @@ impl Capacity {
         let group = self.leader.group();
         let from = from.unwrap_or_else(|| (group.applied_index() + 1).saturating_sub(last));
         let events = match group.events(from, most, wait).await {
-            // The last ones are as many as there are.
+            // If fewer than `last` entries remain in the log, return all of them.
             Err(PastUnavailable::Purged { lowest, .. }) if last > 0 => group.events(lowest, most, wait).await,
             events => events,
         };
@@ -127,26 +130,27 @@ impl Capacity {
         Ok(EventPage { events, next })
     }
 
-    /// The ledger when an entry had been applied.
+    /// Returns the state of the ledger after the entry at `index` was applied.
     ///
     /// # Errors
-    /// As [`Self::events_since`].
+    /// Returns the same errors as [`Self::events_since`].
     pub(crate) async fn ledger_at(&self, index: u64) -> Result<LedgerAt, AdminError> {
         let past = self.leader.group().at(index).await.map_err(refusal)?;
         Ok(self.shown_at(index, &past))
     }
 
-    /// The last entry that had been applied at a moment, as far as this node knows the time of entries.
+    /// Returns the index of the last entry that had been applied at `wall_us`, based on this node's estimate of entry
+    /// times.
     ///
     /// # Errors
-    /// [`AdminError::Invalid`] when the log does not reach back so far.
+    /// Returns [`AdminError::Invalid`] if the log does not go back that far.
     pub(crate) async fn index_at(&self, wall_us: u64) -> Result<u64, AdminError> {
         let group = self.leader.group();
         let first = match group.events(0, 1, Duration::ZERO).await {
             Err(PastUnavailable::Purged { lowest, .. }) => lowest,
             other => other.map_err(refusal)?.first().map_or(0, |event| event.index),
         };
-        // Entries that only say who leads have no time: that of the next one stands for theirs.
+        // Entries that only record a new leader have no timestamp, so use the next entry's timestamp.
         let time_of = async |index: u64| -> Result<Option<u64>, AdminError> {
             let events = group.events(index, TIMED_WITHIN, Duration::ZERO).await.map_err(refusal)?;
             Ok(events.iter().find_map(|event| match &event.what {
@@ -155,12 +159,15 @@ impl Capacity {
             }))
         };
         let is_after = |time: Option<u64>| time.is_none_or(|time| time > wall_us);
-        let (mut low, mut high) = (first, group.applied_index() + 1);
+        let mut low = first;
+        let mut high = group.applied_index() + 1;
         if is_after(time_of(low).await?) {
-            let from = time_of(low).await?.map_or_else(String::new, |time| format!(": it begins at {}", moment(time)));
+            let from = time_of(low)
+                .await?
+                .map_or_else(String::new, |time| format!(" The oldest entry is from {}.", base::format::time(time)));
             return Err(AdminError::invalid(
                 "index",
-                format!("the log of this node does not reach back to that moment{from}"),
+                format!("This node's event log does not go back that far.{from}"),
             ));
         }
         while high - low > 1 {
@@ -170,7 +177,7 @@ impl Capacity {
         Ok(low)
     }
 
-    /// Ledger time on the wall clock, as far as this node knows.
+    /// Formats ledger time as this node's estimate of the wall-clock time.
     fn wall(&self, stamp: Stamp) -> String {
         moment(self.wall_us(stamp))
     }
@@ -190,7 +197,8 @@ impl Capacity {
             }
             What::Ops(entry) => {
                 let ops = entry.ops.iter().map(|op| readable(serde_json::to_value(op).unwrap_or(Value::Null)));
-                let (time, void) = (Some(self.wall(entry.stamp)), entry.proposer_term != term);
+                let time = Some(self.wall(entry.stamp));
+                let void = entry.proposer_term != term;
                 EventView { time, void, ops: ops.collect(), ..view }
             }
         }
@@ -221,7 +229,7 @@ fn refusal(error: PastUnavailable) -> AdminError {
             AdminError::invalid("index", error.to_string())
         }
         PastUnavailable::Io(cause) => {
-            tracing::error!(%cause, "the log cannot be read for an admin");
+            tracing::error!(%cause, "failed to read the event log for an admin request");
             AdminError::Internal
         }
     }
@@ -246,12 +254,13 @@ fn node(state: &State, id: NodeId) -> NodeAt {
 }
 
 fn quota(scope: Scope, view: &QuotaView) -> QuotaAt {
-    let (scope, quota) = (written::scope(scope), quota_name(view.kind).to_owned());
+    let scope = format::scope(scope);
+    let quota = quota_name(view.kind).to_owned();
     QuotaAt { scope, quota, limit: view.limit.most, used: view.used, pending: view.pending }
 }
 
-/// A node's part in the ledger, as operators read it.
-pub(super) fn part_name(part: NodeStatus) -> &'static str {
+/// Returns the name that operators see for a node's status in the ledger.
+pub(crate) fn part_name(part: NodeStatus) -> &'static str {
     match part {
         NodeStatus::Active => "whole",
         NodeStatus::Draining => "draining",

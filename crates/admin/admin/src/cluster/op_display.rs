@@ -1,10 +1,10 @@
-//! Operations of the log as people read them.
+//! Converts log operations to a human-readable form.
 
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Map, Value};
-use store::written;
+use store::format;
 
-/// An operation as people read it: scopes as in addresses, hashes in hexadecimal digits.
+/// Makes a serialized operation readable. Scopes are formatted as in URLs, and hashes as hexadecimal.
 pub(crate) fn readable(value: Value) -> Value {
     match value {
         Value::Object(mut map) => {
@@ -29,7 +29,7 @@ pub(crate) fn readable(value: Value) -> Value {
 fn scope(map: &Map<String, Value>) -> Option<String> {
     let kinds = [("Key", ScopeKind::Key), ("User", ScopeKind::User), ("Team", ScopeKind::Team)];
     let (_, kind) = kinds.into_iter().find(|(name, _)| map.get("kind").is_some_and(|kind| *kind == *name))?;
-    Some(written::scope(Scope { kind, id: bytes(map.get("id")?)?.try_into().ok()? }))
+    Some(format::scope(Scope { kind, id: bytes(map.get("id")?)?.try_into().ok()? }))
 }
 
 fn bytes(value: &Value) -> Option<Vec<u8>> {

@@ -1,8 +1,8 @@
-//! The group as the admin routes show and change it.
+//! Cluster status and membership changes for the admin API.
 
-use crate::capacity::Capacity;
+use crate::cluster::events::part_name;
 use crate::error::AdminError;
-use crate::events::part_name;
+use crate::limits::capacity::Capacity;
 use ledger::entry::{Op, Outcome};
 use ledger::model::{Incarnation, NodeId};
 use ledger::state::{Digest, NodeStatus};
@@ -15,74 +15,75 @@ use raft::{Leader, Unproposed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use store::written::moment;
+use store::format::moment;
 
-/// How often, and how soon, a fence is tried again while the leader's time lags behind this node's.
+/// The maximum number of attempts to fence a node while the leader's time lags behind this node's time. `FENCE_AGAIN`
+/// is the delay between attempts.
 const FENCE_TRIES: usize = 20;
 const FENCE_AGAIN: Duration = Duration::from_millis(200);
 
-/// A change of who is in the group, or of who leads it.
+/// A change to the cluster's membership or leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ClusterChange {
-    /// Takes a node in that gets everything and has no vote.
+    /// Adds a node as a learner, which receives the whole log but does not vote.
     Add {
-        /// Its id.
+        /// The ID of the new node.
         id: u64,
-        /// Its peer address.
+        /// The peer address of the new node.
         addr: String,
     },
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voter.
     Promote(u64),
-    /// Takes a member out.
+    /// Removes a member from the cluster.
     Remove(u64),
-    /// Has another voter lead; none: any.
+    /// Transfers leadership to the given voter, or to any other voter if `None`.
     Transfer(Option<u64>),
-    /// Has the group use what all its builds know.
+    /// Raises the cluster's feature level to the level that all nodes support.
     Finalize,
-    /// Has a node give back what it holds and take nothing new to keep, or ends that.
+    /// Starts or stops draining a node. A draining node releases its leased capacity and keeps no new capacity.
     Drain {
-        /// Its id.
+        /// The ID of the node.
         id: u64,
-        /// It begins, or ends.
+        /// Whether to start draining (`true`) or stop draining (`false`).
         on: bool,
-        /// Who did it.
+        /// The actor who requested the change.
         by: String,
     },
-    /// Frees at once what a dead node held.
+    /// Immediately releases the capacity that a dead node held.
     Fence {
-        /// Its id.
+        /// The ID of the dead node.
         id: u64,
-        /// Who said that it is dead.
+        /// The actor who declared the node dead.
         by: String,
     },
 }
 
-/// State of the group.
+/// The status of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// The node that answers.
+    /// The ID of the responding node.
     pub node_id: u64,
-    /// The leader, when one is known.
+    /// The ID of the leader, if known.
     pub leader_id: Option<u64>,
-    /// Term of the leader.
+    /// The leader's term.
     pub term: u64,
-    /// Highest committed index known here.
+    /// The highest committed log index that this node knows of.
     pub committed_index: u64,
-    /// Index up to which this node's ledger has come.
+    /// The last log index that this node has applied to its ledger.
     pub applied_index: u64,
-    /// What the group has finalized: it uses no more than builds of this level know.
+    /// The finalized feature level. The cluster uses only features that builds of this level support.
     #[serde(default)]
     pub level: u32,
-    /// Voters that do not answer, while a change of voters has begun that cannot end without one of them.
+    /// The unresponsive voters, if a membership change is in progress that cannot complete without one of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub change_waits_for: Vec<u64>,
-    /// The newest version of the gateway, where telemetry brought one.
+    /// The latest gateway version, if telemetry has reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub newest_version: Option<String>,
-    /// How the files of the nodes differ in models, a sentence each.
+    /// The differences between the models in the nodes' configuration files, one message each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub file_differences: Vec<String>,
-    /// All members.
+    /// All members of the cluster.
     pub nodes: Vec<ClusterNode>,
 }
 
@@ -94,65 +95,67 @@ impl ClusterStatus {
     }
 }
 
-/// A member of the group.
+/// The status of a cluster member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterNode {
-    /// Its id.
+    /// The node's ID.
     pub id: u64,
-    /// Its peer address.
+    /// The node's peer address.
     pub addr: String,
-    /// `voter` or `learner`.
+    /// The node's role: `voter` or `learner`.
     pub role: String,
-    /// Whether it answered lately.
+    /// Whether the node has responded recently.
     pub alive: bool,
-    /// How far its log is known to match the leader's; absent elsewhere than on the leader.
+    /// The index up to which the node's log is known to match the leader's log. Only the leader reports this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matched_index: Option<u64>,
-    /// Index up to which its ledger has come, as it says itself.
+    /// The last log index that the node has applied, as reported by the node itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<u64>,
-    /// Present while it does not take part as others do: `draining`, `drained` or `fenced`.
+    /// The node's status if it is not fully participating: `draining`, `drained` or `fenced`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<String>,
-    /// Digest of its ledger at `digest_index`, in hexadecimal digits.
+    /// The hexadecimal digest of the node's ledger at `digest_index`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// Its ledger is not what the log made of it; known after a thorough look only.
+    /// Whether the node's ledger differs from the state that the log produced. Only a thorough check detects this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub damaged: bool,
-    /// Where in the log the digest was taken: of all nodes at the same place, where there is one.
+    /// The log index at which the digest was taken. All nodes use the same index if they have one in common.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest_index: Option<u64>,
-    /// Version of its build.
+    /// The version of the node's build.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// What its build knows.
+    /// The feature level that the node's build supports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<u32>,
-    /// The day on which its certificate for other nodes or that of its authority ends, whichever is first.
+    /// The expiry date of the node's peer certificate or its CA certificate, whichever is earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_ends: Option<String>,
-    /// What its wall clock is ahead of those of a majority, below zero behind; of the answering node's, where no majority agrees.
+    /// The offset of the node's wall clock from the majority's clocks, negative if the node is behind. If no majority
+    /// agrees, the offset is relative to the responding node's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
     /// The measured round-trip time from the responding node; absent for that node itself and for unreachable nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub round_trip_ms: Option<u64>,
-    /// Why certificates keep the answering node from it.
+    /// The certificate problem that prevents the responding node from connecting to this node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
-    /// What an operator should see to: `certificate_expired`, `certificate_expires_soon`, `clock_off`, `clocks_differ`.
+    /// The warnings that need an operator's attention: `certificate_expired`, `certificate_expires_soon`, `clock_off`
+    /// or `clocks_differ`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
 impl Capacity {
-    /// Whether this node has applied anything; else nothing of the ledger can be read here.
+    /// Returns whether this node has applied any log entry. Until then, the ledger cannot be read on this node.
     pub(crate) fn knows_the_ledger(&self) -> bool {
         self.leader.group().applied_index() > 0
     }
 
-    /// The ledger as this node has it and these files, as the file that a restore reads.
+    /// Encodes this node's copy of the ledger and `files` as a backup file that can be restored.
     pub(crate) async fn backup(&self, files: BTreeMap<String, Vec<u8>>) -> Result<Vec<u8>, AdminError> {
         if !self.knows_the_ledger() {
             return Err(AdminError::NothingKnown);
@@ -161,7 +164,7 @@ impl Capacity {
         backup.map(|backup| backup.with(files).encode()).map_err(|error| AdminError::Unavailable(error.to_string()))
     }
 
-    /// Changes who is in the group; gives the state after it.
+    /// Applies a change to the cluster and returns the resulting status.
     pub(crate) async fn change_group(&self, change: ClusterChange) -> Result<ClusterStatus, AdminError> {
         let group = self.leader.group();
         let changed = |index: Result<u64, ChangeError>| index.map(drop).map_err(refusal);
@@ -181,24 +184,26 @@ impl Capacity {
         Ok(self.survey(false).await)
     }
 
-    /// Has a node give back what it holds, or take part again.
+    /// Drains a node so that it releases its capacity, or returns the node to service.
     async fn drain(&self, id: u64, on: bool, by: &str) -> Result<(), AdminError> {
         self.known(id)?;
         let stays = |member: &Member| member.role == Role::Voter && member.id != id && !self.is_leaving(member.id);
         let someone =
             self.leader.group().survey().await.iter().any(|(member, standing)| standing.is_some() && stays(member));
         if on && !someone {
-            return Err(conflict("no other voter would stay that answers".to_owned()));
+            return Err(conflict(format!(
+                "Node {id} cannot be drained, because no other voting node is available to take over."
+            )));
         }
         self.propose(Op::Drain { node: NodeId(id), on, by: by.into() }).await.map(drop)
     }
 
-    /// Frees what a dead node held, as soon as its lease has ended.
+    /// Releases the capacity that a dead node held, as soon as the node's lease has expired.
     async fn fence(&self, id: u64, by: &str) -> Result<(), AdminError> {
         let (incarnation, ends) = self.known(id)?;
         let answers = |(member, standing): &(Member, Option<MemberStatus>)| member.id == id && standing.is_some();
         if id == self.node.0 || self.leader.group().survey().await.iter().any(answers) {
-            return Err(conflict(format!("node {id} answers: stop it first")));
+            return Err(conflict(format!("Node {id} is still running. Stop it before you fence it.")));
         }
         let wait = ends.0.saturating_sub(self.leader.stamp().0);
         tokio::time::sleep(Duration::from_micros(wait)).await;
@@ -210,27 +215,29 @@ impl Capacity {
             }
             tokio::time::sleep(FENCE_AGAIN).await;
         }
-        Err(conflict(format!("node {id} has been heard of meanwhile")))
+        Err(conflict(format!("Node {id} cannot be fenced, because it has reconnected to the cluster.")))
     }
 
-    /// A node's process in the ledger, and when its lease ends.
+    /// Returns a node's incarnation in the ledger and the time at which its lease expires.
     fn known(&self, id: u64) -> Result<(Incarnation, Stamp), AdminError> {
         let row = self.leader.with_state(|state| {
             let renewed = state.node(NodeId(id))?.renewed();
             Some((state.who(NodeId(id))?.incarnation, Stamp(renewed.0 + LEASE_US)))
         });
-        row.ok_or_else(|| AdminError::NotFound(format!("node {id}")))
+        row.ok_or_else(|| {
+            AdminError::Unknown(format!("Node {id} was not found. Run `gateway cluster status` to see all nodes."))
+        })
     }
 
     fn is_leaving(&self, id: u64) -> bool {
         self.leader.with_state(|state| state.is_leaving(NodeId(id)))
     }
 
-    /// What an operator should see to on this node.
-    pub(super) fn own_warnings(&self) -> Vec<&'static str> {
+    /// Returns the warnings about this node that need an operator's attention.
+    pub(crate) fn own_warnings(&self) -> Vec<&'static str> {
         let group = self.leader.group();
         let clocks = group.clocks();
-        // Without a majority nobody knows whose is wrong.
+        // If no majority agrees on the time, it is unknown which clock is wrong.
         let is_off = clocks.off().any(|(node, _)| node == self.node.0 || !clocks.is_agreed);
         let clock = is_off.then(|| clock_warning(clocks.is_agreed));
         let ends = group.certificates().iter().map(|ending| ending.ends).min();
@@ -249,7 +256,7 @@ pub(crate) async fn survey(leader: &Leader, thorough: bool) -> ClusterStatus {
     let members = if thorough { group.inspect().await } else { group.survey().await };
     let metrics = group.metrics();
     let standings: Vec<&MemberStatus> = members.iter().filter_map(|(_, standing)| standing.as_ref()).collect();
-    let mark = raft::compare::common_mark(&standings);
+    let mark = raft::divergence::common_mark(&standings);
     let silent = members.iter().filter(|(member, standing)| member.role == Role::Voter && standing.is_none());
     let silent = silent.map(|(member, _)| member.id).filter(|_| group.is_changing()).collect();
     ClusterStatus {
@@ -266,7 +273,7 @@ pub(crate) async fn survey(leader: &Leader, thorough: bool) -> ClusterStatus {
     }
 }
 
-/// A member with its digest at a place of the log; without one, at the last that it has.
+/// Builds a member's status with its digest at log index `mark`, or with its latest digest if `mark` is `None`.
 fn shown_node(leader: &Leader, member: Member, standing: Option<MemberStatus>, mark: Option<u64>) -> ClusterNode {
     let role = match member.role {
         Role::Voter => "voter",
@@ -327,7 +334,7 @@ fn not_finalized(error: NotFinalized) -> AdminError {
             AdminError::Conflict { field: "level".to_owned(), problem: error.to_string() }
         }
         NotFinalized::Unproposed(Unproposed::Indeterminate) => {
-            AdminError::Indeterminate("look at `gateway cluster upgrade status` before you try again".to_owned())
+            AdminError::Indeterminate("Run `gateway cluster upgrade status` before you try again.".to_owned())
         }
         NotFinalized::Unproposed(_) => AdminError::Unavailable("the ledger".to_owned()),
     }
@@ -337,6 +344,8 @@ fn refusal(error: ChangeError) -> AdminError {
     match error {
         ChangeError::NoLeader => AdminError::Unavailable("the leader of the group".to_owned()),
         ChangeError::Refused(problem) => AdminError::Conflict { field: "member".to_owned(), problem },
-        ChangeError::Indeterminate(_) => AdminError::Indeterminate("look at `gateway cluster status`".to_owned()),
+        ChangeError::Indeterminate(_) => {
+            AdminError::Indeterminate("Run `gateway cluster status` before you try again.".to_owned())
+        }
     }
 }

@@ -1,15 +1,16 @@
-//! Tokens of clouds that cannot be renewed: told while the old one still serves.
+//! Findings about cloud access tokens that cannot be renewed. A failure is reported while the old token is still valid.
 
-use crate::findings::{Found, found};
-use crate::impact::{Availability, token_failure};
+use crate::doctor::findings::{Found, found};
+use crate::doctor::impact::{Availability, token_failure};
+use crate::format::elapsed;
 use engine::App;
 use engine::cloud::RenewalFailure;
 use engine::routing::Pool;
 use std::collections::{BTreeMap, BTreeSet};
 use store::config::Auth;
 
-/// One finding for each identity of this node whose last renewal has failed.
-pub(super) fn of_clouds(app: &App) -> Vec<Found> {
+/// Returns one finding for each of this node's cloud identities whose last token renewal failed.
+pub(crate) fn of_clouds(app: &App) -> Vec<Found> {
     let pools = app.pools.all();
     let mut failing: BTreeMap<String, (Auth, RenewalFailure, Vec<&Pool>)> = BTreeMap::new();
     for pool in &pools {
@@ -28,21 +29,28 @@ pub(super) fn of_clouds(app: &App) -> Vec<Found> {
         let impact = availability.impact(&pools, None);
         let (what, hits) = match left {
             Some(left) if left.as_secs() < 100 * 3_600 => (
-                format!("node {node} cannot renew its token of {name}: {why}"),
-                format!("nobody yet; in {} min, when the token ends, calls of {models} there", left.as_secs() / 60),
+                format!("Node {node} cannot renew its access token for {name}: {why}"),
+                format!(
+                    "None yet. When the token expires in {}, this node will be unable to use it for these models: \
+                     {models}",
+                    elapsed(left)
+                ),
             ),
             Some(_) => (
-                format!("node {node} cannot read its keys of {name} again: {why}"),
-                "nobody: it keeps those of before".to_owned(),
+                format!("Node {node} cannot reload its credentials for {name}: {why}"),
+                "None. The node continues to use the previous credentials".to_owned(),
             ),
-            None => (format!("node {node} has no token of {name}: {why}"), format!("at node {node}, {impact}")),
+            None => (format!("Node {node} has no access token for {name}: {why}"), format!("On node {node}, {impact}")),
         };
         let page = match auth {
-            Auth::Google => "vertex",
+            Auth::Google => "vertex-ai",
             Auth::Azure => "azure",
             Auth::Aws | Auth::Key => "bedrock",
         };
-        let next = format!("mend what the cloud says, by docs/clouds/{page}.md; it is asked again within 30 s");
+        let next = format!(
+            "Fix the error that the cloud provider returned (see docs/providers/{page}.md). The node retries within \
+             30 s"
+        );
         let is_critical = left.is_none() && impact.is_outage();
         found("cloud_token", &format!("{name} at node {node}"), is_critical, [what, hits, next])
     };

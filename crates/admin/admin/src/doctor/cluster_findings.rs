@@ -4,15 +4,15 @@
 //! majority of the voters and none of the nodes that it reaches can reach that node. Two majorities overlap, so a node that is connected to
 //! a majority is never reported as down.
 
-use crate::cluster::{ClusterNode, ClusterStatus, survey};
-use crate::findings::{Found, found, merged};
+use crate::cluster::status::{ClusterNode, ClusterStatus, survey};
+use crate::doctor::findings::{Found, found, merged};
 use crate::peers;
-use engine::known_findings::Finding;
+use engine::active_findings::Finding;
 use raft::Leader;
-use raft::group::confirm::Contact;
+use raft::group::membership_check::Contact;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use store::written::moment;
+use store::format::moment;
 
 /// The name of the peer request for the nodes that a peer reaches.
 pub(crate) const REACHED: &str = "doctor/reached";
@@ -22,7 +22,8 @@ const REACHED_WITHIN: Duration = Duration::from_secs(2);
 
 const NODE_DOWN: &str = "node_down";
 const PEERS_UNREACHABLE: &str = "peers_unreachable";
-const RENEW: &str = "renew the certificates with `certificates.sh renew`; until then, the nodes reject each other";
+const RENEW: &str = "Renew the certificates with `certificates.sh renew`. Until then, the nodes will reject \
+    connections from each other";
 
 /// Surveys the cluster and returns the findings about its nodes.
 pub(crate) async fn collect(leader: &Leader) -> Vec<Finding> {
@@ -79,9 +80,11 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Fou
         status.nodes.iter().flat_map(|node| &node.warnings).any(|warning| warning == "certificate_expired");
     let mut all = Vec::new();
     if !status.change_waits_for.is_empty() {
-        let what = format!("a change of voters waits for {}", node_list(&status.change_waits_for));
-        let hits = "further membership changes".to_owned();
-        let next = "start that node or restore its network; the change then completes automatically".to_owned();
+        let what = format!("A cluster membership change is waiting for {}", node_list(&status.change_waits_for));
+        let hits = "No other membership changes can be made until this one completes".to_owned();
+        let next = "Start the missing node or restore its network connection. The change will then complete \
+            automatically"
+            .to_owned();
         all.push(found("change_waits", "", false, [what, hits, next]));
     }
     for node in &status.nodes {
@@ -90,9 +93,14 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Fou
             all.push(node_down(node, has_expired_certificate));
         }
         if node.damaged {
-            let what = format!("the ledger of node {} is damaged", node.id);
-            let next = format!("replace it: `gateway cluster remove {}`", node.id);
-            all.push(found("node_damaged", &node.id.to_string(), true, [what, "its clients".to_owned(), next]));
+            let what = format!("The cluster state stored on node {} is corrupted", node.id);
+            let next = format!("Remove the node with `gateway cluster remove {}`, then add a replacement", node.id);
+            all.push(found(
+                "node_damaged",
+                &node.id.to_string(),
+                true,
+                [what, "Requests sent to this node may fail".to_owned(), next],
+            ));
         }
         all.extend(node.warnings.iter().filter_map(|warning| node_warning(node.id, warning)));
     }
@@ -106,14 +114,15 @@ fn evaluate(status: &ClusterStatus, reached_by_peers: &BTreeSet<u64>) -> Vec<Fou
 
 fn node_down(node: &ClusterNode, has_expired_certificate: bool) -> Found {
     let ClusterNode { id, addr, .. } = node;
-    let what = format!("node {id} at {addr} does not respond to the rest of the cluster");
-    let hits = "its clients; losing another node may stop the cluster".to_owned();
+    let what = format!("Node {id} at {addr} does not respond to the rest of the cluster");
+    let hits = "Requests sent to this node fail. Losing another node may stop the cluster".to_owned();
     let next = if has_expired_certificate {
         RENEW.to_owned()
     } else {
         format!(
-            "if its process is stopped, start it. If it is running, restore its network to the other nodes. Only if its machine is \
-             permanently lost, run `gateway cluster fence {id}` and then `gateway cluster remove {id}`"
+            "If its process is stopped, start it. If it is running, restore its network connection to the other \
+             nodes. Only if its machine is permanently lost, run `gateway cluster fence {id}` and then `gateway \
+             cluster remove {id}`"
         )
     };
     found(NODE_DOWN, &id.to_string(), false, [what, hits, next])
@@ -121,10 +130,10 @@ fn node_down(node: &ClusterNode, has_expired_certificate: bool) -> Found {
 
 fn node_cut_off(id: u64) -> Found {
     let what = format!("node {id} is running, but the rest of the cluster cannot reach it");
-    let hits = format!("clients of node {id}; the other nodes have a majority");
+    let hits = format!("Requests sent to node {id} may fail. The other nodes still have a majority");
     let next = format!(
-        "check the firewall rules, `peer.listen`, `peer.via` and the certificates between node {id} and the other nodes. It rejoins \
-         automatically"
+        "Check the firewall rules, `peer.listen`, `peer.via` and the certificates between node {id} and the other \
+         nodes. The node will rejoin automatically"
     );
     found("node_cut_off", &id.to_string(), false, [what, hits, next])
 }
@@ -135,16 +144,17 @@ fn peers_unreachable(observer: u64, missed: &[u64], has_majority: bool, has_expi
     let [what, hits, next] = if has_majority {
         [
             format!("node {observer} cannot reach {missed}, which other nodes can reach"),
-            format!("requests at node {observer} whenever it cannot reach the leader"),
+            format!("Requests sent to node {observer} may fail whenever it cannot reach the leader"),
             format!("check the firewall rules and `peer.via` between node {observer} and {missed}"),
         ]
     } else {
         [
-            format!("node {observer} is cut off, or a majority of the cluster is down: it cannot reach {missed}"),
-            format!("clients of node {observer}; other nodes may be serving normally"),
+            format!("Node {observer} is cut off, or a majority of the cluster is down: it cannot reach {missed}"),
+            format!("Requests sent to node {observer} may fail. Other nodes may be serving normally"),
             format!(
-                "run `gateway doctor` with every node in `--endpoint`. Start any node that is stopped. If all are running, restore the \
-                 network of node {observer}. Do not remove a node because of this finding"
+                "Run `gateway doctor` with every node in `--endpoint`. Start any node that is stopped. If all nodes \
+                 are running, restore the network connection of node {observer}. Do not remove a node because of \
+                 this issue"
             ),
         ]
     };
@@ -158,34 +168,39 @@ fn rejected_connection(observer: u64, node: &ClusterNode, is_down: bool) -> Opti
     let reason = node.refused.as_ref()?;
     let id = node.id;
     Some(if is_down {
-        let what = format!("node {id} is kept out: {reason}");
-        let next = "fix its certificate or its version; `gateway cluster status` shows both".to_owned();
-        found("node_refused", &id.to_string(), true, [what, "its clients".to_owned(), next])
+        let what = format!("The cluster rejects connections with node {id}: {reason}");
+        let next = "Fix the node's certificate or upgrade its version. `gateway cluster status` shows both".to_owned();
+        found("node_refused", &id.to_string(), true, [what, "Requests sent to this node may fail".to_owned(), next])
     } else {
         let what = format!("node {observer} cannot connect to node {id}: {reason}");
-        let hits = format!("clients of node {observer}");
-        let next = format!("check the certificate, `peer.ca` and the version of node {observer}, then of node {id}");
+        let hits = format!("Requests sent to node {observer} may fail");
+        let next =
+            format!("Check the certificate, `peer.ca` and the version on node {observer}, and then on node {id}");
         found("node_refused", &format!("{observer} to {id}"), true, [what, hits, next])
     })
 }
 
 fn node_warning(id: u64, warning: &str) -> Option<Found> {
-    const CONNECTIONS: &str = "connections between nodes";
+    const CONNECTIONS: &str = "Nodes cannot connect to each other with an expired certificate";
     let [what, hits, next] = match warning {
         "clock_off" | "clocks_differ" => [
-            "its clock differs from the other nodes' clocks",
-            "key expiry and quota resets",
-            "set its clock: `chronyc makestep`",
+            "has a clock that differs from the clocks of the other nodes",
+            "API keys may expire and quotas may reset at the wrong time",
+            "Synchronize the node's clock, e.g. with `chronyc makestep`",
         ],
-        "certificate_expired" => {
-            ["its certificate or its CA certificate has expired", CONNECTIONS, "`certificates.sh renew`"]
-        }
-        "certificate_expires_soon" => {
-            ["its certificate or its CA certificate expires soon", CONNECTIONS, "`certificates.sh renew`"]
-        }
+        "certificate_expired" => [
+            "has an expired certificate or CA certificate",
+            CONNECTIONS,
+            "Renew the certificates with `certificates.sh renew`",
+        ],
+        "certificate_expires_soon" => [
+            "has a certificate or CA certificate that expires soon",
+            CONNECTIONS,
+            "Renew the certificates with `certificates.sh renew`",
+        ],
         _ => return None,
     };
-    let texts = [format!("node {id}: {what}"), hits.to_owned(), next.to_owned()];
+    let texts = [format!("Node {id} {what}"), hits.to_owned(), next.to_owned()];
     Some(found(warning, &id.to_string(), warning == "certificate_expired", texts))
 }
 
@@ -266,7 +281,7 @@ mod tests {
     fn a_broken_link_is_not_a_node_that_is_down() {
         let all = findings(&status(1, &[1, 2, 3]), &[1, 2, 3, 4]);
         assert_eq!(subjects(&all), [("node_down", "5"), ("peers_unreachable", "1")]);
-        assert_eq!(all[1].what, "node 1 cannot reach node 4, which other nodes can reach");
+        assert_eq!(all[1].what, "Node 1 cannot reach node 4, which other nodes can reach");
     }
 
     #[test]
@@ -285,15 +300,21 @@ mod tests {
             assert_eq!((first.kind.as_str(), first.severity.as_str()), ("node_refused", "critical"));
             first.what
         };
-        assert_eq!(rejected(status(1, &[1, 3, 4, 5])), format!("node 2 is kept out: {reason}"));
-        assert_eq!(rejected(status(1, &[1])), format!("node 1 cannot connect to node 2: {reason}"));
+        assert_eq!(
+            rejected(status(1, &[1, 3, 4, 5])),
+            format!("The cluster rejects connections with node 2: {reason}")
+        );
+        assert_eq!(rejected(status(1, &[1])), format!("Node 1 cannot connect to node 2: {reason}"));
     }
 
     #[test]
     fn a_waiting_change_of_voters_names_the_missing_node() {
         let all = findings(&ClusterStatus { change_waits_for: vec![3], ..ClusterStatus::default() }, &[]);
         let [waits] = &all[..] else { panic!("{all:?}") };
-        assert_eq!((waits.kind.as_str(), waits.what.as_str()), ("change_waits", "a change of voters waits for node 3"));
+        assert_eq!(
+            (waits.kind.as_str(), waits.what.as_str()),
+            ("change_waits", "A cluster membership change is waiting for node 3")
+        );
     }
 
     #[test]

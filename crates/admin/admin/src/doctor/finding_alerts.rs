@@ -1,13 +1,16 @@
-//! Tells the webhook what `gateway doctor` finds: once when it has lasted, and once when it is over. The leader tells it for all nodes; a node
-//! without a majority for itself. Once a minute the leader says that all is well enough to say so.
+//! Sends the findings of `gateway doctor` to the alert webhook: once when a finding has persisted, and once when it is
+//! resolved.
+//!
+//! The leader sends alerts for all nodes. A node that cannot reach a majority sends its own alerts. The leader also
+//! sends a heartbeat once a minute, to show that the cluster is healthy enough to send one.
 
-use crate::cluster_findings;
-use crate::findings::{FINDINGS, Found, merged};
+use crate::doctor::cluster_findings;
+use crate::doctor::findings::{FINDINGS, Found, merged};
+use crate::doctor::monitor::found_here;
 use crate::peers;
-use crate::watch::found_here;
 use base::clock;
 use engine::App;
-use engine::known_findings::Finding;
+use engine::active_findings::Finding;
 use engine::webhook::Webhook;
 use jobs::{Job, Reporter};
 use raft::Leader;
@@ -19,18 +22,18 @@ use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const BEAT_EVERY: Duration = Duration::from_secs(60);
-/// What has not lasted so long comes and goes by itself.
+/// The time for which a warning must persist before it is sent. Shorter problems resolve without intervention.
 const LASTS: Duration = Duration::from_secs(60);
-/// What is critical hits people now.
+/// The time for which a critical finding must persist. It is shorter because users are already affected.
 const CRITICAL_LASTS: Duration = Duration::from_secs(15);
-/// Something is over that nobody has found for so long.
+/// The time for which a finding must be absent before it counts as resolved.
 const OVER_AFTER: Duration = Duration::from_secs(30);
-/// So many alerts wait for a webhook that takes none.
+/// The maximum number of alerts that are queued while the webhook does not accept them.
 const WAITING_MAX: usize = 100;
 /// The maximum time that another node can take to report its findings. The exchange adds the measured round trip.
 const ASKED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Something that was found.
+/// A finding and its alert state.
 struct Watched {
     finding: Finding,
     first: Duration,
@@ -39,15 +42,15 @@ struct Watched {
     is_told_as_critical: bool,
 }
 
-/// What is found, by kind and what it is about.
+/// The tracked findings, by kind and subject.
 #[derive(Default)]
 struct Watch(BTreeMap<(String, String), Watched>);
 
 impl Watch {
-    /// Takes in what is found now; gives what is to be told, and whether it is over.
+    /// Records the current findings and returns the alerts to send. The flag is `true` for a resolved finding.
     fn look(&mut self, found: Vec<Finding>, now: Duration) -> Vec<(bool, Finding)> {
         for finding in found {
-            // The sentence has numbers that change; whom it is about does not.
+            // The message contains numbers that change, so the subject identifies the finding.
             let place = (finding.kind.clone(), finding.about.clone());
             let known = self.0.entry(place).or_insert_with(|| Watched {
                 finding: finding.clone(),
@@ -83,7 +86,7 @@ impl Watch {
     }
 }
 
-/// What the webhook gets of a finding.
+/// Builds the webhook payload for a finding.
 fn alert(cluster: &str, is_over: bool, finding: &Finding) -> Value {
     let Finding { kind, severity, since, what, hits, next, about, .. } = finding;
     let id = Sha256::digest(format!("{cluster} {kind} {about} {since}"));
@@ -104,17 +107,19 @@ pub(crate) fn start(app: &Arc<App>, leader: Leader) {
 }
 
 async fn run(app: &App, leader: &Leader, webhook: &Webhook, reporter: &Reporter) {
-    let (mut watch, mut waiting, mut beats_at) = (Watch::default(), VecDeque::new(), Duration::ZERO);
+    let mut watch = Watch::default();
+    let mut waiting = VecDeque::new();
+    let mut beats_at = Duration::ZERO;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let leads = leader.group().leadership().borrow().is_leader && app.board.is_confirmed();
         if leads && webhook.takes_heartbeats() && clock::boot() >= beats_at {
             beats_at = clock::boot() + BEAT_EVERY;
             if let Err(cause) = webhook.beat().await {
-                tracing::warn!(cause, "nobody hears that the cluster works");
+                tracing::warn!(cause, "failed to send the heartbeat");
             }
         }
-        // Who follows a leader leaves it to that one.
+        // A follower leaves alerting to the leader.
         let tells = webhook.takes_alerts() && (leads || !app.board.is_confirmed());
         if !tells {
             waiting.clear();
@@ -140,12 +145,12 @@ async fn tell(app: &App, leader: &Leader, webhook: &Webhook, watch: &mut Watch, 
     waiting.extend(told.iter().map(|(is_over, finding)| alert(&cluster, *is_over, finding)));
     while let Some(alert) = waiting.front() {
         if let Err(cause) = webhook.send(alert).await {
-            tracing::warn!(cause, %alert, "the webhook did not take an alert; it is tried again");
+            tracing::warn!(cause, %alert, "the webhook did not accept an alert; it will be retried");
             break;
         }
         waiting.pop_front();
     }
-    // The oldest of many is the least worth knowing.
+    // When the queue overflows, drop the oldest alerts, which are the least useful.
     waiting.drain(..waiting.len().saturating_sub(WAITING_MAX));
 }
 
@@ -154,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_lasts_is_told_once_and_once_when_it_is_over() {
+    fn a_persistent_finding_is_sent_once_and_again_when_resolved() {
         let finding = |severity: &str| Finding { kind: "x".into(), severity: severity.into(), ..Finding::default() };
         let mut watch = Watch::default();
         let at = Duration::from_secs;
@@ -165,7 +170,7 @@ mod tests {
         assert_eq!(kinds(watch.look(vec![finding("warning")], at(65))), [] as [bool; 0]);
         assert_eq!(kinds(watch.look(Vec::new(), at(94))), [] as [bool; 0]);
         assert_eq!(kinds(watch.look(Vec::new(), at(95))), [true]);
-        // A short one is never told, a critical one soon.
+        // A short-lived finding is never sent, and a critical finding is sent early.
         assert_eq!(kinds(watch.look(vec![finding("critical")], at(100))), [] as [bool; 0]);
         assert_eq!(kinds(watch.look(Vec::new(), at(131))), [] as [bool; 0]);
         watch.look(vec![finding("critical")], at(200));

@@ -1,41 +1,43 @@
-//! What is wrong with this node and what it stands on, by what it sees of its own work.
+//! Findings about this node and its dependencies, based on what the node observes of its own work.
 
 mod overload;
 
-use crate::capacity::{DRAINED, LEFT, REMOVED};
-use crate::{databases, file_differences, pace};
+use crate::format::{capitalized, elapsed};
+use crate::limits::capacity::{DRAINED, LEFT, REMOVED};
+use crate::{cluster::config_drift, cluster::database_check, limits::burn_rate};
+use base::format::plural;
 use engine::App;
-use engine::board::{Health, Queue};
-use engine::doubles::Doubles;
-use engine::known_findings::Finding;
-use engine::refused_requests::RefusedRequest;
+use engine::active_findings::Finding;
+use engine::duplicate_instances::Doubles;
+use engine::limit_status::{Health, Queue};
+use engine::rejected_requests::RefusedRequest;
 use ledger::model::{Scope, ScopeKind};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
-use store::written::{self, word};
+use store::format::{self, word};
 
-/// Refusals of so long count as those of now.
+/// The period within which a rejection counts as current.
 const LATELY_US: u64 = 60_000_000;
-/// As often as that a key is refused within that time, its client goes round in circles.
+/// The number of rejections within `LATELY_US` at which a key's client is considered to be in a retry loop.
 const LOOPS_FROM: u64 = 20;
-/// What happened to a node is shown for so long.
+/// The time for which a past incident on a node is reported.
 const TOLD_FOR: Duration = Duration::from_secs(600);
-/// A limit of which so many thousandths are used is what requests wait for.
+/// The usage, in thousandths of a limit, at which the limit is considered the cause of queuing.
 const FULL_FROM: u64 = 500;
-/// Where no limit is, something else keeps them for so long.
+/// The queue time after which another cause is reported if no limit is close to being reached.
 const NOT_FULL_AFTER: Duration = Duration::from_secs(5);
-/// With less than this part of its disk left, a node will stop soon.
+/// The percentage of free disk space below which a node is about to stop.
 const DISK_LEFT_PERCENT: u64 = 5;
 
 /// The longest round trip between nodes that the longest election timeouts support.
 const ROUND_TRIP_MS_MAX: u128 = 350;
 
-/// Something that is wrong, and what it is about.
+/// A finding together with its subject.
 pub(crate) type Found = (String, Finding);
 
-pub(super) fn found(kind: &str, about: &str, is_critical: bool, texts: [String; 3]) -> Found {
-    let [what, hits, next] = texts;
+pub(crate) fn found(kind: &str, about: &str, is_critical: bool, texts: [String; 3]) -> Found {
+    let [what, hits, next] = texts.map(|text| capitalized(&text));
     let severity = if is_critical { "critical" } else { "warning" }.to_owned();
     (
         about.to_owned(),
@@ -43,15 +45,22 @@ pub(super) fn found(kind: &str, about: &str, is_critical: bool, texts: [String; 
     )
 }
 
-/// As what nodes ask each other for what is wrong.
+/// The name of the peer request for a node's findings.
 pub(crate) const FINDINGS: &str = "doctor/findings";
 
-/// A scope by its name, as commands take it, where that is known.
+/// Formats a scope in the form that CLI commands accept, using its name if known.
 pub(crate) fn named(scope: Scope, name: Option<&String>) -> String {
-    name.map_or_else(|| written::scope(scope), |name| format!("{}:{name}", written::kind(scope.kind)))
+    name.map_or_else(|| format::scope(scope), |name| format!("{}:{name}", format::kind(scope.kind)))
 }
 
-/// What this node finds, and beside it what only others do. Who has called a provider knows why it failed.
+/// Returns a scope as a sentence names it: `team "search"`.
+pub(crate) fn described(scope: Scope, name: Option<&String>) -> String {
+    let name = name.cloned().unwrap_or_else(|| hex::encode(scope.id));
+    format!("{} \"{name}\"", format::kind(scope.kind))
+}
+
+/// Merges this node's findings with those that only other nodes report. A finding from a node that called the provider
+/// is preferred, because that node knows the cause of the failure.
 pub(crate) fn merged(own: Vec<Found>, others: Vec<Found>) -> Vec<Finding> {
     let place = |(about, finding): &Found| {
         let about = if about.is_empty() { &finding.what } else { about };
@@ -71,7 +80,7 @@ pub(crate) fn merged(own: Vec<Found>, others: Vec<Found>) -> Vec<Finding> {
     all.into_values().collect()
 }
 
-/// What is wrong with this node, its stores and those who call it.
+/// Returns the findings about this node, its stores and its clients.
 pub(crate) fn of_itself(app: &App) -> Vec<Found> {
     let mut all = of_node(app);
     all.extend(of_distances(app));
@@ -84,58 +93,67 @@ pub(crate) fn of_itself(app: &App) -> Vec<Found> {
     all
 }
 
-/// Several nodes may have the same trouble, each for itself.
+/// Returns this node's name for use as a finding's subject, because several nodes can have the same problem.
 fn name(app: &App) -> String {
     format!("node {}", app.node.to_str().unwrap_or_default())
 }
 
 fn of_node(app: &App) -> Vec<Found> {
-    let (mut all, node) = (Vec::new(), name(app));
+    let mut all = Vec::new();
+    let node = name(app);
     let text = |texts: [&str; 3]| texts.map(str::to_owned);
     if app.journal.has_failed() {
-        let what = format!("{node} cannot write its usage journal: its disk is full or broken");
+        let what = format!("{node} cannot write its usage journal, because its disk is full or has failed");
         let texts = [
             &*what,
-            "all requests at this node are refused",
-            "make room where data_dir is (`df -h`); the node goes on by itself, or is started again by its supervisor",
+            "This node rejects all requests",
+            "Free up space on the disk that contains `data_dir` (check with `df -h`). The node will then resume \
+             automatically, or be restarted by its supervisor",
         ];
         all.push(found("disk_full", &node, true, text(texts)));
     } else if let Some((free, size)) = app.journal.disk()
         && free < size / 100 * DISK_LEFT_PERCENT
     {
-        let what = format!("the disk of data_dir of {node} has {} MiB left", free >> 20);
-        let texts = [&what, "a node without room refuses all requests", "make room (`df -h`)"];
+        let what = format!("{node} has only {} MiB of free space on the disk that contains `data_dir`", free >> 20);
+        let texts = [
+            &what,
+            "None yet. If the disk fills up, the node will reject all requests",
+            "Free up disk space (check with `df -h`)",
+        ];
         all.push(found("disk_nearly_full", &node, false, text(texts)));
     }
-    let next = "`gateway cluster status` lists the unreachable nodes. Start any that are stopped. If they are running, restore the network";
+    let next = "Run `gateway cluster status` to list the unreachable nodes. Start any that are stopped. If they are \
+        running, restore the network connection";
     match app.board.health() {
         // A drained node still serves the requests that reach it.
         Health::NotReady(DRAINED) => {
-            let what = format!("{node} is not ready: {DRAINED}");
+            let what = format!("{node} is not ready, because it is being drained");
             let id = app.node.to_str().unwrap_or_default();
-            let next = format!("stop it, or return it to service with `gateway cluster drain {id} --undo`");
-            let hits = "no requests: load balancers send them to the other nodes";
+            let next = format!("Stop the node, or return it to service with `gateway cluster drain {id} --undo`");
+            let hits = "None. Load balancers send requests to the other nodes";
             all.push(found("not_ready", &node, false, text([&what, hits, &next])));
         }
         Health::NotReady(reason) => {
             let what = format!("{node} is not ready: {reason}");
             let next = match reason {
                 REMOVED => {
-                    "stop it; to bring it back, empty its data directory and take it in with a new id (`gateway init --join`)"
+                    "Stop the node. To bring it back, empty its data directory and add it with a new ID (`gateway \
+                     init --join`)"
                 }
-                LEFT => "its log says why: see to that, and start it again",
+                LEFT => "Check the node's log for the cause, fix it, and restart the node",
                 _ => next,
             };
             all.push(found(
                 "not_ready",
                 &node,
                 true,
-                text([&what, &format!("requests at {node} wait or are rejected"), next]),
+                text([&what, &format!("Requests sent to {node} are delayed or rejected"), next]),
             ));
         }
         Health::Degraded(mode) => {
-            let what = format!("{node} has no contact with a majority of the cluster, and runs in the mode {mode}");
-            let hits = format!("requests at {node}, according to each model's `degraded_mode`");
+            let what =
+                format!("{node} cannot reach a majority of the cluster, and is running in degraded mode ({mode})");
+            let hits = format!("Requests sent to {node} are handled according to each model's `degraded_mode`");
             all.push(found("no_majority", &node, true, text([&what, &hits, next])));
         }
         Health::Ready => {}
@@ -152,12 +170,15 @@ fn of_distances(app: &App) -> Vec<Found> {
         let what = format!(
             "the round trip between {pair} takes {round_trip_ms} ms, more than half of `cluster.election_ms_min`"
         );
-        let hits = "all requests if the leader fails: the election may take long or not complete".to_owned();
+        let hits = "If the leader fails, electing a new one may be slow or may not complete, which affects all \
+            requests"
+            .to_owned();
         let next = if round_trip_ms <= ROUND_TRIP_MS_MAX {
             "set `cluster.election_ms_min = 750` and `cluster.election_ms_max = 949` on every node, and restart the nodes one at a time".to_owned()
         } else {
             format!(
-                "move the nodes closer together: no value of `cluster.election_ms_min` supports more than {ROUND_TRIP_MS_MAX} ms"
+                "Move the nodes closer together. The gateway does not support round trips longer than \
+                 {ROUND_TRIP_MS_MAX} ms"
             )
         };
         found("nodes_far_apart", &pair, false, [what, hits, next])
@@ -165,94 +186,106 @@ fn of_distances(app: &App) -> Vec<Found> {
     app.board.nodes_too_far().into_iter().map(finding).collect()
 }
 
-/// What is there twice, and admits the whole of every limit twice.
+/// Reports duplicate clusters and nodes. Each duplicate admits the full amount of every limit again.
 fn of_doubles(app: &App) -> Vec<Found> {
     let is_told = |kind: &str| kind != Doubles::COPIED_DATA || app.began.elapsed() < TOLD_FOR;
     let doubles = app.doubles.all().into_iter().filter(|(kind, _)| is_told(kind));
     let next = |kind: &str| match kind {
-        Doubles::TWO_CLUSTERS => "stop one of the two, or give it a database of its own: `identity.database_url`",
+        Doubles::TWO_CLUSTERS => {
+            "Stop one of the two clusters, or give it a separate database in `identity.database_url`"
+        }
         Doubles::NODE_TWICE => {
-            "stop the copy, and clear its data directory before you take it in with an id of its own"
+            "Stop the duplicate node. Clear its data directory before you add it to the cluster with a new ID"
         }
         _ => {
-            "nothing, if the process that used it before is gone for good; else stop this one: a copy of a node is none of its own"
+            "If the process that used this data directory before has stopped permanently, no action is needed. \
+             Otherwise, stop this node, because a copied data directory cannot run as a separate node"
         }
     };
     let finding = |(kind, what): (&'static str, String)| {
-        let hits = "every limit, quota and budget: each of the two admits the whole of it".to_owned();
+        let hits =
+            "Every limit, quota and budget can be used twice, because each instance enforces it separately".to_owned();
         found(kind, "", kind != Doubles::COPIED_DATA, [what, hits, next(kind).to_owned()])
     };
     doubles.map(finding).collect()
 }
 
-/// The kind of finding that says that a monthly report has not arrived.
+/// The finding kind for a monthly report that was not delivered.
 pub(crate) const REPORT_UNSENT: &str = "report_unsent";
 
-/// What is no fault of a part, and wants somebody to look.
+/// Reports notices, which need an operator's attention although no component has failed.
 fn of_notices(app: &App) -> Vec<Found> {
     let finding = |(kind, what): (&'static str, String)| {
+        let pace_advice = burn_rate::advice(&what);
         let (hits, next) = match kind {
-            file_differences::FINDING => (
-                "requests for these: some nodes serve them, or serve them otherwise",
-                "make the files alike: each node takes its own up by itself; `gateway model add` needs none",
+            config_drift::FINDING => (
+                "Requests for these models can get different results depending on the node that receives them",
+                "Make the files match, and each node will reload its file automatically. To define a model on all \
+                 nodes without editing files, use `gateway model create`",
             ),
-            databases::DIFFERENT => (
-                "keys and people: some nodes know those that others do not",
-                "`identity.database_url` has to be the same for all; `gateway database move --to URL` brings what is there along",
+            database_check::DIFFERENT => (
+                "Some API keys and users exist on only some of the nodes",
+                "Set `identity.database_url` to the same database on every node. To copy existing data into it, run \
+                 `gateway database move --to URL`",
             ),
-            databases::STRANGERS => (
-                "their keys: each request gets 401",
-                "`gateway database move --to URL`, on the machine that has the database of before, brings them along",
+            database_check::STRANGERS => (
+                "All requests with the missing keys are rejected with status 401",
+                "On the machine that has the previous database, run `gateway database move --to URL` to copy the data \
+                 into the new one",
             ),
             REPORT_UNSENT => (
-                "whoever waits for it",
-                "see to `monthly_report.folder` or `monthly_report.url`; it is tried again within ten minutes",
+                "The report's recipients have not received it",
+                "Check `monthly_report.folder` or `monthly_report.url`. Delivery is retried within 10 minutes",
             ),
-            pace::FINDING => (
-                "nobody yet: its requests are refused from then on",
-                "`gateway quota extra` gives more for a while, `gateway usage export --by day,key --team NAME` says who uses it",
-            ),
+            burn_rate::FINDING => {
+                ("None yet. Once the budget is exhausted, the team's requests will be rejected", pace_advice.as_str())
+            }
             _ => (
-                "nobody yet: the prices of before count",
-                "`gateway price update --accept` takes what the catalogue says, `gateway price set` sets your own",
+                "None yet. The previous price still applies",
+                "Run `gateway model price update --accept` to accept the catalog price, or set your own with `gateway \
+                 model price set`",
             ),
         };
         let about = what.clone();
-        found(kind, &about, kind == databases::STRANGERS, [what, hits.to_owned(), next.to_owned()])
+        found(kind, &about, kind == database_check::STRANGERS, [what, hits.to_owned(), next.to_owned()])
     };
     let all = app.notices().into_iter();
     all.flat_map(|(kind, sentences)| sentences.into_iter().map(move |what| (kind, what))).map(finding).collect()
 }
 
-/// What is over, and explains what clients saw.
+/// Reports past incidents that explain what clients observed.
 fn of_the_past(app: &App) -> Vec<Found> {
     let mut all = Vec::new();
     let node = name(app);
     if let Some((length, _)) = app.board.last_stall().filter(|(_, ago)| *ago < TOLD_FOR) {
-        let what = format!("{node} stood still for {:.0} s, and goes on", length.as_secs_f64());
+        let what = format!("{node} stalled for {} and has resumed", elapsed(length));
         let texts = [
             &*what,
-            "requests that ran there in that time",
-            "nothing, if it was stopped on purpose; else look at its machine's load and memory (`uptime`, `dmesg`)",
+            "Requests that were running on this node during the stall were delayed or failed",
+            "If the node was paused on purpose, no action is needed. Otherwise, check the machine's load and memory \
+             (`uptime`, `dmesg`)",
         ];
         all.push(found("stood_still", &node, false, texts.map(str::to_owned)));
     }
     let tokens = app.journal.written_off();
     if tokens > 0 && app.began.elapsed() < TOLD_FOR {
-        let what =
-            format!("{node} lost the end of its usage journal; {tokens} tokens are charged that no call tells of");
+        let what = format!(
+            "{node} lost the end of its usage journal, so {} charged to quotas cannot be matched to requests",
+            plural(tokens, "token")
+        );
         let texts = [
             &*what,
-            "reports: these tokens have a row with status `lost`, without a key",
-            "check the disk of data_dir if the machine did not restart",
+            "Reports show these tokens with the status `lost` and without a key",
+            "If the machine did not crash or restart, check the disk that contains `data_dir`",
         ];
         all.push(found("journal_lost", &node, false, texts.map(str::to_owned)));
     }
     if app.board.ledgers_differ() {
         let texts = [
-            "the ledgers of the nodes differ, and no majority says whose is right",
-            "limits may be counted differently at each node",
-            "start the nodes that are down; if none is, restore a backup: `gateway cluster verify` names who differs",
+            "The nodes have conflicting copies of the cluster state, and no copy has a majority",
+            "Each node may count usage against limits differently",
+            "Start any nodes that are down. If all nodes are running, run `gateway cluster verify` to see which ones \
+             differ, and restore a backup",
         ];
         all.push(found("ledgers_differ", "", true, texts.map(str::to_owned)));
     }
@@ -263,19 +296,23 @@ fn of_stores(app: &App) -> Vec<Found> {
     let mut all = Vec::new();
     if app.identity.database_is_down() {
         let texts = [
-            "the database does not answer",
-            "keys that no node knows yet, changes by admins, reports; usage rows wait in the journal, and none is lost",
-            "start it, or mend identity.database_url; the node's log says what it answered",
+            "The database is not responding",
+            "Admin changes, reports and API keys that no node has cached are unavailable. Usage records are buffered \
+             on disk and will not be lost",
+            "Start the database, or correct `identity.database_url`. The node's log contains the connection error",
         ];
         all.push(found("database_down", "", true, texts.map(str::to_owned)));
     }
     if let Some(why) = app.identity.redis_trouble() {
-        let what = format!("Redis does not take keys: {why}");
-        let next = match why.contains("refuses") {
-            true => "`redis-cli info memory`: raise maxmemory, or let it evict (maxmemory-policy allkeys-lru)",
-            false => "start it, or mend identity.redis_url; `redis-cli ping` says whether it answers",
+        let what = format!("API keys cannot be cached in Redis: {why}");
+        let next = match why.contains("full") {
+            true => {
+                "Check memory usage with `redis-cli info memory`. Raise `maxmemory`, or enable eviction with \
+                 `maxmemory-policy allkeys-lru`"
+            }
+            false => "Start Redis, or correct `identity.redis_url`. Test the connection with `redis-cli ping`",
         };
-        let texts = [&*what, "keys are looked up in the database instead, somewhat slower", next];
+        let texts = [&*what, "API keys are looked up in the database instead, which is slightly slower", next];
         all.push(found("redis_down", "", false, texts.map(str::to_owned)));
     }
     all
@@ -301,18 +338,18 @@ fn of_requests(app: &App) -> Vec<Found> {
     all
 }
 
-/// A model that is full: which of its limits, and who holds most of it.
+/// Reports a model that is at capacity, with the limit that was reached and the heaviest user.
 fn of_queue(app: &App, queue: &Queue) -> Option<Found> {
     let Queue { pool: model, requests: waiting, longest } = queue;
     let pool = app.board.pools().into_iter().find(|pool| *pool.pool == **model).unwrap_or_default();
     let [tokens, requests, input_tokens, output_tokens] =
         pool.limits.rates().map(|limit| limit.map(|limit| limit.burst));
     let limits = [
-        (pool.limits.concurrent, pool.in_flight, "requests in flight", "--concurrent N"),
-        (requests, pool.used[1], "requests over time", "--rps N"),
-        (tokens, pool.used[0], "tokens over time", "--tokens-per-sec N"),
-        (input_tokens, pool.used[2], "tokens of prompts", "--input-tokens-per-min N"),
-        (output_tokens, pool.used[3], "tokens of answers", "--output-tokens-per-min N"),
+        (pool.limits.concurrent, pool.in_flight, "concurrency limit", "--concurrency N"),
+        (requests, pool.used[1], "request rate limit", "--rps N"),
+        (tokens, pool.used[0], "token rate limit", "--tokens-per-sec N"),
+        (input_tokens, pool.used[2], "input token rate limit", "--input-tpm N"),
+        (output_tokens, pool.used[3], "output token rate limit", "--output-tpm N"),
     ];
     let part = |limit: u64, used: u64| used.saturating_mul(1_000) / limit.max(1);
     let fullest = limits.into_iter().filter_map(|(limit, used, name, flag)| Some((part(limit?, used), name, flag)));
@@ -321,59 +358,76 @@ fn of_queue(app: &App, queue: &Queue) -> Option<Found> {
         app.replicas.with_state(|state| state.replicas_of(model).is_some_and(|set| set.wanted > 0)) == Some(true);
     let (which, next) = match fullest {
         _ if has_replicas && fullest.is_none_or(|(part, ..)| part < FULL_FROM) => (
-            "no replica has room".to_owned(),
-            format!("`gateway replica list {}` says how many are wanted", word(model)),
+            "all of its replicas are at capacity".to_owned(),
+            format!("Run `gateway model replica list {}` to see how many replicas are needed", word(model)),
         ),
-        // Between two leaders requests wait for a moment.
+        // Requests wait briefly during a leader change.
         Some((part, ..)) if part < FULL_FROM && *longest < NOT_FULL_AFTER => return None,
         Some((part, ..)) if part < FULL_FROM => (
-            "none of its limits is reached".to_owned(),
-            "`gateway cluster status` says whether a node leads, `gateway route explain` what its targets allow"
-                .to_owned(),
+            "none of its own limits has been reached".to_owned(),
+            format!(
+                "Run `gateway cluster status` to check that the cluster has a leader, and `gateway model explain {}` \
+                 to check the model's targets",
+                word(model)
+            ),
         ),
         Some((_, name, flag)) => (
-            format!("its limit on {name} is reached"),
-            format!("`gateway pool set {} {flag}` raises that limit", word(model)),
+            format!("its {name} has been reached"),
+            format!("Raise the limit with `gateway model limits update {} {flag}`", word(model)),
         ),
         None => (
-            "the limits of its provider are reached".to_owned(),
-            format!("`gateway route explain {}` says what its targets allow", word(model)),
+            "its provider's rate limits have been reached".to_owned(),
+            format!("Run `gateway model explain {}` to see which targets are available", word(model)),
         ),
     };
-    let what = format!("{waiting} requests wait for {model}: {which}");
+    let what = format!("Model \"{model}\" has {} in its queue: {which}", plural(*waiting, "request"));
     let holder = app.running.busiest().into_iter().find(|(of, ..)| of == model);
     let of = holder.as_ref().map(|(_, id, _)| Scope { kind: ScopeKind::Key, id: *id });
     let hits = match &holder {
-        Some((.., calls)) => format!("requests for {model}; {{}} holds {calls} calls of it now"),
-        None => format!("requests for {model}: each waits, and is refused when its time is over"),
+        Some((.., calls)) => {
+            format!("Requests for model \"{model}\" are delayed. The heaviest user is {{}} (running requests: {calls})")
+        }
+        None => format!("Requests for model \"{model}\" are delayed, and are rejected if they time out in the queue"),
     };
-    let next = format!("{next}; `gateway top` shows who holds it");
+    let next = format!("{next}. Run `gateway top` to see who is using the capacity");
     let (about, finding) = found("capacity_full", model, false, [what, hits, next]);
     Some((about, Finding { of, ..finding }))
 }
 
-/// A tenant at its limit, or a client that goes round in circles.
+/// Returns the kind of limit that an error code stands for.
+fn limit_kind(code: &str) -> &'static str {
+    match code {
+        "insufficient_quota" | "session_budget_spent" => "a quota or budget",
+        "rate_limit_exceeded" => "a rate limit",
+        _ => "one of its limits",
+    }
+}
+
+/// Reports a tenant that has reached a limit, or a client in a retry loop.
 fn of_refusals(count: u64, refused: &RefusedRequest) -> Option<Found> {
-    let RefusedRequest { reason, status, message, key, limit_of, client, .. } = refused;
+    let RefusedRequest { reason, status, key, limit_of, client, .. } = refused;
     if let Some(scope) = limit_of {
-        let what = format!("{{}} is at its limit: {message}");
-        let hits = format!("{count} of its requests in the last minute");
-        let next = "`gateway quota show {}`; `gateway refusals` names its keys".to_owned();
-        let (about, finding) = found("limit_reached", &written::scope(*scope), false, [what, hits, next]);
+        let what = format!("{{}} has reached {} ({reason})", limit_kind(reason));
+        let hits = format!("{} rejected in the last minute", plural(count, "request"));
+        let next = "Run `gateway quota show {}` to see its quotas, and `gateway rejections` to see the rejected \
+            requests and their keys"
+            .to_owned();
+        let (about, finding) = found("limit_reached", &format::scope(*scope), false, [what, hits, next]);
         return Some((about, Finding { of: Some(*scope), ..finding }));
     }
-    // Who is told that a model is full did nothing wrong.
+    // A client that is rejected because a model is at capacity is not at fault.
     if count < LOOPS_FROM || !(400..500).contains(status) || *status == 429 {
         return None;
     }
-    let next = "`gateway refusals` shows its requests and what it was told; whoever runs that client has to mend it";
+    let next = "Run `gateway rejections` to see the requests and their error messages, then ask the client's owner to \
+        fix them";
     let (about, who) = match (key, client) {
-        (Some((id, _)), _) => (written::scope(Scope { kind: ScopeKind::Key, id: *id }), "{}".to_owned()),
+        (Some((id, _)), _) => (format::scope(Scope { kind: ScopeKind::Key, id: *id }), "{}".to_owned()),
         (None, Some(client)) => (client.to_string(), format!("a client at {client}")),
         (None, None) => return None,
     };
-    let what = format!("{who} sends requests that cannot succeed, again and again: {reason}");
-    let hits = format!("{count} requests in the last minute");
+    let what = format!("{who} keeps sending requests that are rejected with status {status} ({reason})");
+    let hits = format!("{} rejected in the last minute", plural(count, "request"));
     let (about, finding) = found("client_loops", &about, false, [what, hits, next.to_owned()]);
     let of = key.as_ref().map(|(id, _)| Scope { kind: ScopeKind::Key, id: *id });
     Some((about, Finding { of, ..finding }))

@@ -36,17 +36,18 @@ impl Impact {
 impl fmt::Display for Impact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = self.0.iter().map(|(alternative, models)| {
-            let listed = models.iter().take(LISTED_MAX).map(|model| &**model).collect::<Vec<_>>().join(", ");
+            let listed =
+                models.iter().take(LISTED_MAX).map(|model| format!("\"{model}\"")).collect::<Vec<_>>().join(", ");
             let models = match models.len().saturating_sub(LISTED_MAX) {
                 0 => listed,
                 more => format!("{listed} and {more} more"),
             };
             match alternative {
                 Alternative::FailedFallbacks => {
-                    format!("all requests for {models}: no other target is left, and no fallback is available")
+                    format!("all requests for {models} fail, because no other target or fallback is available")
                 }
-                Alternative::None => format!("all requests for {models}: no other target is left"),
-                Alternative::Fallback(name) => format!("requests for {models} go to the fallback {name}"),
+                Alternative::None => format!("all requests for {models} fail, because no other target is available"),
+                Alternative::Fallback(name) => format!("requests for {models} go to the fallback \"{name}\""),
                 Alternative::OtherTargets => format!("requests for {models} go to other targets"),
             }
         });
@@ -80,7 +81,8 @@ impl<'a> Availability<'a> {
         impact
     }
 
-    /// Follows the router, which tries a model's fallbacks in order and ignores the fallbacks of a fallback.
+    /// Returns the way that a model is served without the failed target. Like the router, this tries the model's
+    /// fallbacks in order and ignores the fallbacks of a fallback.
     fn alternative(&self, pool: &Pool, failed: Option<&str>) -> Alternative {
         if self.can_serve(pool, failed) {
             return Alternative::OtherTargets;
@@ -127,7 +129,8 @@ mod tests {
         assert!(impact.is_outage());
         assert_eq!(
             impact.to_string(),
-            "all requests for solo: no other target is left; requests for m1, m2, m3, m4, m5 and 2 more go to the fallback spare"
+            "all requests for \"solo\" fail, because no other target is available; requests for \"m1\", \"m2\", \
+             \"m3\", \"m4\", \"m5\" and 2 more go to the fallback \"spare\""
         );
     }
 }

@@ -1,17 +1,17 @@
 //! Reports background jobs that fail, panic or hang, and lists all jobs for `gateway doctor --jobs`.
 
-use crate::findings::{Found, found};
+use crate::doctor::findings::{Found, found};
 use engine::App;
 use jobs::JobStatus;
 use serde_json::{Value, json};
 use std::time::Duration;
+use store::format::moment;
 use store::redact;
-use store::written::moment;
 
 /// The time for which a panic is reported.
 const PANIC_REPORTED_FOR: Duration = Duration::from_secs(600);
 
-/// A run that takes this long is reported as stalled.
+/// The duration after which a run is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(1_800);
 
 /// Returns the findings about this node's jobs.
@@ -55,7 +55,7 @@ fn job_findings(node: &str, job: &JobStatus) -> Vec<Found> {
         all.push(finding("job_panicked", problem, next));
     }
     if let Some(duration) = job.running_for.filter(|duration| *duration >= STALLED_AFTER) {
-        let problem = format!("has not completed a run that started {} minutes ago", duration.as_secs() / 60);
+        let problem = format!("has not completed a run that started {} ago", crate::format::elapsed(duration));
         let next = format!("Check the database and the disk. If both are idle, restart node {node}");
         all.push(finding("job_stalled", problem, next));
     }
@@ -76,7 +76,7 @@ fn impact(job: &str) -> &'static str {
         "batch-cleanup" | "cache-cleanup" | "usage-retention" | "decision-retention" | "response-retention" => {
             "Expired data is not deleted"
         }
-        _ => "The job's work is delayed. docs/jobs.md describes each job",
+        _ => "The job's work is delayed. See docs/operations/background-jobs.md for what each job does",
     }
 }
 

@@ -1,16 +1,16 @@
-//! Looks for what is wrong on this node, now and then.
+//! Periodically checks this node for problems.
 
-use crate::cloud_findings::of_clouds;
-use crate::findings::{self, Found, named};
-use crate::provider_findings::of_providers;
-use crate::replica_findings::of_replicas;
+use crate::doctor::cloud_findings::of_clouds;
+use crate::doctor::findings::{self, Found, named};
+use crate::doctor::provider_findings::of_providers;
+use crate::doctor::replica_findings::of_replicas;
 use engine::App;
 use jobs::{Job, Schedule};
 use ledger::model::Scope;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use store::written::word;
+use store::format::word;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
@@ -22,17 +22,17 @@ pub(crate) fn start(app: &Arc<App>) {
     });
 }
 
-/// Looks for what is wrong now, and takes it down.
+/// Checks for problems now and records the findings.
 pub(crate) fn look(app: &App) {
     let mut all = findings::of_itself(app);
     all.extend(of_providers(app));
     all.extend(of_clouds(app));
     all.extend(of_replicas(app));
-    all.extend(crate::job_findings::findings(app));
+    all.extend(crate::doctor::job_findings::findings(app));
     app.findings.update(all, base::clock::wall_us());
 }
 
-/// What is wrong as this node sees it now, with the names of those whom it is about.
+/// Returns this node's current findings, with the names of the affected tenants filled in.
 pub(crate) async fn found_here(app: &App) -> Vec<Found> {
     look(app);
     let mut found = app.findings.table();
@@ -41,8 +41,9 @@ pub(crate) async fn found_here(app: &App) -> Vec<Found> {
     for (_, finding) in &mut found {
         let Some(scope) = finding.of else { continue };
         let name = named(scope, names.get(&scope));
+        let subject = findings::described(scope, names.get(&scope));
         for text in [&mut finding.what, &mut finding.hits] {
-            *text = text.replace("{}", &name);
+            *text = crate::format::capitalized(&text.replace("{}", &subject));
         }
         finding.next = finding.next.replace("{}", &word(&name));
     }

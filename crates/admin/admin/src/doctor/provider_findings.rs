@@ -1,14 +1,15 @@
 //! Findings about providers that fail, do not respond, or are slower than usual.
 
-use crate::circuits;
-use crate::findings::{Found, found};
-use crate::impact::{Availability, Impact};
+use crate::doctor::findings::{Found, found};
+use crate::doctor::impact::{Availability, Impact};
+use crate::format::elapsed;
+use crate::targets::circuits;
 use engine::App;
-use engine::known_findings::Finding;
+use engine::active_findings::Finding;
 use engine::routing::{Pool, Target};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use store::written::word;
+use store::format::word;
 
 /// All targets of one name, which share a circuit breaker, and the model of each.
 #[derive(Default)]
@@ -19,7 +20,7 @@ struct Provider<'a> {
 }
 
 /// Returns at most one finding for each target name.
-pub(super) fn of_providers(app: &App) -> Vec<Found> {
+pub(crate) fn of_providers(app: &App) -> Vec<Found> {
     let pools = app.pools.all();
     let mut providers: BTreeMap<&str, Provider<'_>> = BTreeMap::new();
     for pool in &pools {
@@ -67,27 +68,30 @@ impl Provider<'_> {
         let name = self.name;
         let circuit = circuits::of(&app.routing_policy.circuits, name);
         if circuit.by_hand {
-            let what = format!("the provider {name} is unavailable: an operator opened its circuit breaker");
-            let next = format!("`gateway circuit close {}`; `gateway audit` shows who opened it, and when", word(name));
+            let what = format!("Target \"{name}\" is unavailable, because an operator opened its circuit breaker");
+            let next = format!(
+                "Run `gateway model circuit close {}` to resume traffic. `gateway audit` shows who opened it, and when",
+                word(name)
+            );
             return found("provider_down", name, impact.is_outage(), [what, impact.to_string(), next]);
         }
         let is_probe_due = circuit.probe_in_ms == Some(0);
         let state = if is_probe_due {
-            format!("the provider {name} failed, and the next request will test it")
+            format!("Target \"{name}\" failed earlier, and the next request will test whether it has recovered")
         } else {
-            format!("the provider {name} is unavailable after repeated failures (circuit breaker open)")
+            format!("Target \"{name}\" is unavailable after repeated failures (circuit breaker open)")
         };
         let recorded = self.affected(|target| target.faults.last());
         let is_hearsay = recorded.is_none();
         let [what, next] = if let Some((cause, pools)) = recorded {
-            [format!("{state}: {cause}"), self.failure_advice(&cause, pools[0])]
+            [format!("{state}. Last error: {cause}"), self.failure_advice(&cause, pools[0])]
         } else {
             // The circuit breaker is replicated and survives a restart, but the cause is in the memory of the node that saw it.
             let node = app.node.to_str().unwrap_or_default();
             let model = word(&self.pools[0].label);
             [
                 format!("{state}. Node {node} has not recorded the cause since it started"),
-                format!("`gateway model test {model}` calls the provider and shows its response"),
+                format!("Run `gateway model test {model}` to call the provider and see its response"),
             ]
         };
         let is_critical = impact.is_outage() && !is_probe_due;
@@ -96,11 +100,11 @@ impl Provider<'_> {
     }
 
     fn failing(&self, cause: &str, pool: &Pool, impact: &Impact) -> Found {
-        let what = format!("the latest requests to the provider {} all failed: {cause}", self.name);
+        let what = format!("All recent requests to target \"{}\" failed. Last error: {cause}", self.name);
         let hits = if impact.is_outage() {
             impact.to_string()
         } else {
-            format!("requests that are sent to it first; when they are retried, {impact}")
+            format!("Requests that are sent to this target first are delayed by a retry. On retry, {impact}")
         };
         found("provider_down", self.name, false, [what, hits, self.failure_advice(cause, pool)])
     }
@@ -108,27 +112,37 @@ impl Provider<'_> {
     fn failure_advice(&self, cause: &str, pool: &Pool) -> String {
         let model = word(&pool.label);
         if !cause.ends_with("status 401") {
-            format!("`gateway route explain {model}`; the gateway retries the provider automatically")
+            format!(
+                "Run `gateway model explain {model}` to check the model's targets. The gateway retries the provider \
+                 automatically"
+            )
         } else if self.targets.iter().any(|target| target.identity().is_some()) {
-            format!("the cloud rejects the gateway's identity: `gateway model test {model}` shows its response")
+            format!(
+                "The cloud provider rejects the gateway's identity. Run `gateway model test {model}` to see its \
+                 response"
+            )
         } else {
-            format!("its API key is rejected: `gateway target key set {}` replaces the key", word(self.name))
+            format!(
+                "The provider rejects the API key. Replace the key with `gateway model target key set {}`",
+                word(self.name)
+            )
         }
     }
 
     fn silent(&self, lasts: Duration, waiting: u32, impact: &Impact) -> Found {
         let name = self.name;
         let what = format!(
-            "the provider {name} accepts requests but has not responded for {} s; requests waiting: {waiting}",
-            lasts.as_secs()
+            "Target \"{name}\" accepts requests but has not responded for {} (requests waiting: {waiting})",
+            elapsed(lasts)
         );
         let [hits, next] = if impact.is_outage() {
             [impact.to_string(), self.outage_advice()]
         } else {
             [
-                format!("the waiting requests; new {impact}"),
+                format!("Requests that were already sent to this target are stalled. New {impact}"),
                 format!(
-                    "check the status of {name}. One request at a time tests it, and it is used again once it responds"
+                    "Check the provider status of target \"{name}\". The gateway tests it with one request at a time, \
+                     and will use it again once it responds"
                 ),
             ]
         };
@@ -138,21 +152,31 @@ impl Provider<'_> {
     fn slow(&self, [lately, usual]: [Duration; 2], pool: &Pool, impact: &Impact) -> Found {
         let name = self.name;
         let what = format!(
-            "the provider {name} takes {:.1} s to start a response, and usually {:.1} s",
-            lately.as_secs_f64(),
-            usual.as_secs_f64()
+            "Target \"{name}\" takes {} to start responding, compared with its usual {}",
+            elapsed(lately),
+            elapsed(usual)
         );
         let next = if impact.is_outage() {
             self.outage_advice()
         } else {
-            format!("`gateway circuit open {}` sends requests elsewhere until `circuit close`", word(name))
+            format!(
+                "To send requests to other targets, run `gateway model circuit open {0}`. Undo this with `gateway \
+                 model circuit close {0}`",
+                word(name)
+            )
         };
-        found("provider_slow", name, false, [what, format!("requests for {}", pool.label), next])
+        found(
+            "provider_slow",
+            name,
+            false,
+            [what, format!("Requests for model \"{}\" are slower than usual", pool.label), next],
+        )
     }
 
     fn outage_advice(&self) -> String {
         format!(
-            "check the status of {}; a second target or a `fallback` that works would keep its models available",
+            "Check the provider status of target \"{}\". To keep its models available during outages, add a second \
+             target or a working fallback",
             self.name
         )
     }

@@ -1,9 +1,9 @@
-//! Requests that were refused lately, as every node remembers its own.
+//! Recently rejected requests. Each node keeps its own rejections in memory.
 
-use crate::findings::named;
+use crate::doctor::findings::named;
 use crate::peers;
 use engine::App;
-use engine::refused_requests::RefusedRequest;
+use engine::rejected_requests::RefusedRequest;
 use futures_util::future::BoxFuture;
 use ledger::model::Scope;
 use raft::Leader;
@@ -11,20 +11,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use store::written::moment;
+use store::format::moment;
 
-/// What nodes ask each other for; behind it stands which ones are wanted.
+/// The prefix of the peer request for rejections. The filter follows the prefix.
 pub(crate) const ASKED: &str = "refusals/";
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
-/// Which ones are wanted; what is none leaves it open.
+/// A filter for rejected requests. A field that is `None` matches every request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Wanted {
     pub(crate) id: Option<String>,
-    /// The key's name, or whatever it was called by.
+    /// The API key's name, or whichever identifier the caller gave for the key.
     pub(crate) key: Option<String>,
-    /// Its id, as far as that is known.
+    /// The API key's ID, if known.
     pub(crate) key_id: Option<[u8; 16]>,
     pub(crate) reason: Option<String>,
     pub(crate) most: usize,
@@ -40,7 +40,7 @@ impl Wanted {
     }
 }
 
-/// Those of this node, the latest first.
+/// Returns this node's matching rejections, newest first.
 pub(crate) async fn here(app: &App, wanted: &Wanted) -> Vec<Value> {
     let found = app.refused.latest(wanted.most, |refused| wanted.is(refused));
     let scopes: BTreeSet<Scope> = found.iter().filter_map(|refused| refused.limit_of).collect();
@@ -56,7 +56,7 @@ pub(crate) async fn here(app: &App, wanted: &Wanted) -> Vec<Value> {
     shown.collect()
 }
 
-/// Answers another node.
+/// Responds to a peer request for this node's rejections.
 pub(crate) async fn answer(app: &App, name: &str) -> raft::SettingsMessage {
     let wanted = name.strip_prefix(ASKED).and_then(|wanted| serde_json::from_str(wanted).ok());
     match wanted {
@@ -65,7 +65,8 @@ pub(crate) async fn answer(app: &App, name: &str) -> raft::SettingsMessage {
     }
 }
 
-/// Those of all nodes, each with its node, the latest first; and the nodes that did not say.
+/// Returns the matching rejections of all nodes, newest first and each with its node ID. Also returns the nodes that
+/// did not respond.
 pub(crate) fn everywhere<'a>(
     app: &'a App,
     leader: &'a Leader,
@@ -74,7 +75,8 @@ pub(crate) fn everywhere<'a>(
     Box::pin(async move {
         let question = format!("{ASKED}{}", serde_json::to_string(wanted).unwrap_or_default());
         let own = (leader.group().identity().node_id, Some(here(app, wanted).await));
-        let (mut all, mut silent) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut silent = Vec::new();
         for (node, refusals) in
             peers::ask::<Vec<Value>>(leader, &question, ANSWER_WITHIN).await.into_iter().chain([own])
         {

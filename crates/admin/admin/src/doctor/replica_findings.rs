@@ -1,10 +1,10 @@
-//! What is wrong with the replicas of models: those that have stopped serving, and searches for them that fail.
+//! Findings about model replicas that have stopped serving, and about failed replica discovery.
 
-use crate::findings::{Found, found};
-use crate::impact::Availability;
+use crate::doctor::findings::{Found, found};
+use crate::doctor::impact::Availability;
 use engine::App;
 use ledger::state::{ReplicaSet, ReplicaStatus};
-use store::written::word;
+use store::format::word;
 
 /// The faults of one model's replicas, each with its kind and description.
 struct Faults {
@@ -14,7 +14,7 @@ struct Faults {
 }
 
 /// Returns at most one finding of each kind for a model.
-pub(super) fn of_replicas(app: &App) -> Vec<Found> {
+pub(crate) fn of_replicas(app: &App) -> Vec<Found> {
     // The impact reads the ledger too, so it is computed after the lock is released.
     let faults: Option<Vec<Faults>> =
         app.replicas.with_state(|state| state.replica_sets().filter_map(|(model, set)| faults(model, set)).collect());
@@ -25,28 +25,38 @@ pub(super) fn of_replicas(app: &App) -> Vec<Found> {
 fn findings(app: &App, availability: &Availability<'_>, faults: Faults) -> Vec<Found> {
     let Faults { model, has_ready_replica, all } = faults;
     let (is_outage, hits) = match app.pools.all().into_iter().find(|pool| *pool.label == *model) {
-        _ if has_ready_replica => (false, format!("requests for {model} go to the replicas that are ready")),
+        _ if has_ready_replica => (false, format!("Requests for model \"{model}\" go to the replicas that are ready")),
         Some(pool) if !pool.fallback.is_empty() => {
             let impact = availability.impact(&[&pool], None);
-            (impact.is_outage(), format!("{impact}, since no replica is ready"))
+            (impact.is_outage(), format!("No replica is ready, so {impact}"))
         }
-        _ => (true, format!("all requests for {model}: no replica is ready")),
+        _ => (true, format!("All requests for model \"{model}\" fail, because no replica is ready")),
     };
-    let next =
-        format!("`gateway replica list {}` shows each; one is used as soon as it passes its check", word(&model));
+    let next = format!(
+        "Run `gateway model replica list {}` to see each replica's status. A replica is used again as soon as it \
+         passes its health check",
+        word(&model)
+    );
     all.into_iter().map(|(kind, what)| found(kind, &model, is_outage, [what, hits.clone(), next.clone()])).collect()
 }
 
 fn faults(model: &str, set: &ReplicaSet) -> Option<Faults> {
     let failing: Vec<_> = set.rows.values().filter(|row| row.status == ReplicaStatus::Failing).collect();
     let down = failing.first().map(|row| {
-        let (address, why) = (&row.address, row.problem.as_deref().unwrap_or_default());
-        ("replica_down", format!("{model} is without {} of its replicas; at {address} {why}", failing.len()))
+        let address = &row.address;
+        let why = row.problem.as_deref().unwrap_or_default();
+        (
+            "replica_down",
+            format!(
+                "Model \"{model}\" has {}. Error from {address}: {why}",
+                base::format::plural(failing.len() as u64, "unhealthy replica")
+            ),
+        )
     });
     let unknown = set
         .problem
         .as_ref()
-        .map(|why| ("replicas_unknown", format!("the replicas of {model} cannot be looked for: {why}")));
+        .map(|why| ("replicas_unknown", format!("Replica discovery failed for model \"{model}\": {why}")));
     let all: Vec<_> = down.into_iter().chain(unknown).collect();
     (!all.is_empty()).then(|| Faults { model: model.to_owned(), has_ready_replica: set.ready().next().is_some(), all })
 }

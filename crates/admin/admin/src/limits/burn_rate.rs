@@ -1,7 +1,7 @@
-//! Whether a budget will last. Money of a team that at its present pace is spent well before it begins anew is told while there is time to do
-//! something.
+//! Budget forecasts. If a team will exhaust its budget well before the reset at the current burn rate, a warning is
+//! raised while there is still time to act.
 
-use crate::quotas::{QuotaLedger, QuotaUse};
+use crate::limits::quotas::{QuotaLedger, QuotaUse};
 use base::clock::wall_us;
 use engine::App;
 use jobs::{Job, Schedule};
@@ -9,19 +9,20 @@ use ledger::model::{QuotaWindow, Scope, ScopeKind};
 use std::sync::Arc;
 use std::time::Duration;
 use store::calendar::Calendar;
-use store::identity::Dollars;
+use store::format::word;
 
-/// The kind of the finding.
+/// The finding kind for a budget that will be exhausted early.
 pub(crate) const FINDING: &str = "budget_pace";
 
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 const DAY_US: u64 = 86_400_000_000;
-/// Teams that are looked at, the first of them by their ids.
+/// The maximum number of teams that are checked, in order of ID.
 const TEAMS_MAX: usize = 2_000;
-/// Teams that are named.
+/// The maximum number of teams that are reported.
 const NAMED_MAX: usize = 20;
 
-/// In how long a quota is spent at its present pace, where that is before it begins anew. A tenth of its time has to be over first.
+/// Returns the time until a quota is exhausted at the current burn rate, if that is before the quota resets. Returns
+/// `None` until a tenth of the window has elapsed.
 pub(crate) fn spent_in_us(quota: &QuotaUse, now: u64) -> Option<u64> {
     let left_us = quota.resets_in_us?;
     let whole_us = match quota.kind.window() {
@@ -63,9 +64,29 @@ pub(crate) fn start(app: &Arc<App>, quotas: QuotaLedger) {
     );
 }
 
+/// The text before and after the team's name in a warning.
+const BEFORE_TEAM: &str = "At the current rate, team \"";
+const AFTER_TEAM: &str = "\" will exhaust its ";
+
+fn warning(team: &str, budget_nano_usd: u64, day: &str) -> String {
+    format!("{BEFORE_TEAM}{team}{AFTER_TEAM}{} budget by {day}", base::format::money(budget_nano_usd))
+}
+
+/// Returns the next step for a warning, with the name of the team that the warning is about.
+pub(crate) fn advice(warning: &str) -> String {
+    let team =
+        warning.strip_prefix(BEFORE_TEAM).and_then(|rest| rest.rsplit_once(AFTER_TEAM)).map_or("", |(team, _)| team);
+    format!(
+        "Run `gateway usage export --by day,key --team {}` to see which keys are spending the most. To raise the \
+         budget temporarily, use `gateway quota extra {}` with `--extra-usd` and `--until`",
+        word(team),
+        word(&format!("team:{team}"))
+    )
+}
+
 async fn too_quick(app: &App, quotas: &QuotaLedger) -> Vec<String> {
     let now = wall_us();
-    // Teams come behind all keys and users.
+    // Teams are ordered after all keys and users.
     let before = Scope { kind: ScopeKind::User, id: [0xff; 16] };
     let all = quotas.list(Some(before), TEAMS_MAX);
     let mut found: Vec<(Scope, QuotaUse, u64)> = Vec::new();
@@ -73,7 +94,7 @@ async fn too_quick(app: &App, quotas: &QuotaLedger) -> Vec<String> {
         let of_money = uses.into_iter().filter(|quota| {
             quota.kind.is_money() && matches!(quota.kind.window(), QuotaWindow::Week | QuotaWindow::Month)
         });
-        // Less than a day early is no matter.
+        // A budget that runs out less than a day early is not worth a warning.
         let early = of_money.filter_map(|quota| {
             let spent_us = spent_in_us(&quota, now)?;
             (spent_us + DAY_US < quota.resets_in_us?).then_some((scope, quota, spent_us))
@@ -83,13 +104,17 @@ async fn too_quick(app: &App, quotas: &QuotaLedger) -> Vec<String> {
     found.sort_by_key(|(.., spent_us)| *spent_us);
     found.truncate(NAMED_MAX);
     let names = app.identity.names(&found.iter().map(|(scope, ..)| *scope).collect::<Vec<_>>()).await;
-    // Of quotas for some models that are gone the ledger still has the use.
+    // The ledger still has the usage of per-model quotas that were deleted.
     let told = found.iter().filter(|(scope, ..)| !scope.is_of_models() || names.contains_key(scope)).map(
         |(scope, quota, spent_us)| {
             let name = names.get(scope).cloned().unwrap_or_else(|| hex::encode(scope.id));
-            // By the day: what is told anew with every look is no news.
+            // Report only the date, so that the warning does not change with every check.
             let day = quotas.calendar.date(now.saturating_add(*spent_us));
-            format!("the budget of team {name}, ${}, is spent by {day} at its present pace", Dollars(quota.most))
+            // The name of a per-model budget is "TEAM for MODELS".
+            match name.rsplit_once(" for ").filter(|_| scope.is_of_models()) {
+                Some((team, models)) => format!("{} (models: {models})", warning(team, quota.most, &day.to_string())),
+                None => warning(&name, quota.most, &day.to_string()),
+            }
         },
     );
     told.collect()
@@ -100,8 +125,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_that_is_used_too_quickly_ends_early() {
-        // 2026-12-11T00:00: ten of 31 days are over.
+    fn the_warning_and_its_commands_name_the_team() {
+        let warning = warning("research", 3_000_000_000, "2026-12-26");
+        assert_eq!(warning, "At the current rate, team \"research\" will exhaust its $3.00 budget by 2026-12-26");
+        let advice = advice(&warning);
+        assert!(advice.contains("`gateway usage export --by day,key --team research`"), "{advice}");
+        assert!(advice.contains("`gateway quota extra team:research`") && !advice.contains("NAME"), "{advice}");
+    }
+
+    #[test]
+    fn a_high_burn_rate_exhausts_the_budget_early() {
+        // At 2026-12-11T00:00, ten of the month's 31 days have elapsed.
         let now = 1_796_947_200_000_000;
         let quota = |used: u64| QuotaUse {
             kind: QuotaWindow::Month.money(),

@@ -1,62 +1,62 @@
-//! What admission shows of limits and of the group: to headers and metrics, and to the admin routes.
+//! The state of limits and of the cluster, as reported in response headers, metrics and the admin API.
 
-use crate::cluster_use::{ClusterUse, pool_use};
 use crate::error::AdminError;
-use crate::model_limits::sources;
-use crate::pool_view::{PoolChange, PoolUsage, PoolView};
-use crate::quotas::QuotaLedger;
-use crate::revocations::KeyLedger;
-use crate::seed_table::SeedTable;
-use crate::sessions::SessionLedger;
-use crate::time_rule_views::{held, own_limits, set_by};
+use crate::limits::cluster_usage::{ClusterUse, pool_use};
+use crate::limits::declared_limits::SeedTable;
+use crate::limits::model_limits::sources;
+use crate::limits::pool_view::{PoolChange, PoolUsage, PoolView};
+use crate::limits::quotas::QuotaLedger;
+use crate::limits::revocations::KeyLedger;
+use crate::limits::sessions::SessionLedger;
+use crate::limits::time_rule_views::{held, own_limits, set_by};
 use engine::Answers;
 use engine::Circuits;
 use engine::admission::start::mode_op;
 use engine::admission::waiting::SharedAdmission;
 use engine::admission::{NodeLedger, clock_now};
-use engine::board::{Board, Health, PoolGauge, Queue, RateGauge, Rates, mode_name};
+use engine::limit_status::{Board, Health, PoolGauge, Queue, RateGauge, Rates, mode_name};
 use futures_util::future::BoxFuture;
 use ledger::entry::{Op, Outcome};
 use ledger::holder::Held;
 use ledger::model::{CircuitLimits, DegradedMode, NodeId, PoolLimits, Rate, Tenants};
 use ledger::state::{BucketView, PoolView as LedgerPool, State};
 use ledger::time::{Boot, lease_end};
-use raft::group::confirm::Contact;
+use raft::group::membership_check::Contact;
 use raft::{Leader, Unproposed};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use store::config;
 
-/// Why a node is not ready, where starting others does not help.
-pub(crate) const DRAINED: &str = "an operator drains this node";
-pub(crate) const REMOVED: &str = "this node was removed from the group";
-pub(crate) const LEFT: &str = "this node has left the Raft group";
+/// A reason for a node not being ready that starting other nodes cannot fix.
+pub(crate) const DRAINED: &str = "this node is being drained";
+pub(crate) const REMOVED: &str = "this node was removed from the cluster";
+pub(crate) const LEFT: &str = "this node has stopped participating in the cluster";
 
-/// Pools that are read at once: meanwhile no entry is applied, and nobody is admitted.
+/// The number of pools that are read in one batch. During the read, no log entry is applied and no request is admitted.
 const READ_AT_ONCE: usize = 256;
 
 /// The longest wait for the leader in a read that must also work without a majority.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
-/// How often a change is made anew when others change the same pool meanwhile.
+/// The maximum number of attempts at a change when the same pool is being changed concurrently.
 const CHANGES_MAX: usize = 10;
 
-/// Limits, their use, and the group, as this node sees them.
+/// This node's view of the limits, their usage and the cluster.
 pub struct Capacity {
     shared: Arc<SharedAdmission>,
-    pub(super) leader: Leader,
-    pub(super) node: NodeId,
+    pub(crate) leader: Leader,
+    pub(crate) node: NodeId,
     keys: KeyLedger,
-    /// The pools of the configuration, by name.
-    pub(super) seeds: SeedTable,
-    pub(super) share_percent: u8,
-    /// What all nodes use.
-    pub(super) cluster_use: Arc<ClusterUse>,
+    /// The pools that the configuration declares, by name.
+    pub(crate) seeds: SeedTable,
+    pub(crate) share_percent: u8,
+    /// The combined usage of all nodes.
+    pub(crate) cluster_use: Arc<ClusterUse>,
 }
 
 impl Capacity {
-    /// What this node's copy of the ledger shows.
+    /// Creates a view of this node's copy of the ledger.
     pub fn new(ledger: NodeLedger) -> Self {
         let NodeLedger { shared, leader, node, share_percent, pools } = ledger;
         let keys = KeyLedger::new(leader.clone());
@@ -66,27 +66,27 @@ impl Capacity {
         Self { shared, leader, node, keys, seeds, share_percent, cluster_use }
     }
 
-    /// What the ledger knows of keys.
+    /// Returns a handle to the ledger's state for API keys.
     pub fn keys(&self) -> KeyLedger {
         self.keys.clone()
     }
 
-    /// The way to the leader.
+    /// Returns the handle to the leader.
     pub fn leader(&self) -> &Leader {
         &self.leader
     }
 
-    /// What the ledger knows of quotas.
+    /// Returns a handle to the ledger's state for quotas.
     pub fn quotas(&self) -> QuotaLedger {
         QuotaLedger::new(self.leader.clone(), self.shared.calendar().clone())
     }
 
-    /// What the ledger knows of sessions.
+    /// Returns a handle to the ledger's state for sessions.
     pub fn sessions(&self) -> SessionLedger {
         SessionLedger::new(self.leader.clone())
     }
 
-    /// The circuits of upstream targets.
+    /// Starts the circuit breakers for upstream targets.
     pub fn circuits(&self, config: &config::Circuit) -> Circuits {
         let shared = self.shared.clone();
         let life = Box::new(move || Some(shared.incarnation()).filter(|incarnation| incarnation.0 > 0));
@@ -94,7 +94,7 @@ impl Capacity {
         Circuits::start(self.leader.clone(), self.node, life, limits)
     }
 
-    /// The answers under idempotency keys.
+    /// Starts the store of responses for idempotency keys.
     pub fn answers(&self, folder: PathBuf, config: &config::Idempotency) -> Answers {
         Answers::start(self.leader.clone(), self.node, folder, config)
     }
@@ -104,9 +104,10 @@ impl Capacity {
         self.leader.with_state(|state| state.pool(name, stamp))
     }
 
-    /// Every pool, read a portion at a time.
+    /// Returns all pools, reading them in batches.
     fn all_pools(&self) -> Vec<LedgerPool> {
-        let (stamp, mut pools) = (self.leader.stamp(), Vec::<LedgerPool>::new());
+        let stamp = self.leader.stamp();
+        let mut pools = Vec::<LedgerPool>::new();
         loop {
             let last = pools.last().map(|pool| pool.id);
             let read = |state: &State| state.pools_behind(last, READ_AT_ONCE, stamp, self.node);
@@ -118,7 +119,7 @@ impl Capacity {
         }
     }
 
-    /// A pool as people see it: what nodes hold unspent counts as at hand.
+    /// Builds the operator's view of a pool. Capacity that nodes have leased but not spent counts as available.
     fn shown(&self, pool: &LedgerPool, held: Held) -> PoolView {
         let seed = self.seeds.get(&pool.name);
         let context = seed.as_ref().and_then(|seed| seed.context);
@@ -165,36 +166,36 @@ impl Capacity {
         let _ = tokio::time::timeout(CATCH_UP_MAX, self.leader.catches_up()).await;
     }
 
-    /// Every pool, as the group has it at the time of the call.
+    /// Returns all pools, as up to date as the cluster is at the time of the call.
     pub(crate) async fn list_pools(&self) -> Result<Vec<PoolView>, AdminError> {
         self.catches_up().await?;
         Ok(self.list_known_pools().await)
     }
 
-    /// Every pool, as this node knows it: limits may have been changed since.
+    /// Returns all pools in this node's copy of the ledger. The limits may be outdated.
     pub(crate) async fn list_known_pools(&self) -> Vec<PoolView> {
         self.cluster_use.refresh().await;
         let held = self.cluster_use.held();
         let of = |pool: &LedgerPool| held.get(&pool.id).copied().unwrap_or_default();
-        // What is left of a model that was removed limits nothing, and nobody.
+        // The pool of a removed model is hidden once it has no limits and no running requests.
         let is_known = |pool: &&LedgerPool| {
             !self.seeds.is_gone(&pool.name) || pool.limits != PoolLimits::default() || of(pool).in_use > 0
         };
         self.all_pools().iter().filter(is_known).map(|pool| self.shown(pool, of(pool))).collect()
     }
 
-    /// Waits until this node's copy of the ledger may be read as the group's.
+    /// Waits until this node's copy of the ledger has caught up with the cluster.
     async fn catches_up(&self) -> Result<(), AdminError> {
         let caught_up = self.leader.catches_up().await;
         caught_up.then_some(()).ok_or_else(|| AdminError::Unavailable("a majority of the group".to_owned()))
     }
 
-    /// Proposes one operation; gives its outcome.
-    pub(super) async fn propose(&self, op: Op) -> Result<Option<Outcome>, AdminError> {
+    /// Proposes one operation and returns its outcome.
+    pub(crate) async fn propose(&self, op: Op) -> Result<Option<Outcome>, AdminError> {
         self.propose_all(vec![op]).await
     }
 
-    /// Proposes operations for one entry; gives the outcome of the first.
+    /// Proposes operations as one log entry and returns the outcome of the first operation.
     async fn propose_all(&self, ops: Vec<Op>) -> Result<Option<Outcome>, AdminError> {
         match self.leader.propose(ops).await {
             Ok(outcomes) => {
@@ -204,14 +205,16 @@ impl Capacity {
             Err(Unproposed::NotLeader { .. } | Unproposed::Stopped(_)) => {
                 Err(AdminError::Unavailable("the ledger".to_owned()))
             }
-            Err(Unproposed::Indeterminate) => {
-                Err(AdminError::Indeterminate("look at the pool before you try again".to_owned()))
-            }
+            Err(Unproposed::Indeterminate) => Err(AdminError::Indeterminate(
+                "Check the model's limits with `gateway model limits list` before you try again.".to_owned(),
+            )),
         }
     }
 
-    /// Sets limits of a pool, making it when there is none. What is not named stays as it is, whoever changes it at the
-    /// same time. With a version, only if the limits are still those.
+    /// Sets a pool's limits, creating the pool if necessary.
+    ///
+    /// Limits that `change` omits keep their values, even if they are changed concurrently. If `version` is given, the
+    /// change applies only if the limits are still at that version.
     pub(crate) async fn set_pool(
         &self,
         name: String,
@@ -219,7 +222,11 @@ impl Capacity {
         version: Option<u64>,
     ) -> Result<PoolView, AdminError> {
         if change.context.is_some() {
-            return Err(AdminError::invalid("context", "is set in the configuration: max_context_length of the pool"));
+            return Err(AdminError::invalid(
+                "context",
+                "The context length cannot be changed with the model's limits. Set `max_context_length` in the \
+                 model's configuration instead.",
+            ));
         }
         let Some(seed) = self.seeds.get(&name) else {
             let seeds = self.seeds.all();
@@ -227,12 +234,16 @@ impl Capacity {
             return Err(AdminError::UnknownPool { name, nearest });
         };
         let request_us_max = seed.request_us_max();
-        // What is not named stays as the group has it: the ledger takes the whole only over what it was made of.
+        // The ledger replaces all limits together, and only at the version that was read. Retrying on a conflict
+        // preserves concurrent changes to the limits that `change` omits.
         for _ in 0..CHANGES_MAX {
             self.catches_up().await?;
             let (now, read) = self.pool(&name).map(|pool| (pool.limits, pool.version)).unwrap_or_default();
             if version.is_some_and(|version| version != read) {
-                return Err(AdminError::Stale(format!("the limits of {name} are of version {read}")));
+                return Err(AdminError::Stale(format!(
+                    "The limits of model \"{name}\" have changed since you read them, and are now at version {read}. \
+                     Review them and try again."
+                )));
             }
             let limits = change.over(now)?;
             let op = Op::ChangePool { name: seed.name.clone(), version: read, limits, request_us_max };
@@ -241,20 +252,22 @@ impl Capacity {
                 if let Some(mode) = change.degraded_mode {
                     self.propose(mode_op(&self.leader, &seed.name, mode, self.share_percent)).await?;
                 }
-                let pool = self.pool(&name).ok_or_else(|| AdminError::NotFound("pool".to_owned()))?;
+                let pool = self.pool(&name).ok_or_else(|| AdminError::not_found("model limits", &name))?;
                 self.cluster_use.refresh().await;
                 let held = self.cluster_use.held().get(&pool.id).copied();
                 return Ok(self.shown(&pool, held.unwrap_or_default()));
             }
         }
-        Err(AdminError::Stale(format!("the limits of {name} are being changed by others, too")))
+        Err(AdminError::Stale(format!(
+            "The limits of model \"{name}\" are being changed by another request. Try again."
+        )))
     }
 
-    /// A configured pool without limits is unlimited; one that no configuration names goes.
+    /// Removes a pool's limits. A configured pool becomes unlimited, and a pool that is not configured is deleted.
     pub(crate) async fn remove_pool(&self, name: String) -> Result<(), AdminError> {
         self.catches_up().await?;
         if self.pool(&name).is_none() {
-            return Err(AdminError::NotFound("pool".to_owned()));
+            return Err(AdminError::not_found("model limits", &name));
         }
         let op = match self.seeds.get(&name) {
             Some(seed) => {
@@ -367,7 +380,7 @@ impl Board for Capacity {
         if self.leader.with_state(|state| state.is_leaving(self.node)) {
             return Health::NotReady(DRAINED);
         }
-        // A lease was confirmed by a majority, too, and a busy node has one.
+        // A lease was also confirmed by a majority, and a busy node always has a lease.
         let has_lease = self.shared.lock().holder.lease_until() > clock_now();
         let contact = self.leader.group().contact();
         let modes = match (contact, self.shared.modes()) {
@@ -375,7 +388,7 @@ impl Board for Capacity {
             (Contact::Removed, _) => return Health::NotReady(REMOVED),
             (Contact::Confirmed, None) => return Health::Ready,
             (_, Some(modes)) => modes,
-            // What would be in force if somebody asked.
+            // These are the modes that would apply if a request arrived.
             (Contact::Alone, None) => self.shared.modes_when_alone(),
         };
         for mode in [DegradedMode::FailOpen, DegradedMode::FairShare] {
@@ -383,14 +396,14 @@ impl Board for Capacity {
                 return Health::Degraded(mode_name(mode));
             }
         }
-        Health::NotReady("no contact with a majority of the group")
+        Health::NotReady("this node cannot reach a majority of the cluster")
     }
 
     fn modes(&self) -> Vec<DegradedMode> {
         let has_lease = self.shared.lock().holder.lease_until() > clock_now();
         let mut modes = match (self.leader.group().contact(), self.shared.modes()) {
             (_, Some(modes)) => modes,
-            // What would be in force if somebody asked: an alert does not wait for that.
+            // Report the modes that would apply if a request arrived, so that an alert does not depend on traffic.
             (Contact::Alone, None) if !has_lease => self.shared.modes_when_alone(),
             _ => return Vec::new(),
         };

@@ -1,5 +1,7 @@
-//! What all nodes together use of each pool. Every node's copy of the ledger says what others were leased; what they have left of it, they
-//! say when they are asked, so that a number is the same on every node.
+//! The cluster-wide usage of each pool.
+//!
+//! Every copy of the ledger records the capacity that was leased to each node. Nodes report the unspent part of their
+//! leases on request, so that all nodes show the same numbers.
 
 use crate::peers;
 use base::clock;
@@ -13,35 +15,35 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// As what nodes ask each other, among the settings that they give each other.
+/// The name of the peer request for a node's leased capacity. The request is sent through the settings exchange.
 const HELD: &str = "capacity/held";
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
 const WITHIN: Duration = Duration::from_millis(250);
-/// How long an answer is good.
+/// The time for which the other nodes' responses are reused.
 const FRESH_FOR: Duration = Duration::from_millis(200);
 
-/// Pools that are read at once: meanwhile no entry is applied.
+/// The number of pools that are read in one batch. No log entry is applied during the read.
 const READ_AT_ONCE: usize = 256;
 
 type ByPool = BTreeMap<PoolId, Held>;
 
-/// What is used of a pool.
+/// The usage of a pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PoolUse {
-    /// Of each rate, where it is limited.
+    /// The usage of each rate limit, or `None` for a rate that is unlimited.
     pub rates: ByRate<Option<u64>>,
-    /// Requests in flight.
+    /// The number of requests in flight.
     pub in_flight: u64,
 }
 
-/// What the nodes hold.
+/// The capacity that the nodes of the cluster hold.
 #[derive(Debug)]
 pub(crate) struct ClusterUse {
     shared: Arc<SharedAdmission>,
     leader: Leader,
-    /// Of the other nodes, as they said it last.
+    /// The capacity that the other nodes last reported.
     others: Mutex<Arc<ByPool>>,
-    /// When they were asked; held by whoever asks them.
+    /// The time at which the other nodes were last queried. The lock is held during a query.
     asked: tokio::sync::Mutex<Option<Duration>>,
 }
 
@@ -50,12 +52,12 @@ impl ClusterUse {
         Self { shared, leader, others: Mutex::default(), asked: tokio::sync::Mutex::default() }
     }
 
-    /// What this node holds.
+    /// Returns the capacity that this node holds.
     fn own(&self) -> ByPool {
         self.shared.lock().holder.held(clock_now())
     }
 
-    /// What all nodes hold together.
+    /// Returns the total capacity that all nodes hold.
     pub(crate) fn held(&self) -> ByPool {
         let mut all = self.own();
         let others = self.others.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -63,7 +65,7 @@ impl ClusterUse {
         all
     }
 
-    /// Asks the other nodes, unless they were asked a moment ago.
+    /// Queries the other nodes, unless their last responses are still fresh.
     pub(crate) async fn refresh(&self) {
         let mut asked = self.asked.lock().await;
         if asked.is_some_and(|at| clock::boot() < at + FRESH_FOR) {
@@ -71,7 +73,7 @@ impl ClusterUse {
         }
         let mut all = ByPool::new();
         for (id, rows) in peers::ask::<Vec<Vec<u64>>>(&self.leader, HELD, WITHIN).await {
-            // A build of before knows nothing of this.
+            // Older builds do not support this request.
             let held = rows.and_then(|rows| read(&rows)).unwrap_or_else(|| self.leased_to(id));
             add(&mut all, &held);
         }
@@ -79,9 +81,11 @@ impl ClusterUse {
         *asked = Some(clock::boot());
     }
 
-    /// What a node that does not answer has, as far as the ledger knows: all its permits may be in use, and its unspent units burn.
+    /// Estimates an unresponsive node's capacity from the ledger. All its permits may be in use, and its unspent units
+    /// count as lost.
     fn leased_to(&self, node: u64) -> ByPool {
-        let (mut held, mut last) = (ByPool::new(), None);
+        let mut held = ByPool::new();
+        let mut last = None;
         loop {
             let stamp = self.leader.stamp();
             let read = |state: &ledger::state::State| state.pools_behind(last, READ_AT_ONCE, stamp, node_id(node));
@@ -93,7 +97,7 @@ impl ClusterUse {
         }
     }
 
-    /// Answers another node that asks what this one holds; none where it asks for something else.
+    /// Responds to a peer request for this node's capacity. Returns `None` if the message is a different request.
     pub(crate) fn asked(&self, message: &SettingsMessage) -> Option<SettingsMessage> {
         peers::asked(message, HELD).map(|name| peers::answer(name, &written(&self.own())))
     }
@@ -110,7 +114,7 @@ fn add(all: &mut ByPool, more: &ByPool) {
     }
 }
 
-/// What is used of a pool of which the nodes hold this.
+/// Computes a pool's usage, given the capacity that the nodes hold.
 pub(crate) fn pool_use(pool: &PoolView, held: Held) -> PoolUse {
     let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
     let used = |kind: usize, bucket: BucketView| {
@@ -122,8 +126,10 @@ pub(crate) fn pool_use(pool: &PoolView, held: Held) -> PoolUse {
     }
 }
 
-/// A row for each pool: its id, requests in flight, then of each rate what is unspent, and what is used of the share. Later builds may write
-/// longer rows.
+/// Encodes the held capacity as one row per pool.
+///
+/// A row contains the pool ID, the requests in flight, the unspent units of each rate, and the used share of each rate.
+/// Later builds may write longer rows.
 fn written(held: &ByPool) -> Vec<Vec<u64>> {
     let row = |(id, held): (&PoolId, &Held)| {
         let numbers = [u64::from(id.0), held.in_use].into_iter().chain(held.unspent).chain(held.of_share);
@@ -145,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_node_holds_is_read_as_it_was_written() {
+    fn a_nodes_held_capacity_round_trips() {
         let held = Held { in_use: 3, unspent: [1, 2, 3, 4], of_share: [5, 6, 7, 8] };
         let all = ByPool::from([(PoolId(7), held), (PoolId(9), Held { in_use: 1, ..Held::default() })]);
         assert_eq!(read(&written(&all)), Some(all));

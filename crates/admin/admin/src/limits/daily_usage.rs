@@ -1,6 +1,7 @@
-//! Has the database show what keys have used of their tokens for the day. The leader writes; the ledger alone decides on requests.
+//! Copies each API key's daily token usage to the database for display. The leader does the writing. Admission
+//! decisions depend only on the ledger.
 
-use crate::quotas::QuotaLedger;
+use crate::limits::quotas::QuotaLedger;
 use base::clock;
 use jobs::{Job, Schedule};
 use ledger::entry::Retry;
@@ -8,12 +9,12 @@ use ledger::model::{QuotaWindow, Scope, ScopeKind};
 use std::time::Duration;
 use store::identity::{DayUse, Identity, StoreError};
 
-/// How often the leader looks.
+/// The interval at which the leader copies the usage.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const EXTRAS_EVERY: Duration = Duration::from_secs(1);
-/// Tenants that are read of the ledger at once, and written at once at the most.
+/// The maximum number of tenants that are read from the ledger and written to the database in one batch.
 const PAGE: usize = 256;
-/// Pages of one look; the next one goes on behind them.
+/// The maximum number of pages per run. The next run continues after the last page.
 const PAGES_MAX: usize = 8;
 
 impl QuotaLedger {
@@ -50,7 +51,8 @@ impl QuotaLedger {
         Ok(())
     }
 
-    /// What one page of tenants says of keys, and where the next one begins; none behind the last.
+    /// Returns the daily usage of the keys in one page of tenants, and the cursor for the next page. The cursor is
+    /// `None` after the last page.
     fn day_use(&self, after: Option<Scope>) -> (Vec<DayUse>, Option<Scope>) {
         let now = clock::wall_us();
         let today = self.calendar.windows(now).day;
@@ -58,7 +60,7 @@ impl QuotaLedger {
         let last = page.last().filter(|_| page.len() == PAGE).map(|(scope, _)| *scope);
         let of_keys = page.iter().filter(|(scope, _)| scope.kind == ScopeKind::Key);
         let all = of_keys.filter_map(|(scope, quotas)| {
-            // For a moment after midnight the ledger has the day before.
+            // For a moment after midnight, the ledger still has the previous day's window.
             let quota = quotas.iter().find(|quota| quota.kind == QuotaWindow::Day.tokens())?;
             let left = self
                 .calendar

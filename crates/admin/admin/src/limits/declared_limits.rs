@@ -1,17 +1,18 @@
-//! What the configuration says of pools: their limits there, and the longest time of a request. It changes with the models that are served.
+//! The configured settings of each pool: its declared limits and maximum request duration. The table changes with the
+//! served models.
 
 use engine::admission::Seed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The pools of the configuration, by name. Clones share them.
+/// The pools that the configuration declares, by name. Clones share the same table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SeedTable(Arc<RwLock<Moment>>);
 
 #[derive(Debug, Default)]
 struct Moment {
     seeds: Seeds,
-    /// Models that were added once, and are served no more.
+    /// The models that were once added, used to recognize those that are no longer served.
     gone: BTreeSet<String>,
     /// The pools that added models declare. All other pools are declared by the file.
     cluster: BTreeMap<String, ClusterEntry>,
@@ -26,21 +27,21 @@ pub(crate) struct ClusterEntry {
     pub(crate) in_file: Option<Seed>,
 }
 
-/// Those of a moment.
+/// A snapshot of the declared pools, by name.
 pub(crate) type Seeds = Arc<BTreeMap<Arc<str>, Seed>>;
 
 impl SeedTable {
-    /// All of them.
+    /// Returns all declared pools.
     pub(crate) fn all(&self) -> Seeds {
         self.0.read().unwrap_or_else(PoisonError::into_inner).seeds.clone()
     }
 
-    /// One of them.
+    /// Returns the declaration of one pool.
     pub(crate) fn get(&self, name: &str) -> Option<Seed> {
         self.all().get(name).cloned()
     }
 
-    /// Puts others in their place.
+    /// Replaces all declared pools.
     pub(crate) fn put(&self, seeds: impl IntoIterator<Item = Seed>) {
         let seeds = seeds.into_iter().map(|seed| (seed.name.clone(), seed)).collect();
         self.0.write().unwrap_or_else(PoisonError::into_inner).seeds = Arc::new(seeds);
@@ -61,12 +62,12 @@ impl SeedTable {
         self.cluster_entry(name).map_or_else(|| self.get(name), |entry| entry.in_file)
     }
 
-    /// Notes which models were added once, be they served or not.
+    /// Records the models that were added at some point, whether or not they are still served.
     pub(crate) fn knew(&self, models: BTreeSet<String>) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).gone = models;
     }
 
-    /// Whether a pool is what is left of a model that was removed.
+    /// Returns whether a pool is left over from a removed model.
     pub(crate) fn is_gone(&self, name: &str) -> bool {
         let now = self.0.read().unwrap_or_else(PoisonError::into_inner);
         !now.seeds.contains_key(name) && now.gone.contains(name.split_once('@').map_or(name, |(model, _)| model))

@@ -13,7 +13,7 @@ pub(crate) use sources::{cluster_entries, sources};
 pub(crate) use tables::{show_in_effect, with_current_limits};
 pub(crate) use writer::LimitWriter;
 
-use crate::pool_view::{PoolChange, PoolView};
+use crate::limits::pool_view::{PoolChange, PoolView};
 use ledger::model::{DegradedMode, PoolLimits};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;

@@ -1,58 +1,60 @@
-//! A pool as operators see it, and what they may change of it.
+//! The operator's view of a pool, and the changes that operators can make to its limits.
 
 use crate::error::AdminError;
+use base::format::count;
 use ledger::model::{BucketLimit, DegradedMode, PoolLimits, Rate};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What is to change of a pool: absent stays as it is, 0 means unlimited (for a burst: its default).
+/// A change to a pool's limits. An absent field keeps its value. Zero means unlimited, or the default for a burst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct PoolChange {
-    /// Tokens each second; not together with `tokens_per_min`.
+    /// The limit on tokens per second. It cannot be combined with `tokens_per_min`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tokens_per_sec: Option<u64>,
-    /// Tokens each minute.
+    /// The limit on tokens per minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tokens_per_min: Option<u64>,
-    /// Requests each second; not together with `rpm`.
+    /// The limit on requests per second. It cannot be combined with `rpm`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rps: Option<u64>,
-    /// Requests each minute.
+    /// The limit on requests per minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rpm: Option<u64>,
-    /// Requests in flight.
+    /// The limit on concurrent requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub concurrent: Option<u64>,
-    /// Longest context, in tokens.
+    /// The maximum context length, in tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub context: Option<u64>,
-    /// Tokens that the bucket saves up.
+    /// The burst capacity of the token rate limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst_tokens: Option<u64>,
-    /// Requests that the bucket saves up.
+    /// The burst capacity of the request rate limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst_requests: Option<u64>,
-    /// How nodes go on without contact to a majority.
+    /// The behavior of nodes that cannot reach a majority.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub degraded_mode: Option<DegradedMode>,
-    /// Tokens of prompts each minute, where these are limited apart.
+    /// The limit on input tokens per minute, if they are limited separately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub input_tokens_per_min: Option<u64>,
-    /// Tokens of answers each minute.
+    /// The limit on output tokens per minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub output_tokens_per_min: Option<u64>,
-    /// Rules by time leave what is set here until it is set again.
+    /// Whether schedules must leave these values unchanged until they are set again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep: Option<bool>,
 }
 
 impl PoolChange {
-    /// These limits, as the ledger has them; what is in force stays where nothing is said. A new rate brings its default
-    /// burst with it, unless a burst is given too.
+    /// Applies this change to the limits `now` and returns the result in the ledger's form.
+    ///
+    /// Omitted limits keep their values. A new rate gets its default burst, unless a burst is also given.
     ///
     /// # Errors
-    /// [`AdminError::Invalid`] when two fields contradict each other or a burst has no rate.
+    /// Returns [`AdminError::Invalid`] if two fields conflict or a burst has no rate.
     pub fn over(&self, now: PoolLimits) -> Result<PoolLimits, AdminError> {
         self.check()?;
         let tokens = rate(self.tokens_per_sec, self.tokens_per_min);
@@ -70,24 +72,25 @@ impl PoolChange {
         })
     }
 
-    /// Says whether two fields contradict each other.
+    /// Checks that no two fields conflict.
     ///
     /// # Errors
-    /// [`AdminError::Invalid`], naming one of them.
+    /// Returns [`AdminError::Invalid`] with the name of one field if two fields conflict.
     pub fn check(&self) -> Result<(), AdminError> {
         for (first, second, field, other) in [
             (self.tokens_per_sec, self.tokens_per_min, "tokens_per_min", "tokens_per_sec"),
             (self.rps, self.rpm, "rpm", "rps"),
         ] {
             if first.is_some() && second.is_some() {
-                return Err(AdminError::invalid(field, format!("cannot be set together with {other}")));
+                return Err(AdminError::invalid(field, format!("cannot be combined with `{other}`")));
             }
         }
         Ok(())
     }
 }
 
-/// So many units each minute, which may come at once, as providers count; what is there stays where nothing is said.
+/// Returns a per-minute limit that can be used in a single burst, which is how providers count. Keeps `now` if no value
+/// is given.
 fn by_minute(now: Option<BucketLimit>, asked: Option<u64>) -> Option<BucketLimit> {
     match asked {
         None => now,
@@ -96,7 +99,7 @@ fn by_minute(now: Option<BucketLimit>, asked: Option<u64>) -> Option<BucketLimit
     }
 }
 
-/// The rate that is asked for, if one is; `Some(None)` is none at all.
+/// Returns the requested rate, or `None` if no rate is given. `Some(None)` means unlimited.
 #[expect(clippy::option_option, reason = "unsaid, unlimited and limited are three things")]
 fn rate(per_sec: Option<u64>, per_min: Option<u64>) -> Option<Option<Rate>> {
     match (per_sec, per_min) {
@@ -121,35 +124,37 @@ fn bucket(
             Ok(Some(BucketLimit { rate, burst: given.unwrap_or_else(|| default(rate)) }))
         }
         (None, Some(now)) => Ok(Some(now)),
-        (Some(None), _) | (None, None) if given.is_some() => Err(AdminError::invalid(field, "needs a rate")),
+        (Some(None), _) | (None, None) if given.is_some() => {
+            Err(AdminError::invalid(field, "can only be set together with a rate limit"))
+        }
         (Some(None), _) | (None, None) => Ok(None),
     }
 }
 
-/// A pool, its limits and its use.
+/// A pool with its limits and usage.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PoolView {
-    /// Its label.
+    /// The pool's label.
     pub model: String,
-    /// Another one whenever its limits were set.
+    /// The version, which changes whenever the limits are set.
     pub version: u64,
-    /// Its limits; rates as they were set.
+    /// The pool's limits, with rates in the unit in which they were set.
     pub limits: PoolChange,
-    /// What is used now.
+    /// The pool's current usage.
     pub usage: PoolUsage,
-    /// What the node that answers owns of it, with or without a majority; its rates in units per minute.
+    /// The share of the pool that the responding node owns, with or without a majority. Rates are in units per minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub own_share: Option<PoolChange>,
-    /// Where the configuration file says otherwise: the file's values.
+    /// The values in the configuration file, if they differ from the pool's limits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_file: Option<PoolChange>,
-    /// What its provider allows, as far as it says so; where that is less, it holds.
+    /// The limits that the provider has reported. They apply where they are lower than the pool's limits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provider: Option<PoolChange>,
-    /// For how long its provider wants to be left alone, since it refused a request.
+    /// The remaining backoff time after the provider rejected a request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub provider_rests_ms: Option<u64>,
-    /// Where limits are from that rules by time set: `tokens`, `requests`, `concurrent`.
+    /// The origin of each limit that a schedule affects: `tokens`, `requests` or `concurrent`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub set_by: BTreeMap<String, String>,
     /// The source of each limit: `tokens`, `requests`, `concurrent`, `input_tokens`, `output_tokens` and `degraded_mode`.
@@ -178,23 +183,23 @@ impl LimitSource {
             Self::File => "config file",
             Self::Model => "model settings",
             Self::Override => "override",
-            Self::TimeRule => "time rule",
+            Self::TimeRule => "schedule",
         }
     }
 }
 
-/// What is used of a pool now; absent where there is no limit.
+/// The current usage of a pool. A bucket level is absent if the rate is unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolUsage {
-    /// Tokens left in the bucket.
+    /// The number of tokens left in the bucket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tokens_level: Option<u64>,
-    /// Requests left in the bucket.
+    /// The number of requests left in the bucket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requests_level: Option<u64>,
-    /// Requests in flight.
+    /// The number of requests in flight.
     pub in_flight: u64,
-    /// Requests waiting.
+    /// The number of queued requests.
     pub waiting: u64,
 }
 
@@ -203,9 +208,9 @@ impl PoolView {
     pub fn described_limits(&self) -> Vec<[String; 3]> {
         let limits = &self.limits;
         let rate = |per_sec: Option<u64>, per_min: Option<u64>, burst: Option<u64>| {
-            let rate =
-                per_sec.map(|units| format!("{units}/s")).or_else(|| per_min.map(|units| format!("{units}/min")))?;
-            Some(burst.map_or_else(|| rate.clone(), |burst| format!("{rate}, burst {burst}")))
+            let per_min = || per_min.map(|units| format!("{}/min", count(units)));
+            let rate = per_sec.map(|units| format!("{}/s", count(units))).or_else(per_min)?;
+            Some(burst.map_or_else(|| rate.clone(), |burst| format!("{rate}, burst {}", count(burst))))
         };
         let mode = serde_json::json!(limits.degraded_mode).as_str().map(str::to_owned);
         let all = [
@@ -213,13 +218,15 @@ impl PoolView {
             ("tokens", "Tokens", rate(limits.tokens_per_sec, limits.tokens_per_min, limits.burst_tokens)),
             ("input_tokens", "Input tokens", rate(None, limits.input_tokens_per_min, None)),
             ("output_tokens", "Output tokens", rate(None, limits.output_tokens_per_min, None)),
-            ("concurrent", "Concurrent requests", limits.concurrent.map(|most| most.to_string())),
+            ("concurrent", "Concurrent requests", limits.concurrent.map(count)),
             ("degraded_mode", "Degraded mode", mode),
         ];
         let rows = all.into_iter().filter_map(|(limit, name, value)| {
             let source = match (*self.sources.get(limit)?, self.set_by.get(limit)) {
-                (LimitSource::TimeRule, Some(rule)) => rule.clone(),
-                (LimitSource::Override, _) => "override (pool set, the console or another node's file)".to_owned(),
+                (LimitSource::TimeRule, Some(rule)) => rule.replacen("time rule", "schedule", 1),
+                (LimitSource::Override, _) => {
+                    "override (`model limits update`, the console or another node's file)".to_owned()
+                }
                 (source, _) => source.label().to_owned(),
             };
             Some([name.to_owned(), value.unwrap_or_else(|| "unlimited".to_owned()), source])
@@ -227,7 +234,7 @@ impl PoolView {
         rows.collect()
     }
 
-    /// A view of `limits` as the ledger has them, with nothing said of use and file.
+    /// Builds a view of the ledger's `limits`, without usage or values from the configuration file.
     pub fn of(model: &str, limits: &PoolLimits, context: Option<u64>) -> Self {
         let (tokens_per_sec, tokens_per_min) = shown(limits.tokens);
         let (rps, rpm) = shown(limits.requests);
@@ -249,7 +256,8 @@ impl PoolView {
     }
 }
 
-/// A rate per second or per minute: as it was set, since the ledger keeps the fraction.
+/// Returns a rate as either per second or per minute. The ledger stores the fraction, so the original unit is
+/// preserved.
 fn shown(bucket: Option<BucketLimit>) -> (Option<u64>, Option<u64>) {
     match bucket.map(|bucket| bucket.rate) {
         None => (None, None),
@@ -272,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_stays_and_zero_is_unlimited() {
+    fn omitted_limits_are_unchanged_and_zero_is_unlimited() {
         let first =
             PoolChange { tokens_per_sec: Some(1_000), rpm: Some(30), concurrent: Some(5), ..Default::default() };
         let set = over(PoolLimits::default(), first).unwrap();
@@ -294,9 +302,12 @@ mod tests {
     #[test]
     fn contradictions_name_a_field() {
         let both = PoolChange { rps: Some(1), rpm: Some(1), ..Default::default() };
-        assert_eq!(over(PoolLimits::default(), both), Err("rpm: cannot be set together with rps".into()));
+        assert_eq!(over(PoolLimits::default(), both), Err("`rpm` cannot be combined with `rps`.".into()));
         let alone = PoolChange { burst_requests: Some(1), ..Default::default() };
-        assert_eq!(over(PoolLimits::default(), alone), Err("burst_requests: needs a rate".into()));
+        assert_eq!(
+            over(PoolLimits::default(), alone),
+            Err("`burst_requests` can only be set together with a rate limit.".into())
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The windows of quotas in the past, and what was used in them, by the sums of usage: the ledger knows the open ones alone.
+//! Past quota windows and their usage, computed from usage totals. The ledger tracks only the open windows.
 
 use ledger::model::{LocalClock, QuotaKind, QuotaUnit};
 use std::ops::Range;
@@ -8,22 +8,23 @@ use store::identity::StoreError;
 use store::usage::{Bound, By, Only, Period, ReportRow, SummaryError, UsageSum, usage_report};
 
 const QUARTER_US: u64 = 900_000_000;
-/// No window but that of a quota in all is longer.
+/// The maximum length of a window in quarter hours. Only a lifetime quota has a longer window.
 const WINDOW_QUARTERS_MAX: u64 = 32 * 96;
 
-/// The window of a quota at a moment, for a tenant with this clock.
+/// Returns the quota window that contains `wall_us`, for a tenant with the given clock.
 pub(crate) fn window_at(calendar: &Calendar, clock: Option<LocalClock>, kind: QuotaKind, wall_us: u64) -> u64 {
     let windows = calendar.windows(wall_us);
     clock.map_or(windows, |clock| windows.at(clock.ahead)).of(kind)
 }
 
-/// When that window began.
+/// Returns the start time of the quota window that contains `wall_us`.
 pub(crate) fn window_begins_us(calendar: &Calendar, clock: Option<LocalClock>, kind: QuotaKind, wall_us: u64) -> u64 {
     if kind.is_total() {
         return 0;
     }
     let window = window_at(calendar, clock, kind, wall_us);
-    let (mut before, mut within) = ((wall_us / QUARTER_US).saturating_sub(WINDOW_QUARTERS_MAX), wall_us / QUARTER_US);
+    let mut before = (wall_us / QUARTER_US).saturating_sub(WINDOW_QUARTERS_MAX);
+    let mut within = wall_us / QUARTER_US;
     while within - before > 1 {
         let middle = before.midpoint(within);
         if window_at(calendar, clock, kind, middle * QUARTER_US) == window { within = middle } else { before = middle }
@@ -31,7 +32,7 @@ pub(crate) fn window_begins_us(calendar: &Calendar, clock: Option<LocalClock>, k
     within * QUARTER_US
 }
 
-/// What a quota counts of some calls.
+/// Returns the amount of a usage total that counts against a quota of this kind.
 pub(crate) fn counted_of(kind: QuotaKind, sum: &UsageSum) -> u64 {
     match kind.unit() {
         QuotaUnit::Tokens => sum.charged_tokens,
@@ -40,7 +41,8 @@ pub(crate) fn counted_of(kind: QuotaKind, sum: &UsageSum) -> u64 {
     }
 }
 
-/// What was used between two moments; to the quarter of an hour where only sums are kept of that time.
+/// Returns the usage in a time range. The range is rounded to quarter hours if only totals are retained for that
+/// period.
 pub(crate) async fn sums_between(
     database: &Database,
     by: &[By],
@@ -70,9 +72,10 @@ mod tests {
     use ledger::model::QuotaWindow::{Day, Hour, Month, Total, Week};
 
     #[test]
-    fn a_window_begins_where_its_tenant_lives() {
+    fn a_window_starts_in_its_tenants_time_zone() {
         let us = |time: &str| u64::try_from(time.parse::<jiff::Timestamp>().unwrap().as_microsecond()).unwrap();
-        let (berlin, now) = (Calendar::of("Europe/Berlin").unwrap(), us("2026-12-24T13:10:00Z"));
+        let berlin = Calendar::of("Europe/Berlin").unwrap();
+        let now = us("2026-12-24T13:10:00Z");
         let begins = [Hour, Day, Week, Month, Total].map(|window| window_begins_us(&berlin, None, window.money(), now));
         let expected = ["12-24T13", "12-23T23", "12-20T23", "11-30T23"].map(|at| us(&format!("2026-{at}:00:00Z")));
         assert_eq!((&begins[..4], begins[4]), (&expected[..], 0));

@@ -1,4 +1,4 @@
-//! Quotas as the admin routes see and correct them: their use is the ledger's.
+//! Reads and adjusts quota usage in the ledger for the admin API.
 
 use crate::error::AdminError;
 use base::clock;
@@ -8,44 +8,44 @@ use ledger::state::{QuotaTotal, QuotaView};
 use raft::{Leader, Unproposed};
 use store::calendar::Calendar;
 
-/// What is used of a quota, as the ledger has it.
+/// The usage of a quota in the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QuotaUse {
-    /// Which quota.
+    /// The kind of quota.
     pub kind: QuotaKind,
-    /// What it allows.
+    /// The amount that the quota allows.
     pub most: u64,
-    /// Whether it only warns.
+    /// Whether exceeding the quota only raises a warning.
     pub soft: bool,
-    /// The number of the present window: hours, days, weeks or months since January 1970.
+    /// The number of the current window, in hours, days, weeks or months since January 1970.
     pub window: u64,
-    /// What is used of it.
+    /// The amount used in the current window.
     pub used: u64,
-    /// What running requests hold of it.
+    /// The amount reserved by running requests.
     pub pending: u64,
-    /// What was used in the window before.
+    /// The amount used in the previous window.
     pub used_before: u64,
-    /// How long until the next window begins; none where it never does.
+    /// The time until the next window starts, or `None` if the quota never resets.
     pub resets_in_us: Option<u64>,
 }
 
 impl QuotaUse {
-    /// Whether so many percent are used or held.
+    /// Returns whether at least `percent` percent of the quota is used or reserved.
     pub(crate) fn is_near(&self, percent: u64) -> bool {
         let taken = u128::from(self.used) + u128::from(self.pending);
         self.most > 0 && taken * 100 >= u128::from(self.most) * u128::from(percent)
     }
 }
 
-/// The way to the ledger for what concerns quotas.
+/// A handle to the ledger for quota operations.
 #[derive(Clone, Debug)]
 pub struct QuotaLedger {
-    pub(super) leader: Leader,
+    pub(crate) leader: Leader,
     pub(crate) calendar: Calendar,
 }
 
 impl QuotaLedger {
-    pub(super) fn new(leader: Leader, calendar: Calendar) -> Self {
+    pub(crate) fn new(leader: Leader, calendar: Calendar) -> Self {
         Self { leader, calendar }
     }
 
@@ -67,7 +67,7 @@ impl QuotaLedger {
         u64::try_from(wait.as_micros()).ok()
     }
 
-    /// Adds to what was used of a quota in the present window; below zero it takes from it.
+    /// Adds `delta` to a quota's usage in the current window. A negative `delta` reduces the usage.
     pub(crate) async fn adjust(
         &self,
         limits: TenantLimits,
@@ -78,31 +78,31 @@ impl QuotaLedger {
         self.adjust_all(&[(limits, kind, delta)], by).await
     }
 
-    /// The same of several quotas, in one entry of the log.
+    /// Adjusts the usage of several quotas in one log entry.
     pub(crate) async fn adjust_all(&self, all: &[(TenantLimits, QuotaKind, i64)], by: &str) -> Result<(), AdminError> {
         if self.windows() == Windows::default() {
-            // No node takes part yet: the first day would begin without it.
+            // No node is participating yet, so the first day's window would start without the adjustment.
             return Err(AdminError::Unavailable("the ledger".to_owned()));
         }
         let ops = all.iter().map(|&(limits, kind, delta)| Op::AdjustQuota { limits, kind, delta, by: by.into() });
         match self.leader.propose(ops.collect()).await {
             Ok(outcomes) if outcomes.contains(&Outcome::Done) => Ok(()),
             Ok(_) => Err(AdminError::NotFound("quota".to_owned())),
-            Err(Unproposed::Indeterminate) => {
-                Err(AdminError::Indeterminate("look at the quota before you try again".to_owned()))
-            }
+            Err(Unproposed::Indeterminate) => Err(AdminError::Indeterminate(
+                "Check the quota with `gateway quota show` before you try again.".to_owned(),
+            )),
             Err(_) => Err(AdminError::Unavailable("the ledger".to_owned())),
         }
     }
 
-    /// What is used of a tenant's quotas, as far as any is known.
+    /// Returns the usage of a tenant's quotas, as far as the ledger tracks any.
     pub(crate) fn of(&self, scope: Scope) -> Vec<QuotaUse> {
         let now = self.leader.stamp();
         let view = self.leader.with_state(|state| state.tenant_view(scope, now));
         view.map(|view| view.quotas.iter().map(|quota| self.shown(quota)).collect()).unwrap_or_default()
     }
 
-    /// A quota of a tenant of which nothing is used.
+    /// Returns the state of a tenant's quota that has no usage.
     pub(crate) fn unused(&self, limits: &TenantLimits, kind: QuotaKind) -> QuotaUse {
         let window = limits.windows(self.windows()).of(kind);
         QuotaUse {
@@ -117,17 +117,17 @@ impl QuotaLedger {
         }
     }
 
-    /// The present windows.
+    /// Returns the current quota windows.
     pub(crate) fn windows(&self) -> Windows {
         self.leader.with_state(|state| state.windows())
     }
 
-    /// What was used of every quota in the windows that are open.
+    /// Returns the usage totals of every quota in the open windows.
     pub(crate) fn totals(&self) -> Vec<QuotaTotal> {
         self.leader.with_state(|state| state.quota_totals())
     }
 
-    /// Tenants of whose quotas some use is known, in their order, those behind `after` only.
+    /// Returns up to `most` tenants with known quota usage, in order, starting after `after`.
     pub(crate) fn list(&self, after: Option<Scope>, most: usize) -> Vec<(Scope, Vec<QuotaUse>)> {
         let page = self.leader.with_state(|state| state.quotas_behind(after, most));
         page.iter().map(|(scope, quotas)| (*scope, quotas.iter().map(|quota| self.shown(quota)).collect())).collect()

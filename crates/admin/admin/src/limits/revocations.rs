@@ -1,7 +1,7 @@
-//! What the ledger knows of keys: what is revoked, which limits are newer, and how both get there.
+//! The ledger's state for API keys: revocations, updated limits, and the way that both reach the ledger.
 //!
-//! A revocation is proposed here before any database has it. Changed limits come through the outbox: the database
-//! has them first, and the leader brings them to the ledger.
+//! A revocation is proposed to the ledger before it is written to any database. Changed limits go through the outbox:
+//! they are written to the database first, and the leader then copies them to the ledger.
 
 use crate::error::AdminError;
 use jobs::{Job, Schedule};
@@ -12,22 +12,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::identity::{Identity, KeyHash, LedgerChange, OutboxRow, Verdicts};
 
-/// How often the leader looks into the outbox.
+/// The interval at which the leader polls the outbox.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const DAY_US: u64 = 86_400_000_000;
-/// How long a revocation is remembered after the key's own end.
+/// The number of days for which a revocation is kept after the key has expired.
 const REMEMBERED_DAYS: u64 = 366;
 
-/// The way to the ledger for what concerns keys. Clones share it.
+/// A handle to the ledger for API key operations. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct KeyLedger {
     leader: Leader,
-    /// What this node said is revoked, and may not have applied yet. A member that was just taken out never does.
+    /// The credentials that this node has confirmed as revoked but may not have applied yet. A member that was just
+    /// removed from the cluster never applies them.
     ahead: Arc<Mutex<Vec<Credential>>>,
 }
 
 impl KeyLedger {
-    pub(super) fn new(leader: Leader) -> Self {
+    pub(crate) fn new(leader: Leader) -> Self {
         Self { leader, ahead: Arc::default() }
     }
 
@@ -35,8 +36,9 @@ impl KeyLedger {
         self.ahead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has every node refuse credentials, for ever. Done when this node's ledger has it; the others have it when they get
-    /// of it. `expires_wall_us` is the key's own end.
+    /// Permanently revokes credentials on every node. `expires_wall_us` is the key's own expiry time.
+    ///
+    /// Returns once the revocation is in effect on this node. Other nodes enforce it as soon as they receive it.
     pub(crate) async fn revoke(&self, what: Vec<Credential>, expires_wall_us: Option<u64>) -> Result<(), AdminError> {
         let until_day = expires_wall_us.map_or(u64::MAX, |at| at / DAY_US + REMEMBERED_DAYS);
         self.revoke_until(what, until_day).await
@@ -52,7 +54,9 @@ impl KeyLedger {
         let ops = what.iter().map(|&credential| Op::Revoke { credential, until_day }).collect();
         self.propose(ops).await.map_err(|error| match error {
             Unproposed::NotLeader { .. } | Unproposed::Stopped(_) => AdminError::Unavailable("the ledger".to_owned()),
-            Unproposed::Indeterminate => AdminError::Indeterminate("the ledger may have revoked it".to_owned()),
+            Unproposed::Indeterminate => {
+                AdminError::Indeterminate("Repeat the command to make sure that access is revoked.".to_owned())
+            }
         })?;
         let mut ahead = self.ahead();
         ahead.retain(|credential| !self.has_applied(credential));
@@ -104,7 +108,7 @@ impl KeyLedger {
                 }
                 LedgerChange::Limits(scope) => {
                     let limits = identity.limits_of(scope).await.map_err(|error| error.to_string())?;
-                    // Of the first version nobody can have an older one.
+                    // No node can have limits that are older than the first version.
                     limits.filter(|limits| limits.version > 1).map(|limits| Op::SetTenant { limits })
                 }
             };
@@ -138,7 +142,7 @@ impl Verdicts for KeyLedger {
 
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits> {
         self.leader.with_state(|state| match state.time_rules().limits_of(scope) {
-            // What rules by time make of limits counts for whoever does not have just that.
+            // The scheduled limits replace any version other than their own.
             Some(limits) => Some(limits).filter(|limits| limits.version != version),
             None => state.limits_of(scope).filter(|limits| limits.is_newer_than(version)),
         })

@@ -1,4 +1,4 @@
-//! Sessions as operators see and change them: one run of an agent each, in the ledger.
+//! Reads and changes sessions in the ledger for operators. A session is one run of an agent.
 
 use crate::error::AdminError;
 use ledger::entry::{Op, Outcome};
@@ -6,12 +6,12 @@ use ledger::model::Scope;
 use ledger::state::SessionView;
 use raft::{Leader, Unproposed};
 
-/// The way to the ledger for what concerns sessions.
+/// A handle to the ledger for session operations.
 #[derive(Clone, Debug)]
 pub struct SessionLedger(Leader);
 
 impl SessionLedger {
-    pub(super) fn new(leader: Leader) -> Self {
+    pub(crate) fn new(leader: Leader) -> Self {
         Self(leader)
     }
 
@@ -19,14 +19,15 @@ impl SessionLedger {
         match self.0.propose(vec![op]).await {
             Ok(outcomes) if outcomes == [Outcome::Done] => Ok(()),
             Ok(_) => Err(AdminError::NotFound("session".to_owned())),
-            Err(Unproposed::Indeterminate) => {
-                Err(AdminError::Indeterminate("look at the session before you try again".to_owned()))
-            }
+            Err(Unproposed::Indeterminate) => Err(AdminError::Indeterminate(
+                "Check the session with `gateway session list` before you try again.".to_owned(),
+            )),
             Err(_) => Err(AdminError::Unavailable("the ledger".to_owned())),
         }
     }
 
-    /// At most so many in their order, those behind `after` only, of one key or of all.
+    /// Returns up to `most` sessions in order, starting after `after`. If `key` is given, only that key's sessions are
+    /// returned.
     pub(crate) fn list(&self, key: Option<[u8; 16]>, after: Option<Scope>, most: usize) -> Vec<SessionView> {
         self.0.with_state(|state| state.sessions_behind(key, after, most))
     }
@@ -35,12 +36,12 @@ impl SessionLedger {
         self.0.with_state(|state| state.session(scope))
     }
 
-    /// Refuses all its requests from now on.
+    /// Stops a session, so that all its further requests are rejected.
     pub(crate) async fn stop(&self, scope: Scope, by: &str) -> Result<(), AdminError> {
         self.changed(Op::ChangeSession { scope, stop: true, tokens: 0, cost_nano_usd: 0, by: by.into() }).await
     }
 
-    /// Lets it go on, with so much more.
+    /// Lets a session continue, and adds the given tokens and cost to its budget.
     pub(crate) async fn extend(
         &self,
         scope: Scope,

@@ -1,4 +1,5 @@
-//! Keys, users and teams with the limits that they have today, each read once, for whoever goes over many recorded requests.
+//! A cache of keys, users and teams with their current limits, for code that processes many recorded requests. Each
+//! tenant is read once.
 
 use crate::error::AdminError;
 use ledger::model::{Scope, ScopeKind, TenantLimits};
@@ -13,14 +14,14 @@ pub(crate) struct Tenant {
     pub(crate) scope: Scope,
     pub(crate) limits: Limits,
     pub(crate) version: u64,
-    /// Its groups of models, each with its quotas.
+    /// The tenant's model groups, each with its quotas.
     pub(crate) groups: Vec<(ModelQuotas, Limits)>,
     pub(crate) profile: Option<String>,
-    /// That of a key.
+    /// The priority, if the tenant is an API key.
     pub(crate) priority: Option<KeyPriority>,
 }
 
-/// Those that were read so far.
+/// A cache of the tenants that have been read.
 pub(crate) struct Tenants {
     identity: Identity,
     known: HashMap<Scope, Option<Arc<Tenant>>>,
@@ -31,14 +32,16 @@ impl Tenants {
         Self { identity: identity.clone(), known: HashMap::new() }
     }
 
-    /// One of them; none where there is no such one any more.
+    /// Returns a tenant, or `None` if it no longer exists.
     pub(crate) async fn get(&mut self, scope: Scope) -> Result<Option<Arc<Tenant>>, AdminError> {
         if let Some(known) = self.known.get(&scope) {
             return Ok(known.clone());
         }
         let found = match scope.kind {
             ScopeKind::Key => self.identity.key(&KeyRef::Id(scope.id)).await.map(|key| {
-                let (own, ceiling, tier) = (key.caller.priority.0, key.caller.ceiling.0, key.caller.tier);
+                let own = key.caller.priority.0;
+                let ceiling = key.caller.ceiling.0;
+                let tier = key.caller.tier;
                 (key.limits, key.version, key.model_quotas, key.profile, Some(KeyPriority { own, ceiling, tier }))
             }),
             kind => {
@@ -60,7 +63,8 @@ impl Tenants {
 }
 
 impl Tenant {
-    /// What binds its requests for the model that has these names: its own limits, then those of its groups of models.
+    /// Returns the limits that apply to the tenant's requests for a model with these names. The tenant's own limits
+    /// come first, followed by the limits of its model groups.
     pub(crate) fn limits_for(&self, names: &[&str]) -> Vec<(TenantLimits, Option<&ModelQuotas>)> {
         let own = self.limits.tenant(self.scope, self.version);
         let groups = self.groups.iter().filter(|(group, _)| names.iter().any(|name| group.patterns().allows(name)));

@@ -1,6 +1,6 @@
-//! Rules by time as operators see them, and which of a pool's limits are theirs.
+//! The operator's view of schedules (time rules), and of the pool limits that they set.
 
-use crate::pool_view::PoolChange;
+use crate::limits::pool_view::PoolChange;
 use ledger::entry::Op;
 use ledger::model::{PoolLimits, Scope, TimeRule, TimeRuleChange, TimedKind, TimedSubject};
 use ledger::state::TimeRules;
@@ -8,36 +8,36 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use store::calendar::hours::Hours;
 use store::config::{self, TimeRule as ConfiguredRule, TimedSetting};
-use store::written::moment;
+use store::format::moment;
 
-/// Limits of a key, a user or a team that were set by hand.
+/// The limits of a key, user or team that were set manually.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HeldLimits {
-    /// Whose.
+    /// The owner of the limits.
     pub scope: Scope,
-    /// Which.
+    /// The kinds of limit that were set.
     pub kinds: Vec<TimedKind>,
-    /// Until they are set again; else until the next change by a rule.
+    /// Whether the values last until they are set again. Otherwise, they last until the next scheduled change.
     pub keep: bool,
 }
 
-/// What is to change of a rule.
+/// A change to a schedule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TimeRuleEdit {
-    /// Its weekdays.
+    /// The weekdays on which the schedule applies.
     pub days: Option<Vec<String>>,
-    /// When it begins.
+    /// The schedule's start time.
     pub from: Option<String>,
-    /// When it ends.
+    /// The schedule's end time.
     pub to: Option<String>,
-    /// Where its hours are.
+    /// The time zone of the schedule's hours.
     pub time_zone: Option<String>,
-    /// All that it sets.
+    /// The complete list of values that the schedule sets.
     pub set: Option<Vec<TimedSetting>>,
 }
 
 impl TimeRuleEdit {
-    /// The changed rule.
+    /// Returns the schedule `now` with this change applied.
     #[must_use]
     pub(crate) fn over(self, now: ConfiguredRule) -> ConfiguredRule {
         ConfiguredRule {
@@ -50,28 +50,29 @@ impl TimeRuleEdit {
     }
 }
 
-/// A rule by time as it is shown.
+/// The operator's view of a schedule.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRuleView {
-    /// Its name.
+    /// The schedule's name.
     pub name: String,
-    /// Its hours, and what it sets.
+    /// The schedule's hours and the values that it sets.
     #[serde(flatten)]
     pub rule: ConfiguredRule,
-    /// Whether it is in force.
+    /// Whether the schedule is active.
     pub in_force: bool,
-    /// When it next begins or ends, RFC 3339.
+    /// The time at which the schedule next starts or ends, in RFC 3339 format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_at: Option<String>,
-    /// Which of the two: `begins` or `ends`.
+    /// The transition at `next_at`: `begins` or `ends`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// What the configuration of the node that answers has under this name: the `same`, or what `differs`.
+    /// The result of comparing with the schedule of this name in the responding node's configuration: `same` or
+    /// `differs`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_file: Option<String>,
 }
 
-/// Limits of a pool that rules may set, by the names that people see.
+/// The pool limits that schedules can set, by their user-visible names.
 const OF_POOLS: [(&str, TimedKind); 5] = [
     ("tokens", TimedKind::Tokens),
     ("requests", TimedKind::Requests),
@@ -80,8 +81,8 @@ const OF_POOLS: [(&str, TimedKind); 5] = [
     ("output_tokens", TimedKind::OutputTokens),
 ];
 
-/// A rule, with what the configuration of this node says of it.
-pub(super) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, wall_us: u64) -> TimeRuleView {
+/// Builds the view of a schedule, including a comparison with this node's configuration.
+pub(crate) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, wall_us: u64) -> TimeRuleView {
     let written: config::TimeRule = serde_json::from_str(&rule.text).unwrap_or_default();
     let next = hours(&rule.text).and_then(|hours| hours.next_edge(wall_us));
     let in_file = in_file.map(|text| if *text == *rule.text { "same" } else { "differs" }.to_owned());
@@ -95,8 +96,8 @@ pub(super) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, 
     }
 }
 
-/// What a pool has where no rule says otherwise.
-pub(super) fn own_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
+/// Returns the limits that a pool has when no schedule applies.
+pub(crate) fn own_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
     let of = TimedSubject::Pool(pool.into());
     let mut limits = now;
     for value in OF_POOLS.into_iter().filter_map(|(_, kind)| rules.own(&of, kind)) {
@@ -106,7 +107,7 @@ pub(super) fn own_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> Pool
 }
 
 /// Returns a pool's limits with each value that a rule has set replaced by the pool's own. Values that were set by hand stay.
-pub(super) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
+pub(crate) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits) -> PoolLimits {
     let of = TimedSubject::Pool(pool.into());
     let mut limits = now;
     let scheduled = OF_POOLS.into_iter().filter(|(_, kind)| rules.by_hand(&of, *kind).is_none());
@@ -116,8 +117,8 @@ pub(super) fn unscheduled_limits(rules: &TimeRules, pool: &str, now: PoolLimits)
     limits
 }
 
-/// Where the limits of a pool are from, where rules by time set any of them.
-pub(super) fn set_by(rules: &TimeRules, pool: &str, now: PoolLimits) -> BTreeMap<String, String> {
+/// Describes the origin of each pool limit that a schedule affects.
+pub(crate) fn set_by(rules: &TimeRules, pool: &str, now: PoolLimits) -> BTreeMap<String, String> {
     let of = TimedSubject::Pool(pool.into());
     let from = |(name, kind): (&str, TimedKind)| {
         let by_rule = rules.value(&of, kind);
@@ -132,7 +133,7 @@ pub(super) fn set_by(rules: &TimeRules, pool: &str, now: PoolLimits) -> BTreeMap
     OF_POOLS.into_iter().filter_map(from).collect()
 }
 
-/// The values that a change sets of a pool, as rules by time know them.
+/// Returns the kinds of pool limit that a change sets, in the form that schedules use.
 pub(crate) fn kinds_of(change: &PoolChange) -> Vec<TimedKind> {
     let is_set = |kind: TimedKind| match kind {
         TimedKind::Tokens => {
@@ -146,16 +147,17 @@ pub(crate) fn kinds_of(change: &PoolChange) -> Vec<TimedKind> {
     OF_POOLS.into_iter().map(|(_, kind)| kind).filter(|kind| is_set(*kind)).collect()
 }
 
-/// Has rules leave what a change sets of a pool, if they set anything of it.
-pub(super) fn held(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option<Op> {
-    let (of, kinds) = (TimedSubject::Pool(pool.into()), kinds_of(change));
+/// Returns the operation that stops schedules from overwriting a change's values, if any schedule refers to the pool.
+pub(crate) fn held(rules: &TimeRules, pool: &str, change: &PoolChange) -> Option<Op> {
+    let of = TimedSubject::Pool(pool.into());
+    let kinds = kinds_of(change);
     let is_named = rules.rules().iter().flat_map(|rule| &rule.sets).any(|(subject, _)| *subject == of);
     let keep = change.keep == Some(true);
     let change = TimeRuleChange::Hold { of, kinds, keep, limits: None };
     is_named.then(|| Op::TimeRules { change, by: "".into() })
 }
 
-/// The hours of a rule; none of one that this build cannot read.
+/// Parses a schedule's hours. Returns `None` if this build cannot read the schedule.
 pub(crate) fn hours(text: &str) -> Option<Hours> {
     let rule: ConfiguredRule = serde_json::from_str(text).ok()?;
     Hours::of(&rule.days, &rule.from, &rule.to, &rule.time_zone).ok()

@@ -1,8 +1,11 @@
-//! Rules by time on this node: what its wall clock shows goes to the ledger, and what the ledger has in force to the node's targets and
-//! priorities. Rules of the configuration are put into the ledger where it has none of that name.
+//! Runs schedules (time rules) on this node.
+//!
+//! The node reports to the ledger which schedules are active according to its wall clock. It applies the ledger's
+//! active schedules to its targets and priorities. A schedule in the configuration is added to the ledger if the ledger
+//! has no schedule of that name.
 
 use crate::error::{AdminError, may_have};
-use crate::time_rule_views::{HeldLimits, TimeRuleEdit, TimeRuleView, hours, view};
+use crate::limits::time_rule_views::{HeldLimits, TimeRuleEdit, TimeRuleView, hours, view};
 use base::clock;
 use engine::App;
 use ledger::entry::{Op, Outcome};
@@ -19,20 +22,20 @@ use store::config::{self, Config};
 use store::identity::{Identity, KeyRef, OwnerRef};
 use store::time_rules::{Places, Subject, check_name, read};
 
-/// How often the wall clock is looked at while there are rules: it may be set.
+/// The interval at which the wall clock is checked while there are schedules, because the clock may be adjusted.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How soon it is tried again what came to nothing.
+/// The delay before a failed proposal is retried.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// How often a change is made anew when others change the rules meanwhile.
+/// The maximum number of attempts at a change when the schedules are being changed concurrently.
 const CHANGES_MAX: usize = 10;
 
 /// The maximum time that a change waits until the schedule's state is known. This is one decision by the leader, under 400 ms at the largest
 /// supported distance (150 ms).
 const SHOWN_WITHIN: Duration = Duration::from_secs(1);
 
-/// The rules by time. Clones share them.
+/// This node's handle to the schedules. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct TimeRules(Arc<Shared>);
 
@@ -41,7 +44,7 @@ struct Shared {
     leader: Leader,
     node: NodeId,
     identity: Identity,
-    /// Where hours are that name no time zone.
+    /// The time zone for schedules that do not specify one.
     zone: String,
     in_file: BTreeMap<String, config::TimeRule>,
 }
@@ -53,7 +56,7 @@ impl fmt::Debug for TimeRules {
 }
 
 impl TimeRules {
-    /// Follows the clock and the ledger until the node ends.
+    /// Starts the job that follows the clock and the ledger until the node shuts down.
     pub(crate) fn start(app: Arc<App>, leader: Leader, identity: Identity, config: &Config) -> Self {
         let zone = config.quotas.time_zone.clone();
         let whole = |rule: &config::TimeRule| in_zone(rule.clone(), &zone);
@@ -72,9 +75,11 @@ impl TimeRules {
     async fn follow(&self, reporter: &jobs::Reporter) {
         let mut changes = self.0.leader.group().with_machine(Replica::changes);
         let mut missing: Vec<String> = self.0.in_file.keys().cloned().collect();
-        // Models that were changed have the weights of their configuration until these are set again.
+        // A changed model has its configured weights until the scheduled weights are applied again.
         let mut models = self.0.app.pools.changes();
-        let (mut hours, mut known, mut logged) = (Vec::new(), None, BTreeSet::new());
+        let mut hours = Vec::new();
+        let mut known = None;
+        let mut logged = BTreeSet::new();
         loop {
             let version = (changes.borrow_and_update().time_rules, *models.borrow_and_update());
             if known != Some(version) {
@@ -88,7 +93,7 @@ impl TimeRules {
                 self.seed(&mut missing, &mut logged).await;
                 wait = if missing.is_empty() { Duration::ZERO } else { wait.min(LOOK_EVERY) };
             }
-            // Without changes to wait for the group has ended, and the node with it.
+            // A closed channel means that Raft has stopped, and the node is shutting down.
             let ends = async {
                 tokio::select! {
                     changed = changes.changed() => changed.is_err(),
@@ -101,7 +106,7 @@ impl TimeRules {
         }
     }
 
-    /// Has targets and priorities follow the ledger, and gives the hours of all rules, by name.
+    /// Applies the ledger's scheduled values to targets and priorities. Returns the hours of all schedules, by name.
     fn take_over(&self) -> Vec<(Arc<str>, Hours)> {
         self.with(|rules| {
             for pool in self.0.app.pools.all() {
@@ -119,7 +124,8 @@ impl TimeRules {
         })
     }
 
-    /// Tells the ledger what the wall clock shows, where it does not know. Gives how long nothing else is to be shown.
+    /// Reports the schedules that are active according to the wall clock, unless the ledger already has that report.
+    /// Returns the time until the next check.
     async fn show(&self, hours: &[(Arc<str>, Hours)]) -> Duration {
         if hours.is_empty() {
             return Duration::MAX;
@@ -144,7 +150,7 @@ impl TimeRules {
         Duration::from_micros(next.saturating_sub(clock::wall_us())).min(LOOK_EVERY)
     }
 
-    /// Puts rules of the configuration into the ledger; those that cannot be yet stay `missing`.
+    /// Adds the configured schedules to the ledger. Schedules that cannot be added yet remain in `missing`.
     async fn seed(&self, missing: &mut Vec<String>, logged: &mut BTreeSet<String>) {
         if !self.0.leader.with_state(|state| state.has_release(2)) || !self.0.leader.catches_up().await {
             return;
@@ -157,7 +163,8 @@ impl TimeRules {
                 if *known != *text(rule) {
                     tracing::warn!(
                         rule = name,
-                        "the group has another rule by time of this name than the configuration: `gateway time-rule list` shows it"
+                        "the cluster's schedule with this name differs from the configuration file; see `gateway \
+                         schedule list`"
                     );
                 }
                 continue;
@@ -166,9 +173,11 @@ impl TimeRules {
                 Ok(true) => {}
                 Ok(false) => left.push(name),
                 Err(error) => {
-                    // The configuration was checked, so that it names a key, a user or a team that is still to be made.
+                    // The configuration was validated, so the schedule must refer to a key, user or team that does not
+                    // exist yet.
                     if matches!(error, AdminError::Invalid { .. }) && logged.insert(name.clone()) {
-                        tracing::warn!(rule = name, %error, "a rule by time of the configuration has to wait");
+                        tracing::warn!(rule = name, %error, "a schedule in the configuration file cannot be applied \
+                            yet");
                     }
                     left.push(name);
                 }
@@ -177,20 +186,20 @@ impl TimeRules {
         *missing = left;
     }
 
-    /// Puts a rule into the ledger; false where others have changed the rules since `version`.
+    /// Writes a schedule to the ledger. Returns `false` if the schedules have changed since `version`.
     async fn put(&self, name: &str, rule: &config::TimeRule, version: u64, by: &str) -> Result<bool, AdminError> {
         let (rule, limits) = self.for_ledger(name, rule).await?;
         self.propose(TimeRuleChange::Set { rule, over: version, limits }, by).await
     }
 
-    /// A rule as it would be after a change, which is not made.
+    /// Returns the schedule that an edit would produce, without applying the edit.
     pub(crate) async fn edited(&self, name: &str, edit: TimeRuleEdit) -> Result<TimeRule, AdminError> {
         let now = self.with(|rules| text_of(rules, name)).and_then(|text| serde_json::from_str(&text).ok());
         let rule = in_zone(edit.over(now.unwrap_or_default()), &self.0.zone);
         Ok(self.for_ledger(name, &rule).await?.0)
     }
 
-    /// A rule as the ledger takes it, with the limits of the tenants that it names.
+    /// Converts a schedule to the ledger's form. Also returns the limits of the tenants that the schedule refers to.
     async fn for_ledger(
         &self,
         name: &str,
@@ -202,7 +211,8 @@ impl TimeRules {
             None => AdminError::Internal,
         };
         let settings = read(rule, &self.0.zone, &Places::of(&self.0.app.pools.configured().served)).map_err(wrong)?;
-        let (mut sets, mut limits) = (Vec::new(), Vec::new());
+        let mut sets = Vec::new();
+        let mut limits = Vec::new();
         for (at, (of, values)) in (1..).zip(settings) {
             let of = match of {
                 Subject::Pool(label) => TimedSubject::Pool(label),
@@ -210,7 +220,9 @@ impl TimeRules {
                 Subject::Tenant(kind, named) => {
                     let scope = self.scope(kind, &named).await.map_err(|error| match error {
                         AdminError::NotFound(what) => {
-                            let problem = format!("there is no {what} `{named}`: make it first");
+                            let problem = format!(
+                                "There is no {what} named \"{named}\". Create it before you add it to a schedule."
+                            );
                             AdminError::Invalid { field: format!("set[{at}].of"), problem }
                         }
                         other => other,
@@ -233,12 +245,12 @@ impl TimeRules {
         Ok(Scope { kind, id })
     }
 
-    /// Proposes a change; false when it changed nothing.
+    /// Proposes a change. Returns `false` if the change had no effect.
     async fn propose(&self, change: TimeRuleChange, by: &str) -> Result<bool, AdminError> {
         match self.0.leader.propose(vec![Op::TimeRules { change, by: by.into() }]).await {
             Ok(outcomes) => Ok(outcomes == [Outcome::Done]),
             Err(Unproposed::Indeterminate) => {
-                Err(AdminError::Indeterminate("look at the rules before you try again".to_owned()))
+                Err(AdminError::Indeterminate("Run `gateway schedule list` before you try again.".to_owned()))
             }
             Err(_) => Err(AdminError::Unavailable("the ledger".to_owned())),
         }
@@ -249,14 +261,14 @@ impl TimeRules {
         caught_up.then_some(()).ok_or_else(|| AdminError::Unavailable("a majority of the group".to_owned()))
     }
 
-    /// Every rule, by name. Of several that set the same value, the last one counts.
+    /// Returns all schedules, ordered by name. If several schedules set the same value, the last one wins.
     pub(crate) fn list(&self) -> Vec<TimeRuleView> {
         let wall_us = clock::wall_us();
         let in_file = |name: &str| self.0.in_file.get(name).map(text);
         self.with(|rules| rules.rules().iter().map(|rule| view(rules, rule, in_file(&rule.name), wall_us)).collect())
     }
 
-    /// Removes a rule, and gives what it was.
+    /// Removes a schedule and returns it.
     pub(crate) async fn remove(&self, name: &str, by: &str) -> Result<TimeRuleView, AdminError> {
         self.catches_up().await?;
         let removed = self.shown(name)?;
@@ -264,15 +276,16 @@ impl TimeRules {
         Ok(removed)
     }
 
-    /// Makes a rule, or changes one; what is not named stays.
+    /// Creates or updates a schedule. Omitted fields keep their values.
     pub(crate) async fn set(&self, name: &str, edit: TimeRuleEdit, by: &str) -> Result<TimeRuleView, AdminError> {
         for _ in 0..CHANGES_MAX {
             self.catches_up().await?;
-            self.0.leader.with_state(|state| may_have("rules by time", 2, state))?;
+            self.0.leader.with_state(|state| may_have("schedules", 2, state))?;
             let (version, count, known) =
                 self.with(|rules| (rules.version(), rules.rules().len(), text_of(rules, name)));
             if known.is_none() && count >= TIME_RULES_MAX {
-                let problem = format!("there are {TIME_RULES_MAX} rules already: remove one first");
+                let problem =
+                    format!("The cluster already has the maximum of {TIME_RULES_MAX} schedules. Delete one first.");
                 return Err(AdminError::Conflict { field: "rule".to_owned(), problem });
             }
             let now = known.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
@@ -282,10 +295,11 @@ impl TimeRules {
                 return self.shown(name);
             }
         }
-        Err(AdminError::Stale("the rules by time are being changed by others, too".to_owned()))
+        Err(AdminError::Stale("The schedules are being changed by another request. Try again.".to_owned()))
     }
 
-    /// Waits until the ledger has in force what this node's clock shows; not for long, since others may see another time.
+    /// Waits until the ledger's active schedules match this node's clock. The wait is short, because other nodes'
+    /// clocks may disagree.
     async fn settled(&self) {
         let hours = self.take_over();
         let is_so = || {
@@ -303,10 +317,10 @@ impl TimeRules {
 
     fn shown(&self, name: &str) -> Result<TimeRuleView, AdminError> {
         let found = self.list().into_iter().find(|rule| rule.name == name);
-        found.ok_or_else(|| AdminError::NotFound("rule by time".to_owned()))
+        found.ok_or_else(|| AdminError::not_found("schedule", name))
     }
 
-    /// Has rules leave limits that were set by hand.
+    /// Stops schedules from overwriting limits that were set manually.
     pub(crate) async fn hold(&self, held: HeldLimits, by: &str) -> Result<(), AdminError> {
         let HeldLimits { scope, kinds, keep } = held;
         let of = TimedSubject::Tenant(scope);
@@ -319,13 +333,13 @@ impl TimeRules {
     }
 }
 
-/// The same rule, which says where its hours are.
+/// Returns the schedule with its time zone set to `zone`, unless it already has a time zone.
 fn in_zone(rule: config::TimeRule, zone: &str) -> config::TimeRule {
     let time_zone = if rule.time_zone.is_empty() { zone.to_owned() } else { rule.time_zone };
     config::TimeRule { time_zone, ..rule }
 }
 
-/// A rule as the ledger keeps it.
+/// Serializes a schedule in the form that the ledger stores.
 fn text(rule: &config::TimeRule) -> String {
     serde_json::to_string(rule).unwrap_or_default()
 }

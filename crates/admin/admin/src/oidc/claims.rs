@@ -5,13 +5,13 @@ use serde_json::Value;
 use store::config::{Issuer, KUBERNETES};
 use store::identity::{ModelPatterns, Role, Vouched};
 
-/// Where Kubernetes says the namespace of a pod. Source: kubernetes.io, "Managing Service Accounts", 2026-12.
+/// The Kubernetes claim that contains a pod's namespace. Source: kubernetes.io, "Managing Service Accounts", 2026-12.
 const NAMESPACE: &str = "kubernetes.io.namespace";
 
 /// Returns the user or program that verified claims identify, or the reason why they are rejected.
 pub(super) fn vouched(issuer: &str, config: &Issuer, claims: &Value) -> Result<Vouched, &'static str> {
     let text = |path: &str| texts(claims, path).into_iter().next();
-    let sub = claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("it has no `sub` claim")?;
+    let sub = claims["sub"].as_str().filter(|sub| !sub.is_empty()).ok_or("the token has no `sub` claim")?;
     check_required(config, claims)?;
     if vendors::has_groups_overage(config, claims) {
         return Err(vendors::GROUPS_OVERAGE);
@@ -19,7 +19,7 @@ pub(super) fn vouched(issuer: &str, config: &Issuer, claims: &Value) -> Result<V
     let okta_user = vendors::okta_user_id(claims);
     let subject = match config.subject.as_str() {
         "sub" => okta_user.unwrap_or(sub).to_owned(),
-        claim => text(claim).ok_or("it lacks the claim that the issuer's `subject` setting names")?,
+        claim => text(claim).ok_or("the token lacks the claim that the issuer's `subject` setting specifies")?,
     };
     // The `sub` of an Okta access token is the user's login, which is usually the email address.
     let claimed_email = text(&config.email).or_else(|| okta_user.filter(|_| sub.contains('@')).map(|_| sub.to_owned()));
@@ -67,7 +67,7 @@ fn check_required(config: &Issuer, claims: &Value) -> Result<(), &'static str> {
     for (claim, allowed) in &config.required_claims {
         let allowed = ModelPatterns::new(allowed.patterns());
         if !texts(claims, claim).iter().any(|value| allowed.allows(value)) {
-            return Err("its claims do not match the issuer's `required_claims`");
+            return Err("the token's claims do not match the issuer's `required_claims`");
         }
     }
     Ok(())
@@ -91,7 +91,7 @@ fn mapped<'a>(names: &'a std::collections::BTreeMap<String, String>, group: &str
     names.get(group).or_else(|| names.get(group.strip_prefix('/')?))
 }
 
-/// Of several roles the one that may most.
+/// Returns the most privileged of the roles.
 fn strongest(roles: impl Iterator<Item = Role>) -> Role {
     const ORDER: [Role; 6] =
         [Role::GatewayUser, Role::Finance, Role::Auditor, Role::TeamLead, Role::GatewayAdmin, Role::RootAdmin];
@@ -99,7 +99,8 @@ fn strongest(roles: impl Iterator<Item = Role>) -> Role {
     roles.max_by_key(place).unwrap_or(Role::GatewayUser)
 }
 
-/// The texts at a place of the claims. Dots lead into tables, whose names may have dots themselves.
+/// Returns the values at `path` in the claims as strings. Dots separate nested objects, whose keys can also contain
+/// dots.
 fn texts(claims: &Value, path: &str) -> Vec<String> {
     fn at<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
         let table = value.as_object()?;
@@ -128,7 +129,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn claims_become_a_person_with_teams_and_a_role() {
+    fn claims_map_to_a_user_with_teams_and_a_role() {
         let config = Issuer {
             team: "realm.groups".into(),
             teams: [("ml-engineers".to_owned(), "research".to_owned())].into(),
@@ -153,7 +154,7 @@ mod tests {
         let unseen = json!({ "sub": "17", "email": "ann@example.com", "email_verified": false });
         let unseen = vouched("company", &config, &unseen).unwrap();
         assert_eq!((unseen.email, unseen.may_be_new, unseen.role), (None, false, Some("gateway_user")));
-        assert_eq!(vouched("company", &config, &json!({ "email": "a@b.c" })), Err("it has no `sub` claim"));
+        assert_eq!(vouched("company", &config, &json!({ "email": "a@b.c" })), Err("the token has no `sub` claim"));
     }
 
     #[test]
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_of_its_namespace() {
+    fn a_pod_belongs_to_its_namespace() {
         let config = Issuer { issuer: KUBERNETES.into(), ..Issuer::default() };
         let claims = json!({
             "iss": "https://kubernetes.default.svc.cluster.local", "sub": "system:serviceaccount:shop:checkout",

@@ -1,7 +1,7 @@
-//! What an issuer publishes of itself: where people sign in, and the keys that it signs with. Keys that are known go on being believed while it
-//! is away.
+//! Fetches and caches an issuer's discovery document and signing keys. Cached keys remain trusted while the issuer is
+//! unavailable.
 //!
-//! Source: OpenID Connect Discovery 1.0; RFC 7517 (sets of keys).
+//! Source: OpenID Connect Discovery 1.0; RFC 7517 (key sets).
 
 use super::token::Head;
 use base::clock::boot_us;
@@ -15,32 +15,33 @@ use std::time::Duration;
 use store::config::{self, KUBERNETES};
 use store::identity::LookupError;
 
-/// How long an answer may take, and how long it may be.
+/// The timeout for a request to an issuer. `BYTES_MAX` limits the size of the response.
 const WITHIN: Duration = Duration::from_secs(5);
 const BYTES_MAX: usize = 1 << 20;
 
-/// An issuer is asked again for a key that it did not name before, or after a failure, so often at the most.
+/// The minimum interval between fetches that are triggered by an unknown key or follow a failure.
 const AGAIN_US: u64 = 5_000_000;
-/// Keys that it has withdrawn are believed for so long.
+/// The age after which a token triggers a background refresh. A withdrawn key stays trusted until a refresh succeeds.
 const FRESH_US: u64 = 600_000_000;
 
-/// Where pods find their cluster. Source: kubernetes.io, "Accessing the Kubernetes API from a Pod", 2026-12.
+/// The address of the Kubernetes API from inside a pod. Source: kubernetes.io, "Accessing the Kubernetes API from a
+/// Pod", 2026-12.
 const CLUSTER: &str = "https://kubernetes.default.svc";
 const CLUSTER_CA: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
 const CLUSTER_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 
-/// What is known of one issuer. Clones share it.
+/// The cached documents of one issuer. Clones share the same cache.
 #[derive(Clone)]
 pub(super) struct Documents(Arc<Shared>);
 
 struct Shared {
     http: Client,
     address: String,
-    /// As its tokens have it; none where it says so itself.
+    /// The expected `iss` claim, or `None` if the discovery document specifies it.
     issuer: Option<String>,
     token_file: String,
     known: Mutex<Known>,
-    /// One asks, and the others wait for the answer.
+    /// The lock that lets one task fetch the documents while the others wait for the result.
     asking: tokio::sync::Mutex<()>,
 }
 
@@ -48,7 +49,7 @@ struct Shared {
 struct Known {
     discovery: Arc<Value>,
     keys: Arc<Vec<Value>>,
-    /// When it was asked last, and when it answered.
+    /// The time of the last fetch attempt. `answered_us` is the time of the last successful fetch.
     asked_us: Option<u64>,
     answered_us: Option<u64>,
 }
@@ -78,7 +79,7 @@ impl Documents {
             "" => Vec::new(),
             path => CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect)
-                .map_err(|error| format!("{path} cannot be read: {error}"))?,
+                .map_err(|error| format!("cannot read {path}: {error}"))?,
         };
         let http = Client::builder().tls_backend_preconfigured(net::tls::config_with(&authorities)?).timeout(WITHIN);
         Ok(Self(Arc::new(Shared {
@@ -91,7 +92,7 @@ impl Documents {
         })))
     }
 
-    /// The client that speaks with it.
+    /// Returns the HTTP client for this issuer.
     pub(super) fn http(&self) -> &Client {
         &self.0.http
     }
@@ -100,7 +101,7 @@ impl Documents {
         self.0.known.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The keys that may have signed a token. `None` as an error: it is of another issuer.
+    /// Returns the keys that might have signed a token. Returns `Err(None)` if the token is from another issuer.
     pub(super) async fn keys_of(&self, token: &Head) -> Result<Arc<Vec<Value>>, Option<LookupError>> {
         if self.0.issuer.as_ref().is_some_and(|issuer| *issuer != token.issuer) {
             return Err(None);
@@ -115,26 +116,27 @@ impl Documents {
         if known.answered_us.is_none() {
             return Err(Some(LookupError::StoresDown));
         }
-        // A cluster says itself how it is called.
+        // A Kubernetes cluster specifies its issuer name in its discovery document.
         if self.0.issuer.is_none() && known.discovery["issuer"] != *token.issuer {
             return Err(None);
         }
         Ok(known.keys)
     }
 
-    /// Where people sign in, and where codes become tokens.
+    /// Returns the discovery document, which contains the authorization and token endpoints.
     pub(super) async fn discovery(&self) -> Result<Arc<Value>, String> {
         let mut known = self.known();
         if known.answered_us.is_none() {
-            // It goes on when whoever asked has stopped waiting, so that a slow issuer is known at the next visit.
+            // The fetch continues if the caller stops waiting, so that a slow issuer's document is cached for the next
+            // visit.
             let documents = self.clone();
             let asked = tokio::spawn(async move { documents.ask(|known| known.answered_us.is_none()).await });
             known = asked.await.unwrap_or(known);
         }
-        known.answered_us.map(|_| known.discovery).ok_or_else(|| "it does not answer".to_owned())
+        known.answered_us.map(|_| known.discovery).ok_or_else(|| "the identity provider is not responding".to_owned())
     }
 
-    /// Asks the issuer, where that is still needed when it is this one's turn. Gives what is known then.
+    /// Fetches the documents if that is still needed after acquiring the lock, and returns the cached state.
     async fn ask(&self, is_needed: impl Fn(&Known) -> bool) -> Known {
         let _turn = self.0.asking.lock().await;
         let mut known = self.known();
@@ -142,7 +144,7 @@ impl Documents {
             return known;
         }
         let read = self.0.read().await;
-        // From its end on: behind one that hangs, those who waited do not ask in turn.
+        // Measure from the end of the fetch, so that tasks that waited for a hanging fetch do not each try again.
         known.asked_us = Some(boot_us());
         match read {
             Ok((discovery, keys)) => {
@@ -150,7 +152,7 @@ impl Documents {
                 known.answered_us = Some(boot_us());
             }
             Err(why) => {
-                tracing::warn!(issuer = self.0.address, why, "the keys of an issuer of tokens cannot be read now")
+                tracing::warn!(issuer = self.0.address, why, "failed to fetch the signing keys of a token issuer")
             }
         }
         *self.0.known.lock().unwrap_or_else(PoisonError::into_inner) = known.clone();
@@ -163,14 +165,21 @@ impl Shared {
         let address = format!("{}/.well-known/openid-configuration", self.address.trim_end_matches('/'));
         let discovery = self.get(&address).await?;
         if let Some(issuer) = self.issuer.as_ref().filter(|issuer| discovery["issuer"] != **issuer) {
-            return Err(format!("it calls itself {}, and the configuration {issuer}", discovery["issuer"]));
+            return Err(format!(
+                "the discovery document specifies the issuer {}, but the configuration specifies {issuer}",
+                discovery["issuer"]
+            ));
         }
-        let keys = discovery["jwks_uri"].as_str().ok_or("it does not say where its keys are")?;
-        // A cluster may name an address outside, which is not to see this pod's token.
+        let keys = discovery["jwks_uri"].as_str().ok_or("the discovery document has no `jwks_uri`")?;
+        // A cluster can advertise an external address, which must not receive this pod's token.
         let of_cluster = self.issuer.is_none().then(|| format!("{CLUSTER}/openid/v1/jwks"));
         let mut keys = self.get(of_cluster.as_deref().unwrap_or(keys)).await?;
         let keys = keys["keys"].take();
-        let keys = keys.as_array().cloned().filter(|keys| !keys.is_empty()).ok_or("it has no keys")?;
+        let keys = keys
+            .as_array()
+            .cloned()
+            .filter(|keys| !keys.is_empty())
+            .ok_or("the identity provider published no signing keys")?;
         Ok((discovery, keys))
     }
 
@@ -184,26 +193,30 @@ impl Shared {
     }
 }
 
-/// The JSON of an answer that is a success.
+/// Returns the JSON body of a successful response.
 pub(super) async fn json(answer: reqwest::Result<Response>) -> Result<Value, String> {
     let said = |error: reqwest::Error| net::root_cause(&error.without_url());
     let answer = answer.map_err(said)?;
     let status = answer.status();
-    let (mut text, mut body) = (Vec::new(), answer.bytes_stream());
+    let mut text = Vec::new();
+    let mut body = answer.bytes_stream();
     while let Some(piece) = body.next().await {
         text.extend_from_slice(&piece.map_err(said)?);
         if text.len() > BYTES_MAX {
-            return Err("its answer is longer than 1 MB".to_owned());
+            return Err("the response is larger than 1 MB".to_owned());
         }
     }
     let read: Value = serde_json::from_slice(&text).unwrap_or_default();
     match (status.is_success(), &read) {
         (true, Value::Object(_)) => Ok(read),
-        (true, _) => Err("its answer is no JSON".to_owned()),
-        // RFC 6749, 5.2: what went wrong, in words for developers.
+        (true, _) => Err("the response is not valid JSON".to_owned()),
+        // The error fields describe the problem for developers (RFC 6749, 5.2).
         (false, _) => {
             let why = ["error_description", "error"].into_iter().find_map(|name| read[name].as_str());
-            Err(why.map_or_else(|| format!("it answers {status}"), |why| format!("it answers {status}: {why}")))
+            Err(why.map_or_else(
+                || format!("the server returned HTTP status {status}"),
+                |why| format!("the server returned HTTP status {status}: {why}"),
+            ))
         }
     }
 }

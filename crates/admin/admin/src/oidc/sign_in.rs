@@ -1,8 +1,8 @@
-//! People sign in: the code that an issuer gives a browser becomes what it says of the person.
+//! User sign-in: exchanges the authorization code that an issuer gives the browser for the user's claims.
 //!
-//! Source: OpenID Connect Core 1.0, 3.1 (code flow); RFC 7636 (PKCE); RFC 8252 (command lines).
+//! Source: OpenID Connect Core 1.0, 3.1 (code flow); RFC 7636 (PKCE); RFC 8252 (command-line clients).
 
-use super::{CLOCKS_APART_S, Issuer, Issuers, claims, documents, token, vendors};
+use super::{CLOCKS_APART_S, Issuer, Issuers, claims, discovery, token, vendors};
 use base::clock::agreed_us;
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -11,64 +11,66 @@ use std::time::Duration;
 use store::identity::{KeyExpiry, Vouched};
 
 const HOUR_US: u64 = 3_600_000_000;
-/// The maximum time that the sign-in page waits for an issuer's discovery document and keys. Two new TLS connections take six round trips, 2.4
-/// s at 400 ms. A slower fetch continues in the background.
+/// The maximum time that the sign-in page waits for an issuer's discovery document and keys.
+///
+/// Two new TLS connections take six round trips, 2.4 s at 400 ms. A slower fetch continues in the background.
 const SHOWN_WITHIN: Duration = Duration::from_secs(3);
 
-/// Where somebody signs in, with all that is to be asked.
+/// The parameters for starting a sign-in with one issuer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Begun {
-    /// The issuer, as the configuration calls it.
+    /// The issuer's name in the configuration.
     pub name: String,
-    /// Where the browser goes; unknown while the issuer does not answer.
+    /// The URL to which the browser is sent, or `None` while the issuer is not responding.
     pub authorization_endpoint: Option<String>,
-    /// What the gateway is called there.
+    /// The gateway's client ID at the issuer.
     pub client_id: String,
-    /// What is asked for, with spaces.
+    /// The requested scopes, separated by spaces.
     pub scope: String,
-    /// The console's address as browsers see it; empty where requests say it.
+    /// The console's address as seen by browsers, or empty if it is derived from the request.
     pub address: String,
 }
 
-/// Somebody who has signed in.
+/// A user who has signed in.
 #[derive(Clone, Debug)]
 pub struct SignedIn {
-    /// Who it is.
+    /// The user's identity.
     pub vouched: Vouched,
-    /// When the sign-in ends.
+    /// The time at which the sign-in expires.
     pub ends_at: u64,
     /// The time for which the user's keys keep working without another sign-in.
     pub key_expiry: KeyExpiry,
 }
 
-/// Why nobody is signed in.
+/// The reason why a sign-in failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotSignedIn {
-    /// There is no such issuer, or people cannot sign in there.
-    #[error("nobody signs in with `{0}` here")]
+    /// The issuer does not exist or is not configured for sign-in.
+    #[error("SSO is not configured for issuer \"{0}\"")]
     Unknown(String),
-    /// It does not answer, or refuses.
+    /// The issuer did not respond or rejected the sign-in.
     #[error("{issuer}: {why}")]
     Refused {
-        /// The issuer, as the configuration calls it.
+        /// The issuer's name in the configuration.
         issuer: String,
-        /// What it said.
+        /// The error message.
         why: String,
     },
 }
 
 impl Issuers {
-    /// The gateway's address as browsers see it: empty where requests say it, none where nobody signs in.
+    /// Returns the gateway's address as seen by browsers. The address is empty if it is derived from the request, and
+    /// `None` if sign-in is not configured.
     pub fn address(&self) -> Option<&str> {
         let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
         issuers.map(|issuer| issuer.config.address.trim_end_matches('/')).max()
     }
 
-    /// Those with whom people sign in.
+    /// Returns the sign-in parameters of every issuer that supports sign-in.
     pub async fn begun(&self) -> Vec<Begun> {
         let issuers = self.0.iter().filter(|issuer| !issuer.config.client_id.is_empty());
         let asked = issuers.map(async |issuer| {
-            // Nobody waits for one that is away, to sign in with another.
+            // An unavailable issuer must not block sign-in with another issuer.
             let discovery = tokio::time::timeout(SHOWN_WITHIN, issuer.documents.discovery()).await;
             let endpoint = discovery.ok().and_then(Result::ok);
             Begun {
@@ -83,10 +85,10 @@ impl Issuers {
         join_all(asked).await
     }
 
-    /// Has an issuer say who has signed in.
+    /// Completes a sign-in by exchanging the authorization code for the user's identity.
     ///
     /// # Errors
-    /// See [`NotSignedIn`].
+    /// Returns [`NotSignedIn`] if the issuer is unknown or the sign-in fails.
     pub async fn signed_in(
         &self,
         name: &str,
@@ -113,7 +115,7 @@ impl Issuers {
 impl Issuer {
     async fn claims(&self, code: &str, verifier: &str, redirect_uri: &str, nonce: &str) -> Result<Value, String> {
         let discovery = self.documents.discovery().await?;
-        let endpoint = discovery["token_endpoint"].as_str().ok_or("it does not say where codes become tokens")?;
+        let endpoint = discovery["token_endpoint"].as_str().ok_or("the discovery document has no `token_endpoint`")?;
         let client_id = &self.config.client_id;
         let secret = self.config.client_secret.fetch().await.map_err(|error| format!("client_secret: {error}"))?;
         let mut form = vec![
@@ -122,7 +124,8 @@ impl Issuer {
             ("redirect_uri", redirect_uri),
             ("code_verifier", verifier),
         ];
-        // RFC 6749, 2.3.1: in the head where the issuer takes it so, else in the form.
+        // Send the client credentials in the `Authorization` header if the issuer supports that, and otherwise in the
+        // form (RFC 6749, 2.3.1).
         let methods = &discovery["token_endpoint_auth_methods_supported"];
         let takes_head = methods.is_null()
             || methods.as_array().is_some_and(|all| all.iter().any(|one| one == "client_secret_basic"));
@@ -135,24 +138,26 @@ impl Issuer {
         }
         let body: Vec<String> = form.into_iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect();
         let request = request.header("content-type", "application/x-www-form-urlencoded").body(body.join("&"));
-        let answer = documents::json(request.send().await).await?;
-        let id_token = answer["id_token"].as_str().ok_or("it gave no id_token: is `openid` among the scopes?")?;
-        let head = token::read(id_token).ok_or("its id_token cannot be read")?;
-        let keys = self.documents.keys_of(&head).await.map_err(|_| "its id_token is of another issuer")?;
+        let answer = discovery::json(request.send().await).await?;
+        let id_token = answer["id_token"]
+            .as_str()
+            .ok_or("the identity provider returned no ID token; check that `scopes` includes `openid`")?;
+        let head = token::read(id_token).ok_or("the ID token is malformed")?;
+        let keys = self.documents.keys_of(&head).await.map_err(|_| "the ID token was issued by a different issuer")?;
         let mut claims = token::verify(id_token, &head, &keys)?;
         token::until(&claims, agreed_us() / 1_000_000, CLOCKS_APART_S)?;
         // OpenID Connect Core 1.0, 3.1.3.7: `azp` names the client that the token was issued to.
         let is_for_other_party = claims.get("azp").is_some_and(|party| party != client_id);
         if !token::is_for(&claims, std::slice::from_ref(client_id)) || is_for_other_party {
-            return Err("its id_token is for another client".to_owned());
+            return Err("the ID token was issued for a different client".to_owned());
         }
         if claims["nonce"] != *nonce {
-            return Err("its id_token is of another sign-in".to_owned());
+            return Err("the ID token belongs to a different sign-in attempt".to_owned());
         }
         let userinfo_endpoint = discovery["userinfo_endpoint"].as_str();
         if let Some((endpoint, access_token)) = userinfo_endpoint.zip(answer["access_token"].as_str()) {
             let userinfo =
-                documents::json(self.documents.http().get(endpoint).bearer_auth(access_token).send().await).await;
+                discovery::json(self.documents.http().get(endpoint).bearer_auth(access_token).send().await).await;
             merge_userinfo(&mut claims, userinfo.unwrap_or_default());
             if vendors::has_groups_overage(&self.config, &claims) {
                 let groups = vendors::fetch_entra_groups(&self.documents, endpoint, access_token).await;
@@ -179,8 +184,8 @@ fn merge_userinfo(claims: &mut Value, userinfo: Value) {
     }
 }
 
-/// Percent-encodes all but the unreserved characters. Google does not decode the client ID in the `Authorization` header, and its IDs
-/// contain `-` and `.`.
+/// Percent-encodes all but the unreserved characters. Google does not decode the client ID in the `Authorization`
+/// header, and its IDs contain `-` and `.`.
 fn encoded(text: &str) -> String {
     const RESERVED: &percent_encoding::AsciiSet =
         &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

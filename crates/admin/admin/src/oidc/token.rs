@@ -1,6 +1,7 @@
-//! Reads and verifies tokens: JSON Web Tokens that are signed with a key of the issuer.
+//! Parses and verifies JSON Web Tokens that are signed with one of an issuer's keys.
 //!
-//! Source: RFC 7519 (claims), RFC 8725 (what a verifier must not believe: `alg: none`, a public key taken for a shared secret).
+//! Source: RFC 7519 (claims), RFC 8725 (a verifier must reject `alg: none` and must not use a public key as a shared
+//! secret).
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -9,17 +10,18 @@ use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde_json::Value;
 use std::collections::HashSet;
 
-/// What a token says of itself, before anybody has verified it.
+/// The unverified metadata of a token.
 #[derive(Clone, Debug)]
 pub(super) struct Head {
-    /// Who is said to have signed it.
+    /// The issuer that the token claims to be from.
     pub(super) issuer: String,
-    /// With which key.
+    /// The ID of the signing key.
     pub(super) key: Option<String>,
     algorithm: Algorithm,
 }
 
-/// Reads what is said of a token's issuer; none of what is signed with a secret that both would have to know.
+/// Reads a token's issuer and key ID without verifying it. Returns `None` for a token that is signed with a shared
+/// secret.
 pub(super) fn read(token: &str) -> Option<Head> {
     let head = decode_header(token).ok()?;
     if matches!(head.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) {
@@ -34,33 +36,34 @@ pub(super) fn read(token: &str) -> Option<Head> {
     Some(Head { issuer: issuer.to_owned(), key: head.kid, algorithm: head.alg })
 }
 
-/// The claims of a token that one of these keys has signed.
+/// Verifies that one of `keys` signed the token, and returns its claims.
 pub(super) fn verify(token: &str, head: &Head, keys: &[Value]) -> Result<Value, &'static str> {
     let mut rules = Validation::new(head.algorithm);
-    // Times and audience are looked at by this gateway's own clock, and named when they are wrong.
+    // The times and the audience are checked separately, using the gateway's own clock and specific error messages.
     (rules.validate_exp, rules.validate_nbf, rules.validate_aud) = (false, false, false);
     rules.required_spec_claims = HashSet::new();
     let is_named = |key: &&Value| head.key.is_none() || key["kid"].as_str() == head.key.as_deref();
     let keys = keys.iter().filter(is_named).filter_map(|key| serde_json::from_value::<Jwk>(key.clone()).ok());
     let keys = keys.filter_map(|key| DecodingKey::from_jwk(&key).ok());
     let verified = keys.filter_map(|key| decode::<Value>(token, &key, &rules).ok()).next();
-    verified.map(|verified| verified.claims).ok_or("no key of its issuer has signed it")
+    verified.map(|verified| verified.claims).ok_or("the token's signature does not match any of the issuer's keys")
 }
 
-/// When a token ends, in seconds since 1970, unless that was before now, or it begins later.
+/// Returns a token's expiration time in Unix seconds, extended by the allowed clock skew `apart_s`. Fails if the token
+/// has expired or is not valid yet.
 pub(super) fn until(claims: &Value, now_s: u64, apart_s: u64) -> Result<u64, &'static str> {
     let at = |name: &str| claims[name].as_f64().filter(|at| *at >= 0.0).map(|at| at as u64);
-    let ends = at("exp").ok_or("it has no end: `exp` is missing")?.saturating_add(apart_s);
+    let ends = at("exp").ok_or("the token has no `exp` claim")?.saturating_add(apart_s);
     if ends <= now_s {
-        return Err("it has ended");
+        return Err("the token has expired");
     }
     match at("nbf") {
-        Some(begins) if begins > now_s + apart_s => Err("it does not hold yet: is the clock right?"),
+        Some(begins) if begins > now_s + apart_s => Err("the token is not valid yet; check the system clock"),
         _ => Ok(ends),
     }
 }
 
-/// Whether a token is for one of these.
+/// Returns whether the token's `aud` claim contains one of `audiences`.
 pub(super) fn is_for(claims: &Value, audiences: &[String]) -> bool {
     let is_named = |named: &Value| audiences.iter().any(|audience| named == audience);
     match &claims["aud"] {
@@ -75,7 +78,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn nothing_without_a_signature_or_by_a_shared_secret_is_read() {
+    fn unsigned_and_shared_secret_tokens_are_rejected() {
         let token = |head: Value| {
             let part = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
             format!("{}.{}.AAAA", part(head), part(json!({ "iss": "https://a" })))
@@ -88,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_may_be_off_by_a_minute() {
+    fn one_minute_of_clock_skew_is_allowed() {
         let of = |claims: Value| until(&claims, 1_000, 90);
         assert_eq!(of(json!({ "exp": 1_100 })), Ok(1_190));
         assert_eq!(of(json!({ "exp": 940, "nbf": 1_060 })), Ok(1_030));
@@ -97,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_for_whom_it_names() {
+    fn a_token_is_valid_for_its_listed_audiences() {
         let ours = ["gateway".to_owned()];
         assert!(is_for(&json!({ "aud": "gateway" }), &ours) && is_for(&json!({ "aud": ["a", "gateway"] }), &ours));
         assert!(!is_for(&json!({ "aud": "other" }), &ours) && !is_for(&json!({}), &ours));

@@ -1,13 +1,14 @@
 //! Rules for identity providers whose tokens need more than OpenID Connect specifies.
 
-use super::documents::{self, Documents};
+use super::discovery::{self, Documents};
 use reqwest::Url;
 use serde_json::Value;
 use store::config::Issuer;
 
 const GOOGLE: &str = "https://accounts.google.com";
 const GITHUB_ACTIONS: &str = "https://token.actions.githubusercontent.com";
-/// The claims of a GitHub Actions token that another organization cannot choose. Source: docs.github.com, "OpenID Connect reference".
+/// The claims of a GitHub Actions token that another organization cannot choose. Source: docs.github.com, "OpenID
+/// Connect reference".
 const GITHUB_OWNER_CLAIMS: [&str; 7] =
     ["repository_owner", "repository_owner_id", "repository", "repository_id", "sub", "enterprise", "enterprise_id"];
 
@@ -18,16 +19,19 @@ pub(super) fn is_google(config: &Issuer) -> bool {
     config.issuer == GOOGLE
 }
 
-/// Returns whether this is a personal Google account with a company's address. Google verified that address once, but the company does not
-/// manage the account. Source: developers.google.com, "Verify the Google ID token on your server side".
+/// Returns whether this is a personal Google account with a company's address.
+///
+/// Google verified that address once, but the company does not manage the account. Source: developers.google.com,
+/// "Verify the Google ID token on your server side".
 pub(super) fn is_unmanaged_google_account(config: &Issuer, claims: &Value, email: &str) -> bool {
     let email = email.to_lowercase();
     let is_hosted = ["@gmail.com", ".gserviceaccount.com"].iter().any(|domain| email.ends_with(domain));
     is_google(config) && claims["hd"].is_null() && !is_hosted
 }
 
-/// Returns the user ID in an Okta access token, which equals the `sub` of the user's ID tokens. A service's token has no `uid`.
-/// Source: developer.okta.com, "OpenID Connect & OAuth 2.0", access token claims.
+/// Returns the user ID in an Okta access token, which equals the `sub` of the user's ID tokens.
+///
+/// A service's token has no `uid`. Source: developer.okta.com, "OpenID Connect & OAuth 2.0", access token claims.
 pub(super) fn okta_user_id(claims: &Value) -> Option<&str> {
     // Other providers can send a `uid` from a directory, which is not the `sub` of their ID tokens.
     let is_okta = claims["cid"].is_string() || claims["scp"].is_array();
@@ -36,7 +40,8 @@ pub(super) fn okta_user_id(claims: &Value) -> Option<&str> {
 
 /// Returns whether a group that `teams` does not map can name a team directly.
 ///
-/// All repositories on github.com share one issuer, and each workflow chooses its audience, so the configuration must name the organization.
+/// All repositories on github.com share one issuer, and each workflow chooses its audience, so the configuration must
+/// name the organization.
 pub(super) fn takes_unmapped_teams(config: &Issuer, claims: &Value) -> Result<bool, &'static str> {
     let is_owner_claim = |claim: &str| GITHUB_OWNER_CLAIMS.contains(&claim);
     if claims["repository_owner"].is_null() || config.required_claims.keys().any(|claim| is_owner_claim(claim)) {
@@ -61,8 +66,10 @@ pub(super) fn has_groups_overage(config: &Issuer, claims: &Value) -> bool {
     is_read && is_omitted && claims["groups"].is_null()
 }
 
-/// Fetches the signed-in user's group IDs from Microsoft Graph. The access token goes only to the host of the `userinfo` endpoint, which is
-/// Graph, and never to the address in the token's `_claim_sources`. Source: learn.microsoft.com, "directoryObject: getMemberObjects".
+/// Fetches the signed-in user's group IDs from Microsoft Graph.
+///
+/// The access token goes only to the host of the `userinfo` endpoint, which is Graph, and never to the address in the
+/// token's `_claim_sources`. Source: learn.microsoft.com, "directoryObject: getMemberObjects".
 pub(super) async fn fetch_entra_groups(
     documents: &Documents,
     userinfo_endpoint: &str,
@@ -71,6 +78,8 @@ pub(super) async fn fetch_entra_groups(
     let url = Url::parse(userinfo_endpoint).and_then(|url| url.join("/v1.0/me/getMemberObjects"));
     let request = documents.http().post(url.map_err(|error| error.to_string())?).bearer_auth(access_token);
     let request = request.header("content-type", "application/json").body(r#"{"securityEnabledOnly":false}"#);
-    let mut response = documents::json(request.send().await).await?;
-    Some(response["value"].take()).filter(Value::is_array).ok_or_else(|| "it returned no list of groups".to_owned())
+    let mut response = discovery::json(request.send().await).await?;
+    Some(response["value"].take())
+        .filter(Value::is_array)
+        .ok_or_else(|| "the response contains no list of groups".to_owned())
 }

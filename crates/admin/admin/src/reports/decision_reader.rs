@@ -1,4 +1,5 @@
-//! Reads the decisions of a time, a portion after the other, so that memory holds few of them and other reports go on in between.
+//! Reads the recorded decisions for a time range in batches. This limits memory use and lets other reports run between
+//! batches.
 
 use crate::error::AdminError;
 use std::collections::VecDeque;
@@ -6,10 +7,10 @@ use std::ops::Range;
 use store::identity::{Identity, Size};
 use store::usage::decisions::{self, SLOT_US, Slot, SlotSize};
 
-/// Entries that are read at once, unless one slot has more.
+/// The maximum number of entries per batch, unless a single slot has more.
 const PORTION: u64 = 30_000;
 
-/// The slots of a time that have decisions.
+/// A cursor over the slots in a time range that contain decisions.
 #[derive(Clone)]
 pub(crate) struct RecordedTime {
     identity: Identity,
@@ -17,26 +18,29 @@ pub(crate) struct RecordedTime {
 }
 
 impl RecordedTime {
-    /// Finds those of requests that came in a time of the wall clock, or in the same ten seconds as its ends.
+    /// Finds the slots of requests that arrived in a wall-clock time range. The range is widened to whole ten-second
+    /// slots.
     pub(crate) async fn of(identity: &Identity, time: Range<u64>) -> Result<Self, AdminError> {
         let numbers = time.start / SLOT_US..time.end.div_ceil(SLOT_US);
         let sizes = identity.report(Size::Page, async |database| Ok(decisions::slot_sizes(&database, numbers).await?));
         Ok(Self { identity: identity.clone(), sizes: sizes.await?.into() })
     }
 
-    /// When the first slot begins that is still to be read.
+    /// Returns the start time of the first unread slot.
     pub(crate) fn begins_us(&self) -> Option<u64> {
         self.sizes.front().map(|first| first.number * SLOT_US)
     }
 
-    /// How many entries are still to be read.
+    /// Returns the number of unread entries.
     pub(crate) fn entries(&self) -> u64 {
         self.sizes.iter().map(|size| size.entries).sum()
     }
 
-    /// Leaves out the slots that are farthest from a moment until there are so many entries at the most; whether it left any out.
+    /// Drops the slots farthest from `wall_us` until at most `most` entries or a single slot remain. Returns whether
+    /// any slot was dropped.
     pub(crate) fn keep_near(&mut self, wall_us: u64, most: u64) -> bool {
-        let (number, count) = (wall_us / SLOT_US, self.sizes.len());
+        let number = wall_us / SLOT_US;
+        let count = self.sizes.len();
         let mut entries = self.entries();
         while entries > most && self.sizes.len() > 1 {
             let far = |size: Option<&SlotSize>| size.map(|size| size.number.abs_diff(number));
@@ -47,10 +51,11 @@ impl RecordedTime {
         self.sizes.len() < count
     }
 
-    /// The next slots; none at the end.
+    /// Returns the next batch of slots, or `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<Slot>>, AdminError> {
         let Some(first) = self.sizes.pop_front() else { return Ok(None) };
-        let (mut last, mut entries) = (first.number, first.entries);
+        let mut last = first.number;
+        let mut entries = first.entries;
         while let Some(next) = self.sizes.pop_front_if(|next| entries + next.entries <= PORTION) {
             (last, entries) = (next.number, entries + next.entries);
         }

@@ -1,13 +1,14 @@
-//! The story of a request: finds what was decided of it, and who else had a part in that. What of it somebody may see is said in `admin/why.rs`.
+//! Reconstructs the history of a request: the decisions about it, and the other callers that affected them.
+//! `routes/explain_request.rs` determines how much of this a caller may see.
 
-mod others;
-mod sentences;
+mod competing_callers;
+mod messages;
 
-pub(crate) use others::{Others, Share};
-pub(crate) use sentences::{Names, sentences};
+pub(crate) use competing_callers::{Others, Share};
+pub(crate) use messages::{Names, sentences};
 
 use crate::error::AdminError;
-use crate::recorded::RecordedTime;
+use crate::reports::decision_reader::RecordedTime;
 use base::clock::wall_us;
 use std::time::Duration;
 use store::identity::Identity;
@@ -19,23 +20,25 @@ const SHIPPED_WITHIN: Duration = Duration::from_millis(750);
 const AGAIN: Duration = Duration::from_millis(100);
 const FRESH_US: u64 = 3_600_000_000;
 
-/// How far around a time of day requests are looked for: first near it, as people read a clock.
+/// The windows around a given time in which requests are searched. The narrow window, which allows for how imprecisely
+/// users read a clock, is tried first.
 const AROUND_US: [u64; 2] = [90_000_000, 900_000_000];
-/// Entries that are read for one story at the most, so that it is told within a second.
+/// The maximum number of entries that are read for one request's history, so that it is ready within a second.
 const READ_MAX: u64 = 300_000;
 
-/// What was decided of one request.
+/// The recorded decisions about one request.
 #[derive(Clone, Debug)]
 pub(crate) struct Story {
-    /// Its tries in their order; one at least.
+    /// The request's attempts, in order. There is always at least one.
     pub(crate) tries: Vec<(Head, Entry)>,
-    /// Refusals that are one record with its own.
+    /// The number of rejections that share a record with this request's rejection.
     pub(crate) equal: u64,
-    /// Its own id was not written down, since it came in a flood: this is the first of those that were counted with it.
+    /// Whether the request arrived in a flood, so that its own ID was not recorded. The history then describes the
+    /// first of the requests that were counted together with it.
     pub(crate) is_of_flood: bool,
 }
 
-/// The requests of a key around a time of day.
+/// Statistics about a key's requests around a given time.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Around {
     pub(crate) within_us: u64,
@@ -55,7 +58,7 @@ impl Story {
         })
     }
 
-    /// The story of the request with this id.
+    /// Returns the history of the request with this ID.
     pub(crate) async fn by_id(identity: &Identity, id: [u8; 16]) -> Result<Option<Self>, AdminError> {
         let begins_us = slot_of(&id).saturating_mul(SLOT_US);
         let is_fresh = wall_us().abs_diff(begins_us) < FRESH_US;
@@ -63,7 +66,7 @@ impl Story {
         let deadline = base::clock::boot() + wait;
         loop {
             let is_last_try = base::clock::boot() >= deadline;
-            // A flood may have begun in the slot before.
+            // A flood may have started in the previous slot.
             let mut records =
                 RecordedTime::of(identity, begins_us.saturating_sub(SLOT_US)..begins_us.saturating_add(1)).await?;
             let mut flood = None;
@@ -82,7 +85,7 @@ impl Story {
         }
     }
 
-    /// The flood that its process counted when a request came, if there was only one.
+    /// Returns the flood that the request's process was counting when the request arrived, if there was exactly one.
     fn in_flood(slot: &Slot, id: [u8; 16]) -> Option<Self> {
         let mut floods = slot.entries.iter().filter(|entry| {
             let End::Refused(refused) = entry.facts.end else { return false };
@@ -94,7 +97,8 @@ impl Story {
         Self::of(slot, &[*only]).map(|story| Self { is_of_flood: true, ..story })
     }
 
-    /// Of somebody's requests around a moment the one that most wants explaining: the nearest refusal, else the longest wait, else the nearest.
+    /// Finds the caller's request around `at_us` that most needs an explanation. In order of preference, this is the
+    /// nearest rejection, the longest wait, or the nearest request.
     pub(crate) async fn near(
         identity: &Identity,
         at_us: u64,
@@ -102,8 +106,8 @@ impl Story {
     ) -> Result<Option<(Self, Around)>, AdminError> {
         for within_us in AROUND_US {
             let time = at_us.saturating_sub(within_us)..at_us.saturating_add(within_us);
-            let (mut records, mut around) =
-                (RecordedTime::of(identity, time.clone()).await?, Around { within_us, ..Around::default() });
+            let mut records = RecordedTime::of(identity, time.clone()).await?;
+            let mut around = Around { within_us, ..Around::default() };
             records.keep_near(at_us, READ_MAX);
             let mut best: Option<(_, Self)> = None;
             while let Some(slots) = records.next().await? {
@@ -128,27 +132,28 @@ impl Story {
         Ok(None)
     }
 
-    /// Its last try.
+    /// Returns the request's last attempt.
     pub(crate) fn last(&self) -> &(Head, Entry) {
         &self.tries[self.tries.len() - 1]
     }
 
-    /// The try that met a limit: the one that was refused, or that waited longest.
+    /// Returns the attempt that hit a limit: the rejected attempt, or else the attempt that waited longest.
     pub(crate) fn held_up(&self) -> Option<&(Head, Entry)> {
         let met = self.tries.iter().filter(|(head, _)| head.limit.is_some());
         met.max_by_key(|(head, entry)| (head.refusal.is_some(), entry.facts.wait.us))
     }
 
-    /// How long it waited for capacity in all.
+    /// Returns the total time that the request waited for capacity.
     pub(crate) fn wait_us(&self) -> u64 {
         self.tries.iter().map(|(_, entry)| entry.facts.queued_us()).sum()
     }
 }
 
 impl Around {
-    /// Counts a request, and says how much it wants explaining.
+    /// Counts a request and returns its rank. A higher rank means that the request is more in need of an explanation.
     fn count(&mut self, tries: &[Entry], at_us: u64) -> Option<(bool, u64, u64)> {
-        let (last, wait_us) = (tries.last()?, tries.iter().map(|entry| entry.facts.queued_us()).sum::<u64>());
+        let last = tries.last()?;
+        let wait_us = tries.iter().map(|entry| entry.facts.queued_us()).sum::<u64>();
         let is_refused = matches!(last.facts.end, End::Refused(_));
         self.requests += last.facts.count();
         self.refused += if is_refused { last.facts.count() } else { 0 };

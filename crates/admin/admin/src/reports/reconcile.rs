@@ -1,15 +1,16 @@
-//! Holds one day of a provider's bill against the calls of that day, and says why they differ as far as the two can tell. No IO lives here.
+//! Compares one day of a provider's invoice with that day's recorded requests, and explains the differences as far as
+//! the data allows. This module performs no I/O.
 
+use base::format::{self, plural, signed_money};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use store::identity::Amount;
 use store::prices::ServiceClass;
 use store::usage::ProviderDay;
 
-/// Bills round each line to cents.
+/// The rounding tolerance per line, in nano-USD. Invoices round each line to cents.
 const HALF_CENT: u64 = 5_000_000;
 
-/// Words in the name of an item that say what of a model was used, and not which model.
+/// The words in an item's name that describe the type of usage and do not identify the model.
 const OF_USE: [&str; 37] = [
     "generate",
     "generatecontent",
@@ -50,18 +51,18 @@ const OF_USE: [&str; 37] = [
     "on",
 ];
 
-/// One line of a bill.
+/// One line of an invoice.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BillLine {
-    /// What the provider calls it: `priority | gpt-5-2025-08-07, input`.
+    /// The provider's name for the item, e.g. `priority | gpt-5-2025-08-07, input`.
     pub(crate) item: String,
     pub(crate) cost_nano_usd: Option<i64>,
     pub(crate) tokens: Option<u64>,
-    /// How many lines of the file it sums up that may be rounded.
+    /// The number of possibly rounded lines in the file that this line aggregates.
     pub(crate) rounded: u64,
 }
 
-/// One model on one day, on both sides.
+/// The billed and recorded totals for one model on one day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Compared {
     pub(crate) model: String,
@@ -69,25 +70,26 @@ pub(crate) struct Compared {
     pub(crate) booked_nano_usd: i64,
     pub(crate) billed_tokens: Option<u64>,
     pub(crate) booked_tokens: u64,
-    /// Empty where they agree.
+    /// The reasons for the difference; empty if the totals agree.
     pub(crate) reasons: Vec<Reason>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Reason {
-    /// `price`, `class`, `outside`, `broken`, `not_billed` or `unknown`.
+    /// The kind of reason: `price`, `class`, `outside`, `broken`, `not_billed` or `unknown`.
     pub(crate) kind: &'static str,
     pub(crate) what: String,
 }
 
-/// The model and the class of service in a name, however it is written: `Claude Opus 4.6` and `claude-opus-4-6-20260101` are one.
+/// Extracts the normalized model name and the service tier from a name. For example, `Claude Opus 4.6` and
+/// `claude-opus-4-6-20260101` are the same model.
 pub(crate) fn read_name(name: &str) -> (String, &'static str) {
     let name = name.rsplit('/').next().unwrap_or(name).to_lowercase();
     let mut words: Vec<&str> = name.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let classes = ServiceClass::ALL.map(ServiceClass::name);
     let class = classes.into_iter().rev().find(|class| words.contains(class)).unwrap_or("standard");
     let is_number = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
-    // A date, or a number of three digits and more, is the version of the same model.
+    // A date, or a number with three or more digits, is a version of the same model.
     if let Some(date) =
         words.iter().position(|word| is_number(word) && (word.len() >= 3 || word.len() == 2 && word.starts_with('0')))
     {
@@ -95,16 +97,16 @@ pub(crate) fn read_name(name: &str) -> (String, &'static str) {
         words.drain(date..end);
     }
     words.retain(|word| !OF_USE.contains(word) && !classes.contains(word));
-    // Anthropic has written `claude-3-5-haiku` and `Claude Haiku 3.5`.
+    // Anthropic has used both `claude-3-5-haiku` and `Claude Haiku 3.5`.
     words.sort_by_key(|word| is_number(word));
     (words.join("-"), class)
 }
 
-/// Compares a day. The calls have their models by the provider's names.
+/// Compares one day's invoice lines with its recorded requests. `calls` must use the provider's model names.
 pub(crate) fn compare(lines: &[BillLine], calls: &[ProviderDay]) -> Vec<Compared> {
     let mut models: BTreeMap<String, (Vec<&BillLine>, Vec<&ProviderDay>)> = BTreeMap::new();
     lines.iter().for_each(|line| models.entry(read_name(&line.item).0).or_default().0.push(line));
-    // An export that is not split by model has the sum of the day.
+    // An export that is not split by model contains only the day's total.
     let is_split = lines.is_empty() || lines.iter().any(|line| !line.item.is_empty());
     for call in calls {
         models.entry(if is_split { read_name(&call.model).0 } else { String::new() }).or_default().1.push(call);
@@ -139,7 +141,7 @@ fn agrees(sums: &Compared, lines: &[&BillLine]) -> bool {
     sums.billed_nano_usd.abs_diff(sums.booked_nano_usd) <= HALF_CENT.saturating_mul(rounded)
 }
 
-/// Why one class of service of a model differs.
+/// Explains why the totals differ for one service tier of a model.
 fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&ProviderDay]) -> Vec<Reason> {
     let lines: Vec<&BillLine> = all_lines.iter().copied().filter(|line| read_name(&line.item).1 == class).collect();
     let calls: Vec<&ProviderDay> = all_calls
@@ -147,34 +149,41 @@ fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&
         .copied()
         .filter(|call| if is_split { call.class == class } else { class == "standard" })
         .collect();
-    let (own, all) = (sums(&lines, &calls), sums(all_lines, all_calls));
+    let own = sums(&lines, &calls);
+    let all = sums(all_lines, all_calls);
     if own.billed_nano_usd == own.booked_nano_usd {
         return Vec::new();
     }
-    let (billed, is_standard) = (Amount(own.billed_nano_usd), class == "standard");
+    let billed = signed_money(own.billed_nano_usd);
+    let is_standard = class == "standard";
     let count = |is: fn(&ProviderDay) -> bool| calls.iter().filter(|call| is(call)).map(|call| call.calls).sum::<u64>();
-    let (unpriced, broken) = (count(|call| call.is_unpriced), count(|call| call.is_broken));
+    let unpriced = count(|call| call.is_unpriced);
+    let broken = count(|call| call.is_broken);
     let has_all_tokens = all.billed_tokens == Some(all.booked_tokens);
     let mut reasons = Vec::new();
     let mut say = |kind: &'static str, what: String| reasons.push(Reason { kind, what });
     if all_calls.is_empty() {
-        say("outside", format!("{billed} for what no call of the gateway asked by this name"));
+        say("outside", format!("{billed} was billed for a model that the gateway did not call under this name"));
     } else if all_lines.is_empty() {
-        say("not_billed", "not on this bill: another account, or a day that it does not have whole yet".to_owned());
+        say(
+            "not_billed",
+            "missing from this invoice (it may be billed to another account, or the day may be incomplete)".to_owned(),
+        );
     } else if calls.is_empty() && !has_all_tokens {
         say(
             "class",
             format!(
-                "{billed} as {class}, of which the gateway saw no call: made outside, or the answers did not say so"
+                "{billed} was billed at the {class} service tier, but the gateway recorded no such requests (they \
+                 bypassed the gateway, or the responses did not report the tier)"
             ),
         );
     } else if has_all_tokens && own.billed_tokens != Some(own.booked_tokens) {
         say(
             "class",
             format!(
-                "{} tokens are billed as {class}, and {} booked so",
-                own.billed_tokens.unwrap_or(0),
-                own.booked_tokens
+                "{} tokens were billed at the {class} service tier, but the gateway recorded {}",
+                format::count(own.billed_tokens.unwrap_or(0)),
+                format::count(own.booked_tokens)
             ),
         );
     } else {
@@ -183,8 +192,9 @@ fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&
             say(
                 of_price,
                 format!(
-                    "{unpriced} calls lack a price{}",
-                    if is_standard { String::new() } else { format!(" for {class}") }
+                    "{} had no price{}",
+                    plural(unpriced, "request"),
+                    if is_standard { String::new() } else { format!(" for the {class} service tier") }
                 ),
             );
         }
@@ -193,21 +203,24 @@ fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&
             None if unpriced > 0 => {}
             None => {
                 if broken > 0 {
-                    say("broken", format!("{broken} answers broke off, and their cost here is a guess"));
+                    say("broken", format!("the cost of {} is an estimate", plural(broken, "interrupted response")));
                 }
                 let may_be = if own.billed_nano_usd > own.booked_nano_usd {
-                    "a higher price, or calls outside the gateway"
+                    "the provider's price is higher, or some requests bypassed the gateway"
                 } else {
-                    "a lower price, or calls of another account"
+                    "the provider's price is lower, or some requests were billed to another account"
                 };
-                say("unknown", format!("{may_be}: the provider's export of usage, as a second file, tells which"));
+                say(
+                    "unknown",
+                    format!("either {may_be} (add the provider's usage export as a second file to find out which)"),
+                );
             }
         }
     }
     reasons
 }
 
-/// With the bill's tokens, amounts can be told from prices.
+/// Uses the invoice's token count to distinguish differences in usage from differences in price.
 fn by_tokens(
     own: &Compared,
     tokens: u64,
@@ -218,25 +231,45 @@ fn by_tokens(
     let broken: u64 = calls.iter().filter(|call| call.is_broken).map(|call| call.calls).sum();
     let usual = own.booked_tokens / calls.iter().map(|call| call.calls).sum::<u64>().max(1);
     let apart = tokens.abs_diff(own.booked_tokens);
-    // A broken answer is hardly off by more than a few whole ones.
+    // The estimate for an interrupted response is rarely off by more than a few complete responses.
     if apart > 0 && apart <= broken.saturating_mul(usual).saturating_mul(4) {
-        say("broken", format!("{broken} answers broke off, whose tokens were guessed here: {apart} tokens apart"));
+        say(
+            "broken",
+            format!(
+                "the totals differ by {}, because usage was estimated for {}",
+                plural(apart, "token"),
+                plural(broken, "interrupted response")
+            ),
+        );
     } else if tokens > own.booked_tokens {
-        say("outside", format!("{apart} tokens more than went through the gateway"));
+        say("outside", format!("the invoice has {} more than the gateway recorded", plural(apart, "token")));
     } else if apart > 0 {
         say(
             "not_billed",
-            format!("{apart} tokens fewer than went through the gateway: another account, or calls around midnight"),
+            format!(
+                "the invoice has {} fewer than the gateway recorded (possibly another account, or requests around \
+                 midnight)",
+                plural(apart, "token")
+            ),
         );
     }
     let per_million = |cost: i64, tokens: u64| {
         i64::try_from(i128::from(cost) * 1_000_000 / i128::from(tokens.max(1))).unwrap_or(i64::MAX)
     };
-    let (there, here) = (per_million(own.billed_nano_usd, tokens), per_million(own.booked_nano_usd, own.booked_tokens));
-    // Other tokens may be of another mix of prompts and answers, so a price is named where they are nearly the same.
+    let there = per_million(own.billed_nano_usd, tokens);
+    let here = per_million(own.booked_nano_usd, own.booked_tokens);
+    // Different token totals may have a different mix of input and output tokens, so report a price difference only if
+    // the totals are nearly equal.
     let is_price = apart == 0 || apart <= tokens / 100 && there.abs_diff(here) > here.unsigned_abs() / 10;
     if is_price && unpriced == 0 {
-        say(of_price, format!("the same tokens cost {} a million there, and {} here", Amount(there), Amount(here)));
+        say(
+            of_price,
+            format!(
+                "the same tokens cost {} per million on the invoice, but {} in the gateway",
+                base::format::signed_money(there),
+                base::format::signed_money(here)
+            ),
+        );
     }
 }
 
@@ -247,7 +280,7 @@ mod tests {
     const USD: i64 = 1_000_000_000;
 
     #[test]
-    fn a_model_is_known_by_each_of_its_names() {
+    fn a_model_is_matched_by_any_of_its_names() {
         for (theirs, ours, class) in [
             ("priority | gpt-5.4-2026-03-05, cached input", "openai/gpt-5.4", "priority"),
             ("text-embedding-3-small", "text-embedding-3-small", "standard"),

@@ -1,37 +1,40 @@
-//! Has the ledger decide again over the requests of a time, under several sets of limits at once: reads the records once, and feeds a thread
-//! for each set. What is decided stands in the crate `replay`.
+//! Replays the requests of a time range through the ledger under several sets of limits in parallel.
+//!
+//! The records are read once and fed to one thread for each set of limits. The decision logic is in the `replay` crate.
 
+mod prior_usage;
 mod scenario;
-mod used_before;
 
 pub(crate) use scenario::{Scenario, Today};
 
 use crate::error::AdminError;
-use crate::quotas::QuotaLedger;
-use crate::recorded::RecordedTime;
-use crate::tenants::Tenants;
+use crate::limits::quotas::QuotaLedger;
+use crate::limits::tenant_cache::Tenants;
+use crate::reports::decision_reader::RecordedTime;
 use engine::App;
 use ledger::model::{Scope, ScopeKind};
+use prior_usage::UsedBefores;
 use replay::{Arrivals, Batch, Party, Recorded, Replayed, Run, STEPS_MAX, Stream};
 use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use used_before::UsedBefores;
 
-/// So long before the time that is asked about, requests fill the queues of pools as they did.
+/// The warm-up period before the requested time range, during which requests fill the pools' queues as they originally
+/// did.
 const BEFORE_US: u64 = 120_000_000;
 
-/// More entries than these are decided in steps of so long: each message between node and leader would take 30 µs for every request.
+/// The number of entries above which a replay advances in steps of `STEP_US`. Simulating each message between node and
+/// leader would take 30 µs per request.
 const EXACT_MAX: u64 = 1_000_000;
 const STEP_US: u64 = 100_000;
 
-/// Replays that run at a node at once, and how long a further one waits.
+/// The maximum number of concurrent replays on a node. A further replay waits for up to `WAIT_MAX`.
 const RUNNING_MAX: usize = 2;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Makes replays. Clones share their turns.
+/// Runs replays. Clones share the same concurrency limit.
 #[derive(Clone)]
 pub(crate) struct Replays {
     app: Arc<App>,
@@ -39,22 +42,22 @@ pub(crate) struct Replays {
     turns: Arc<Semaphore>,
 }
 
-/// What a replay came to.
+/// The result of a replay.
 pub(crate) struct Outcome {
-    /// The time that it is of: it begins with the first record.
+    /// The time range that was replayed. It starts no earlier than the first record.
     pub(crate) time: Range<u64>,
-    /// The longest of the steps in which it may have gone; 0: it went in none.
+    /// The longest step that the replay may have taken, or 0 if it did not use steps.
     pub(crate) step_us: u64,
-    /// What really happened.
+    /// The outcomes that were actually recorded.
     pub(crate) recorded: Recorded,
-    /// What happens under each set of limits.
+    /// The simulated outcomes under each set of limits.
     pub(crate) replayed: Vec<Replayed>,
 }
 
-/// One set of limits on its way through the records.
+/// A running replay under one set of limits.
 struct Lane<'a> {
     scenario: &'a Scenario,
-    /// Tenants of which its run knows what they had used.
+    /// The tenants whose earlier usage has been passed to this replay.
     seen: HashSet<Scope>,
     work: mpsc::Sender<(Vec<Party>, Arc<Batch>)>,
     end: oneshot::Receiver<Replayed>,
@@ -65,12 +68,12 @@ impl Replays {
         Self { app, quotas, turns: Arc::new(Semaphore::new(RUNNING_MAX)) }
     }
 
-    /// The limits that hold.
+    /// Returns the limits that are currently in effect.
     pub(crate) fn today(&self) -> Today {
         Today::of(&self.app, &self.quotas)
     }
 
-    /// Decides again on the requests of a time, or on so many of the latest at the most.
+    /// Replays the requests in a time range, limited to the latest `most` entries.
     pub(crate) async fn run(
         &self,
         today: &Today,
@@ -78,7 +81,7 @@ impl Replays {
         (time, most): (Range<u64>, u64),
     ) -> Result<Outcome, AdminError> {
         let busy = || AdminError::Busy {
-            problem: "other previews are being made: ask again in a minute".to_owned(),
+            problem: "Too many previews are running. Try again in 60 s.".to_owned(),
             retry_after_s: 60,
         };
         let _turn = tokio::time::timeout(WAIT_MAX, self.turns.acquire()).await.map_err(|_| busy())?;
@@ -91,13 +94,15 @@ impl Replays {
         let mut lanes = lanes.collect::<Result<Vec<_>, _>>()?;
         let mut tenants = Tenants::new(&self.app.identity);
         let mut used = UsedBefores::new(&self.app.identity, &self.quotas, time.start);
-        let (mut arrivals, mut known) = (Arrivals::new(time.clone()), 0);
+        let mut arrivals = Arrivals::new(time.clone());
+        let mut known = 0;
         loop {
             let slots = records.next().await?;
             let is_last = slots.is_none();
             let read = tokio::task::spawn_blocking(move || (arrivals.batch(&slots.unwrap_or_default()), arrivals));
             let (batch, read) = read.await.map_err(broken)?;
-            let (batch, new) = (Arc::new(batch), &read.streams()[known..]);
+            let batch = Arc::new(batch);
+            let new = &read.streams()[known..];
             for lane in &mut lanes {
                 let mut parties = Vec::new();
                 for stream in new {
@@ -119,12 +124,15 @@ impl Replays {
 }
 
 impl<'a> Lane<'a> {
-    /// Begins a run on a thread of its own, which ends when nobody feeds it any more.
+    /// Starts a replay on a dedicated thread. The thread exits when its input channel is closed.
     fn start(today: &Today, scenario: &'a Scenario, begins_us: u64, step_us: u64) -> Result<Self, AdminError> {
-        let ((work, mut batches), (done, end)) = (mpsc::channel::<(Vec<Party>, Arc<Batch>)>(2), oneshot::channel());
-        let (setup, is_watched) = (today.setup(scenario, step_us), scenario.is_watched);
+        let (work, mut batches) = mpsc::channel::<(Vec<Party>, Arc<Batch>)>(2);
+        let (done, end) = oneshot::channel();
+        let setup = today.setup(scenario, step_us);
+        let is_watched = scenario.is_watched;
         let decide = move || {
-            // Requests go first. Elsewhere than on Linux this would be said of the whole process.
+            // Lower this thread's priority so that live requests go first. On systems other than Linux, this would
+            // affect the whole process.
             if cfg!(target_os = "linux") {
                 let _ = rustix::process::nice(10);
             }
@@ -133,14 +141,14 @@ impl<'a> Lane<'a> {
                 parties.into_iter().for_each(|party| run.add(party));
                 run.take(&batch);
             }
-            // Whoever asked may have left.
+            // The caller may have stopped waiting.
             let _ = done.send(run.end());
         };
         std::thread::Builder::new().name("replay".to_owned()).spawn(decide).map_err(broken)?;
         Ok(Self { scenario, seen: HashSet::new(), work, end })
     }
 
-    /// What binds a stream under these limits.
+    /// Returns the limits that apply to a stream of requests in this scenario.
     async fn party(
         &mut self,
         today: &Today,
@@ -172,6 +180,6 @@ impl<'a> Lane<'a> {
 }
 
 fn broken(cause: impl std::fmt::Display) -> AdminError {
-    tracing::error!(%cause, "a replay of recorded requests broke off");
+    tracing::error!(%cause, "a replay of recorded requests failed");
     AdminError::Internal
 }

@@ -1,28 +1,30 @@
-//! A report as a spreadsheet: numbers are numbers in whatever language it is opened, costs are in dollars, and text of users is text.
+//! Converts a report to a spreadsheet. Numbers stay numeric in every locale, costs are in dollars, and user-provided
+//! text is stored as text.
 
 use rust_xlsxwriter::{Format, Workbook, XlsxError};
 use std::io::Read;
-use store::written::moment;
+use store::format::moment;
 
-/// Rows that a sheet can have, the head among them.
+/// The maximum number of rows in a sheet, including the header.
 const ROWS_MAX: u32 = 1_048_576;
 
-/// Columns whose digits are names, not numbers.
+/// The columns that contain names, which are text even if they consist of digits.
 const NAMES: [&str; 9] = ["key", "user", "team", "model", "provider", "tag", "session", "name", "pool"];
 const NANO_USD: &str = "cost_nano_usd";
 
-/// The file of a report that is there as CSV.
+/// Converts a CSV report to a spreadsheet file.
 ///
 /// # Errors
-/// Says why there is none.
+/// Returns an error message if the report cannot be read, has too many rows, or cannot be written.
 pub fn of_csv(rows: impl Read) -> Result<Vec<u8>, String> {
     let mut reader = csv::Reader::from_reader(rows);
     let wrong = |error: XlsxError| error.to_string();
-    let unreadable = |error: csv::Error| format!("the report cannot be read: {error}");
+    let unreadable = |error: csv::Error| format!("The report could not be read: {error}.");
     let head = reader.headers().map_err(unreadable)?.clone();
     let mut book = Workbook::new();
     let sheet = book.add_worksheet_with_constant_memory().map_err(wrong)?;
-    let (bold, dollars) = (Format::new().set_bold(), Format::new().set_num_format("0.00########"));
+    let bold = Format::new().set_bold();
+    let dollars = Format::new().set_num_format("0.00########");
     sheet.set_freeze_panes(1, 0).map_err(wrong)?;
     for (column, name) in (0u16..).zip(&head) {
         sheet
@@ -34,7 +36,9 @@ pub fn of_csv(rows: impl Read) -> Result<Vec<u8>, String> {
     for (row, record) in (1u32..).zip(reader.records()) {
         if row >= ROWS_MAX {
             return Err(format!(
-                "a spreadsheet has room for {ROWS_MAX} rows: name a shorter time (--from, --to), or sum them (--by day)"
+                "The report exceeds the spreadsheet limit of {} rows. Choose a shorter period with `--from` and \
+                 `--to`, or group the rows, e.g. with `--by day`.",
+                base::format::count(ROWS_MAX.into())
             ));
         }
         let record = record.map_err(unreadable)?;
@@ -48,7 +52,8 @@ pub fn of_csv(rows: impl Read) -> Result<Vec<u8>, String> {
                 (NANO_USD, Some(nano)) => sheet.write_number_with_format(row, column, nano / 1e9, &dollars),
                 ("started_at", Some(at)) => sheet.write_string(row, column, moment(at as u64)),
                 (_, Some(number)) => sheet.write_number(row, column, number),
-                // What begins like a formula is none: it is written as text, and needs no mark before it as in CSV.
+                // A value that looks like a formula is written as text, so it does not need the leading quote that it
+                // has in CSV.
                 (_, None) => sheet.write_string(
                     row,
                     column,
@@ -67,7 +72,7 @@ mod tests {
     use calamine::{Data, Reader, Xlsx};
 
     #[test]
-    fn numbers_are_numbers_and_what_people_wrote_is_text() {
+    fn numbers_stay_numeric_and_user_input_stays_text() {
         let rows = "tag,calls,cost_nano_usd\n'=1+2,3,1500000\nVertrieb S\u{fc}d,4,\n0042,1,-7\n";
         let mut book = Xlsx::new(std::io::Cursor::new(of_csv(rows.as_bytes()).unwrap())).unwrap();
         let sheet = book.worksheet_range_at(0).unwrap().unwrap();

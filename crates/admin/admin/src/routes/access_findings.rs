@@ -1,8 +1,8 @@
 //! Findings of `gateway doctor` about credentials that can outlast or exceed their owner's rights.
 
 use super::Admin;
-use engine::known_findings::Finding;
-use store::written::moment;
+use engine::active_findings::Finding;
+use store::format::moment;
 
 /// The number of keys that the finding lists.
 const LISTED_MAX: usize = 50;
@@ -23,26 +23,32 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
     for (issuer, _) in admin.issuers.key_expiries().filter(|(_, expiry)| expiry.days(is_upgraded) == 0) {
         found.push(warning(
             "personal_keys_never_expire",
-            format!("Personal keys of users who sign in with `{issuer}` never expire"),
-            "users who leave the company keep working keys until you remove them",
+            format!("Personal API keys of users who sign in with \"{issuer}\" never expire"),
+            "Users who leave the company keep working keys until you delete their accounts",
             format!("Set `away_days = 30` in `[issuers.{issuer}]` on every node"),
         ));
     }
     let keys = admin.identity.unknown_keys_exceeding_team().await.unwrap_or_default();
     if !keys.is_empty() {
         let names = keys.iter().take(LISTED_MAX);
-        let names =
-            names.map(|key| format!("{} (team {})", key.caller.key_name, key.team_name.as_deref().unwrap_or_default()));
+        let names = names.map(|key| {
+            format!("\"{}\" (team \"{}\")", key.caller.key_name, key.team_name.as_deref().unwrap_or_default())
+        });
         let more = keys.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
         let more = more.map(|more| format!(", and {more} more")).unwrap_or_default();
         found.push(warning(
             "keys_exceed_team",
             format!(
-                "These keys from an earlier release have models or a priority that their team's members lack: {}{more}",
+                "These API keys from an earlier release have more models or a higher priority than their team allows: \
+                 {}{more}",
                 names.collect::<Vec<_>>().join(", ")
             ),
-            "none yet: the keys keep working",
-            "Confirm or reduce each key with `gateway key update KEY --models MODELS` or `--priority PRIORITY`, or revoke it".to_owned(),
+            "None yet. The keys continue to work",
+            format!(
+                "Confirm or reduce each key's access by running `gateway key update {}` with `--models` or \
+                 `--priority`, or revoke the key",
+                store::format::word(&keys[0].caller.key_name)
+            ),
         ));
     }
     found

@@ -1,14 +1,15 @@
-//! `GET /api/v1/admin/advice`: what a replay under today's limits says of them, and what further ones say of more capacity and of higher tiers.
+//! `GET /api/v1/admin/advice`: evaluates the current limits with a replay, and uses further replays to estimate the
+//! effect of more capacity and higher tiers.
 
 use super::fields::Fields;
-use super::preview::compared::{Compared, by_key};
+use super::preview::comparison::{Compared, by_key};
 use super::preview::{DAYS, doubts, guesses, key_names};
-use super::{Admin, when};
+use super::{Admin, relative_time};
+use crate::doctor::findings::named;
 use crate::error::{AdminError, json};
-use crate::findings::named;
-use crate::in_words::{self, limit_shown, listed, number, several, span};
-use crate::replays::{Outcome, Scenario, Today};
-use crate::tenants::{Tenant, Tenants};
+use crate::format::{self, limit_shown, listed, number, several, span};
+use crate::limits::tenant_cache::{Tenant, Tenants};
+use crate::reports::replays::{Outcome, Scenario, Today};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -18,23 +19,24 @@ use serde_json::{Value, json as value};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use store::format::{moment, word};
 use store::identity::Tier;
 use store::usage::decisions::LimitOf;
-use store::written::{moment, word};
 
-/// Lines of each kind.
+/// The maximum number of rows in each list.
 const LINES_MAX: usize = 25;
-/// Models, and keys, for which more is tried: each is a replay.
+/// The maximum number of models, and of keys, for which an increase is simulated. Each simulation is a replay.
 const TRIED_MAX: usize = 2;
-/// A limit binds daily that does on so many of ten days on which it is used.
+/// A limit counts as reached daily if it is reached on at least this many out of ten days with usage.
 const DAILY_OF_TEN: u64 = 8;
 
 pub(super) async fn advice(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
     let most = fields.whole("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
-    let time = when::time(&admin, &mut fields, Some(DAYS))?;
+    let time = relative_time::time(&admin, &mut fields, Some(DAYS))?;
     fields.done()?;
-    let (today, watched) = (admin.replays.today(), [Scenario { is_watched: true, ..Scenario::default() }]);
+    let today = admin.replays.today();
+    let watched = [Scenario { is_watched: true, ..Scenario::default() }];
     let mut outcome = admin.replays.run(&today, &watched, (time.clone(), most)).await?;
     let bindings = outcome.replayed[0].bindings.take().unwrap_or_default();
     let keys = by_key(&outcome, [&outcome.replayed[0].tallies[..]; 2], None);
@@ -66,7 +68,8 @@ pub(super) async fn advice(State(admin): State<Admin>, request: Request) -> Resu
     Ok(json(StatusCode::OK, &shown))
 }
 
-/// Limits that never bind, the idlest first; those that do daily, and the others, the worst first.
+/// Returns three lists of limits: never reached, reached daily, and reached sometimes. The first list starts with the
+/// least used limit, and the other two start with the worst.
 async fn of_limits(admin: &Admin, bindings: &Bindings) -> [Vec<Value>; 3] {
     let mut lists: [Vec<&LimitUse>; 3] = Default::default();
     for one in bindings.limits.iter().filter(|one| one.days_used > 0) {
@@ -91,14 +94,15 @@ async fn of_limits(admin: &Admin, bindings: &Bindings) -> [Vec<Value>; 3] {
             (LimitOf::Pool(label), _) => label.to_string(),
             (_, scope) => scope.map(|scope| named(scope, names.get(&scope))).unwrap_or_default(),
         };
-        let (which, days) = (format!("{of}, {}", in_words::limit(&one.limit)), several(one.days_used, "day"));
-        let refused = (one.refused > 0).then(|| format!("refused {}", several(one.refused, "request")));
+        let which = format!("The limit of {} for {of}", format::limit(&one.limit));
+        let days = several(one.days_used, "day");
+        let refused = (one.refused > 0).then(|| format!("rejected {}", several(one.refused, "request")));
         let waited = (one.waited > 0)
-            .then(|| format!("had {} wait, {} together", several(one.waited, "request"), span(one.wait_us)));
+            .then(|| format!("delayed {} by a total of {}", several(one.waited, "request"), span(one.wait_us)));
         let sentence = match one.days_bound {
-            0 => format!("{which}: at most {} % of it was taken, in {days}.", one.peak_percent()),
+            0 => format!("{which}: never reached. Peak usage was {}% over {days}.", one.peak_percent()),
             bound => format!(
-                "{which}: on {bound} of {days} it {}.",
+                "{which}: reached on {bound} of {days}. It {}.",
                 listed(&[refused, waited].into_iter().flatten().collect::<Vec<_>>(), 2)
             ),
         };
@@ -110,7 +114,7 @@ async fn of_limits(admin: &Admin, bindings: &Bindings) -> [Vec<Value>; 3] {
     lists.map(|list| list.into_iter().map(shown).collect())
 }
 
-/// The keys that wait longest, each with those whose requests came and went meanwhile.
+/// Lists the keys that waited longest, each with the keys whose requests were served in the meantime.
 fn behind(bindings: &Bindings, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<Value> {
     let mut ahead: BTreeMap<Scope, Vec<(u64, Scope)>> = BTreeMap::new();
     bindings.behind.iter().for_each(|((waiter, key), count)| ahead.entry(*waiter).or_default().push((*count, *key)));
@@ -120,17 +124,17 @@ fn behind(bindings: &Bindings, keys: &BTreeMap<Scope, (&str, &Tally)>) -> Vec<Va
         others.sort_unstable_by_key(|other| Reverse(*other));
         let others = others.iter().take(3).filter_map(|(count, other)| Some((keys.get(other)?.0, *other == key, count * 100 / all)));
         let others: Vec<_> = others.filter(|(.., percent)| *percent > 0).collect();
-        let said = |(other, is_own, percent): &(&str, bool, u64)| format!("{} ({percent} %)", if *is_own { "its own requests" } else { other });
+        let said = |(other, is_own, percent): &(&str, bool, u64)| format!("{} ({percent}%)", if *is_own { "its own requests" } else { other });
         let whom = listed(&others.iter().map(said).collect::<Vec<_>>(), 3);
-        let whom = if whom.is_empty() { "many keys, none of which has a hundredth".to_owned() } else { whom };
-        let sentence = format!("{name} waited {} together, with {}, behind {whom}.", span(tally.wait_us), several(tally.waited, "request"));
+        let whom = if whom.is_empty() { "many other keys (each under 1%)".to_owned() } else { whom };
+        let sentence = format!("Key \"{name}\" spent a total of {} in the queue across {}. It waited behind {whom}.", span(tally.wait_us), several(tally.waited, "request"));
         let others: Vec<Value> = others.iter().map(|(other, _, percent)| value!({ "key": other, "percent": percent })).collect();
         Some(value!({ "sentence": sentence, "key": name, "waited": tally.waited, "wait_total_ms": tally.wait_us / 1_000, "behind": others }))
     });
     shown.collect()
 }
 
-/// The keys that wait, the longest first.
+/// Returns the keys whose requests were queued, longest total wait first.
 fn waiters<'a>(keys: &BTreeMap<Scope, (&'a str, &'a Tally)>) -> Vec<(Scope, &'a str, &'a Tally)> {
     let mut all: Vec<_> = keys
         .iter()
@@ -141,18 +145,19 @@ fn waiters<'a>(keys: &BTreeMap<Scope, (&'a str, &'a Tally)>) -> Vec<(Scope, &'a 
     all
 }
 
-/// Something that may help.
+/// A candidate improvement to simulate.
 struct Tried {
-    /// As a sentence begins with it.
+    /// A description of the change, worded as the start of a sentence.
     what: String,
     scenario: Scenario,
-    /// The model whose requests it is about; else the key.
+    /// The model whose requests the change is meant to help. If `None`, the change is for `key`.
     pool: Option<Arc<str>>,
     key: Option<[u8; 16]>,
     command: Option<String>,
 }
 
-/// More capacity for the models that hold most requests up, and the next tier for the keys that wait longest.
+/// Returns the changes to simulate: more capacity for the models that delay or reject the most requests, and the next
+/// tier for the keys that wait longest.
 async fn tries(
     admin: &Admin,
     today: &Today,
@@ -170,8 +175,10 @@ async fn tries(
     let more = pools.into_iter().take(TRIED_MAX).map(|(label, _)| {
         let targets = today.target_count(&label).max(1);
         let what = match targets {
-            1 => format!("Twice the limits for {label} (a second GPU, or a higher tier at its provider)"),
-            _ => format!("One more target for {label}, like the {targets} that it has,"),
+            1 => {
+                format!("If you doubled the limits of model \"{label}\" (with a second GPU or a higher provider tier)")
+            }
+            _ => format!("If you added another target to model \"{label}\", similar to its current {targets} targets"),
         };
         let scenario = Scenario { scaled: [(label.clone(), 100 + 100 / targets)].into(), ..Scenario::default() };
         Tried { what, scenario, pool: Some(label), key: None, command: None }
@@ -185,7 +192,7 @@ async fn tries(
         let Some((now, tier)) = tenant.priority.and_then(higher) else { continue };
         let priority = Some(KeyPriority { own: tier.priority().0, tier, ..now });
         tries.push(Tried {
-            what: format!("The tier {} for {name}", tier.as_str()),
+            what: format!("If you moved key \"{name}\" to the {} tier", tier.as_str()),
             scenario: Scenario {
                 tenants: [(key, Tenant { priority, ..Tenant::clone(&tenant) })].into(),
                 ..Scenario::default()
@@ -199,7 +206,8 @@ async fn tries(
 }
 
 impl Tried {
-    /// What it does to its own requests and to all others, by the replays without it and with it.
+    /// Describes the change's effect on the targeted requests and on all other requests, given the replays without and
+    /// with the change.
     fn shown(&self, runs: [(&Outcome, &[Tally]); 2]) -> Value {
         let [[own, others], [own_then, others_then]] = runs.map(|(outcome, tallies)| {
             let mut sums = [Tally::default(), Tally::default()];
@@ -209,16 +217,16 @@ impl Tried {
             sums
         });
         let instead = |then: &Tally, now: &Tally| {
-            let (waits, refused) =
-                ([then, now].map(|tally| span(tally.wait_us)), [then, now].map(|tally| number(tally.refused)));
+            let waits = [then, now].map(|tally| span(tally.wait_us));
+            let refused = [then, now].map(|tally| number(tally.refused));
             format!(
-                "wait {} instead of {} together, and {} instead of {} be refused",
+                "spend {} in the queue instead of {}, with {} rejected instead of {}",
                 waits[0], waits[1], refused[0], refused[1]
             )
         };
-        let mut sentence = format!("{} would have its requests {}.", self.what, instead(&own_then, &own));
+        let mut sentence = format!("{}, its requests would {}.", self.what, instead(&own_then, &own));
         if self.key.is_some() {
-            sentence.push_str(&format!(" All others would {}.", instead(&others_then, &others)));
+            sentence.push_str(&format!(" All other requests would {}.", instead(&others_then, &others)));
         }
         let shown = |tally: &Tally| value!({ "refused": tally.refused, "wait_total_ms": tally.wait_us / 1_000, "cost_nano_usd": tally.cost_nano_usd });
         value!({

@@ -1,4 +1,4 @@
-//! `/api/v1/admin/alerts/test`: whether whom the operator wants told can be told.
+//! `/api/v1/admin/alerts/test`: tests whether alerts reach the configured recipients.
 
 use super::Admin;
 use crate::error::json;
@@ -8,11 +8,11 @@ use engine::webhook::Webhook;
 use http::StatusCode;
 use serde_json::{Value, json as value};
 
-/// Sends one alert and one sign of life, from this node.
+/// Sends one test alert and one heartbeat from this node.
 pub(super) async fn test(State(admin): State<Admin>) -> Response {
     let webhook = admin.app.webhook.as_ref();
     let id = format!("{:016x}", getrandom::u64().unwrap_or_default());
-    let alert = value!({ "id": id, "type": "test", "what": "an operator tries whether alerts arrive" });
+    let alert = value!({ "id": id, "type": "test", "what": "Test alert: your webhook is working." });
     let alerts = match webhook.filter(|webhook| webhook.takes_alerts()) {
         Some(webhook) => outcome(webhook.send(&alert).await),
         None => value!({ "state": "not_set" }),

@@ -3,12 +3,12 @@
 use super::audit::audited;
 use super::authentication::guard;
 use super::route::{Access, ROOT, Route, user_route};
-use super::{Admin, devices, litellm, me, openapi, own_keys, sign_in, table, why};
+use super::{Admin, device_login, explain_request, litellm, me, openapi, own_keys, route_table, sign_in};
 use crate::error::AdminError;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{any, delete, get, post};
-use dialects::kinds::{KINDS, Sent};
+use dialects::endpoints::{KINDS, Sent};
 use store::identity::Role;
 
 /// Returns the routes for users and for signing in.
@@ -17,38 +17,44 @@ fn user_routes() -> Vec<Route> {
     vec![
         user_route(AnyKey, "get", "/me", "Show the caller's limits, usage and models", get(me::me)),
         user_route(AnyKey, "get", "/api/v1/me", "Show the caller's limits, usage and models", get(me::me)),
-        user_route(AnyKey, "get", "/api/v1/me/why", "Explain one of the caller's requests", get(why::own)),
+        user_route(AnyKey, "get", "/api/v1/me/why", "Explain one of the caller's requests", get(explain_request::own)),
         user_route(AnyKey, "get", "/key/info", "Show a key's budget in LiteLLM's format", get(litellm::key_info)),
         user_route(AnyKey, "get", "/spend/logs", "Show daily spend in LiteLLM's format", get(litellm::spend_logs)),
         user_route(OwnScope, "get", "/api/v1/me/keys", "List the user's keys", get(own_keys::list)),
         user_route(OwnScope, "post", "/api/v1/me/keys", "Create a personal key", post(own_keys::create)),
         user_route(OwnScope, "post", "/api/v1/me/keys/{key}/rotate", "Rotate a personal key", post(own_keys::rotate)),
         user_route(OwnScope, "delete", "/api/v1/me/keys/{key}", "Revoke a personal key", delete(own_keys::revoke)),
-        user_route(OwnScope, "post", "/api/v1/me/team", "Choose the team that pays", post(own_keys::choose_team)),
-        user_route(SignIn, "post", "/api/v1/me/devices", "Approve a device login", post(devices::allow)),
+        user_route(
+            OwnScope,
+            "post",
+            "/api/v1/me/team",
+            "Choose the team that is billed for the user's requests",
+            post(own_keys::choose_team),
+        ),
+        user_route(SignIn, "post", "/api/v1/me/devices", "Approve a device login", post(device_login::allow)),
         user_route(Public, "get", "/api/v1/sign-in", "List the identity providers", get(sign_in::begun)),
         user_route(Public, "post", "/api/v1/sign-in", "Exchange an authorization code", post(sign_in::signed_in)),
-        user_route(Public, "delete", "/api/v1/sign-in", "Revoke the presented sign-in", delete(sign_in::sign_out)),
+        user_route(Public, "delete", "/api/v1/sign-in", "Sign out", delete(sign_in::sign_out)),
         user_route(
             Public,
             "get",
             "/.well-known/oauth-authorization-server",
-            "Describe device login",
-            get(devices::addresses),
+            "Get OAuth metadata for device login",
+            get(device_login::addresses),
         ),
-        user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(devices::begin)),
-        user_route(Public, "post", "/oauth/token", "Complete an approved device login", post(devices::token)),
+        user_route(Public, "post", "/oauth/device_authorization", "Start a device login", post(device_login::begin)),
+        user_route(Public, "post", "/oauth/token", "Complete an approved device login", post(device_login::token)),
         user_route(
             Access::Roles(any_role()),
             "get",
             "/api/v1/openapi.json",
-            "Describe the admin API",
+            "Get the OpenAPI description of the admin API",
             get(openapi::shown),
         ),
     ]
 }
 
-/// Returns the roles that open any admin route.
+/// Returns the roles that have access to at least one admin route.
 fn any_role() -> Vec<Role> {
     Role::ALL.into_iter().filter(|role| *role != Role::GatewayUser).collect()
 }
@@ -65,8 +71,14 @@ pub fn router(admin: Admin) -> Router {
         };
         router.route(&path, handler.route_layer(rule(access)))
     };
-    let not_found = || any(async || AdminError::NotFound("route".to_owned()));
-    let admin_api = table::routes()
+    let not_found = || {
+        any(async || {
+            AdminError::Unknown(
+                "This admin API endpoint does not exist. See `GET /api/v1/openapi.json` for all endpoints.".to_owned(),
+            )
+        })
+    };
+    let admin_api = route_table::routes()
         .into_iter()
         .fold(Router::new(), add)
         .route(ROOT, not_found())
@@ -165,12 +177,12 @@ const CONSOLE_ROUTES: [(&str, &str); 5] = [
 
 /// Returns every route of a node with its rule. A model route appears once, under `/v1`.
 pub fn route_rules() -> Vec<RouteRule> {
-    let operator = table::routes().into_iter().chain(user_routes()).map(|route| {
+    let operator = route_table::routes().into_iter().chain(user_routes()).map(|route| {
         let requirement = match route.access() {
             Access::Public => Requirement::None,
             Access::AnyKey => Requirement::Credential("Any key or token"),
-            Access::OwnScope => Requirement::Credential("A sign-in, or a key with the scope `own`"),
-            Access::SignIn => Requirement::Credential("A sign-in"),
+            Access::OwnScope => Requirement::Credential("An SSO session, or a key with the scope `own`"),
+            Access::SignIn => Requirement::Credential("An SSO session"),
             Access::Roles(roles) => Requirement::Roles(roles),
         };
         RouteRule { method: route.method, path: route.full_path(), requirement }
@@ -209,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_route_that_is_not_in_the_table_is_found() {
+    fn a_route_missing_from_the_table_is_detected() {
         let router =
             Router::new().route("/anthropic/v1/messages", get(async || "")).route("/api/v1/me/new", get(async || ""));
         assert_eq!(paths_without_rule(&router), ["/api/v1/me/new"]);

@@ -1,9 +1,9 @@
-//! Notes who did what through routes that change the ledger or the group. Those that change the database note it in the
-//! transaction of the change.
+//! Audit logging for routes that change the ledger or the cluster. Routes that change the database write their audit
+//! entry in the same transaction as the change.
 
 use super::Admin;
 use super::fields;
-use super::who::Who;
+use super::principal::Who;
 use crate::error::AdminError;
 use axum::body::Body;
 use axum::extract::{RawPathParams, Request, State};
@@ -12,19 +12,19 @@ use axum::response::{IntoResponse, Response};
 use serde_json::Value;
 use store::identity::OutsideChange;
 
-/// What a route's changes are called.
+/// The description of a route's changes in the audit log.
 #[derive(Clone, Debug)]
 pub(super) struct Act {
     pub(super) admin: Admin,
-    /// As `pool.set`.
+    /// The name of the action, e.g. `pool.set`.
     pub(super) action: String,
-    /// As `pool`.
+    /// The kind of object that is changed, e.g. `pool`.
     pub(super) kind: &'static str,
-    /// Whether the body says what is changed.
+    /// Whether the request body describes the change.
     pub(super) has_body: bool,
 }
 
-/// Runs the route, and notes it when it succeeded.
+/// Runs the route, and writes an audit entry if it succeeds.
 pub(super) async fn audited(
     State(act): State<Act>,
     who: Who,
@@ -59,13 +59,14 @@ pub(super) async fn audited(
     response
 }
 
-/// A rule by time as it was; null where there was none.
+/// Returns a schedule as it is before the change, or null if it does not exist.
 fn rule_before(admin: &Admin, name: &str) -> Value {
     let found = admin.time_rules.list().into_iter().find(|view| view.name == name);
     found.and_then(|view| serde_json::to_value(view.rule).ok()).unwrap_or_default()
 }
 
-/// What sets the limits of a pool back that a change names, or all of them.
+/// Returns the values that would undo a change to a pool's limits. These are all current limits, plus 0 for each limit
+/// that the change adds.
 async fn limits_before(admin: &Admin, model: &str, asked: &Value) -> Option<Value> {
     let pool = admin.capacity.list_known_pools().await.into_iter().find(|pool| pool.model == model)?;
     let Value::Object(mut before) = serde_json::to_value(pool.limits).ok()? else { return None };
@@ -76,7 +77,7 @@ async fn limits_before(admin: &Admin, model: &str, asked: &Value) -> Option<Valu
         .flat_map(serde_json::Map::keys)
         .filter(|name| !["version", "keep", "degraded_mode"].contains(&name.as_str()));
     for name in changes {
-        // A rate by the second takes the place of one by the minute, and the other way round.
+        // A per-second rate replaces a per-minute rate, and vice versa.
         let twin = match name.as_str() {
             "rps" => "rpm",
             "rpm" => "rps",

@@ -1,8 +1,8 @@
 //! Identifies the caller of an operator route, and applies the route's access rule before the handler runs.
 
 use super::Admin;
+use super::principal::{Action, Who};
 use super::route::Access;
-use super::who::{Action, Who};
 use crate::error::AdminError;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::middleware::Next;
@@ -35,10 +35,10 @@ pub(super) async fn guard(State((admin, access)): State<(Admin, Access)>, reques
             next.run(Request::from_parts(head, body)).await
         }
         Err(error) => {
-            if let (Some(client), AdminError::Unauthorized | AdminError::Forbidden(_), true) =
+            if let (Some(client), AdminError::Unauthorized | AdminError::InvalidKey | AdminError::Forbidden(_), true) =
                 (client, &error, is_first_check)
             {
-                admin.rejected_clients.log(client, "an admin request was refused", &error);
+                admin.rejected_clients.log(client, "rejected an admin request", &error);
             }
             error.into_response()
         }
@@ -65,7 +65,7 @@ async fn authenticate(admin: &Admin, access: &Access, head: &Parts, client: Opti
     }
     let caller = admin.identity.lookup(secret).await.map_err(|error| match error {
         LookupError::StoresDown => AdminError::Unavailable("the key store".to_owned()),
-        _ => AdminError::Unauthorized,
+        _ => AdminError::InvalidKey,
     })?;
     if !caller.allows_address(client) {
         return Err(address_not_allowed("This API key", client, "allowed_ips"));

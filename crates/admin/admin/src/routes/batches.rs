@@ -1,4 +1,5 @@
-//! `/api/v1/admin/batches`: how the batches of all keys stand. What they ask and what they were answered is their callers' alone.
+//! `/api/v1/admin/batches`: the status of the batches of all keys. A batch's requests and responses are visible only to
+//! its caller.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
@@ -10,33 +11,35 @@ use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json as value};
 use store::batches::{Batch, BatchStore, Ending, Page};
+use store::format::moment;
 use store::identity::StoreError;
-use store::written::moment;
 
-/// Batches on one page.
+/// The number of batches per page.
 const PAGE: u64 = 100;
 
 pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
     let after = fields.text("after")?;
     fields.done()?;
-    let unknown = || AdminError::invalid("after", "must be the id of a batch");
+    let unknown = || AdminError::invalid("after", "must be a batch ID");
     let after = after.map(|after| Batch::id_of(&after).ok_or_else(unknown)).transpose()?;
-    let (store, page) = (BatchStore::new(admin.identity.clone()), Page { after, is_ascending: false, most: PAGE });
+    let store = BatchStore::new(admin.identity.clone());
+    let page = Page { after, is_ascending: false, most: PAGE };
     let batches = store.batches(None, page, agreed_us()).await.map_err(StoreError::Down)?;
     let next = batches.last().filter(|_| batches.len() as u64 == PAGE).map(Batch::name);
     Ok(json(StatusCode::OK, &value!({ "batches": shown(&admin, &batches).await, "next": next })))
 }
 
 pub(super) async fn cancel(State(admin): State<Admin>, PathName(name): PathName) -> Result<Response, AdminError> {
-    let unknown = || AdminError::NotFound("batch".to_owned());
-    let (store, id) = (BatchStore::new(admin.identity.clone()), Batch::id_of(&name).ok_or_else(unknown)?);
+    let unknown = || AdminError::not_found("batch", &name);
+    let store = BatchStore::new(admin.identity.clone());
+    let id = Batch::id_of(&name).ok_or_else(unknown)?;
     let batch = store.change(id, |progress| _ = progress.close(Ending::Cancelled, agreed_us())).await;
     let batch = batch.map_err(StoreError::Indeterminate)?.ok_or_else(unknown)?;
     Ok(json(StatusCode::OK, &shown(&admin, &[batch]).await[0]))
 }
 
-/// With the members of OpenAI's batch where it has them.
+/// Converts batches to JSON, using the field names of OpenAI's batch object where they exist.
 async fn shown(admin: &Admin, batches: &[Batch]) -> Vec<Value> {
     let key = |batch: &Batch| Scope { kind: ScopeKind::Key, id: batch.key_id };
     let mut keys: Vec<Scope> = batches.iter().map(key).collect();

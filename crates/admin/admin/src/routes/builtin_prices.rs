@@ -3,7 +3,7 @@
 use super::Admin;
 use super::fields::Fields;
 use super::prices::{learn, shown};
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json, may_have};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -40,7 +40,8 @@ pub(super) fn in_effect(admin: &Admin) -> Vec<Value> {
 }
 
 pub(super) async fn show(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    let (setting, models) = (admin.identity.list_price_setting().await?, covered(&admin));
+    let setting = admin.identity.list_price_setting().await?;
+    let models = covered(&admin);
     let shown = value!({
         "enabled": setting.is_enabled,
         "set_by_admin": setting.is_explicit,
@@ -55,7 +56,7 @@ pub(super) async fn show(State(admin): State<Admin>) -> Result<Response, AdminEr
 pub(super) async fn set(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
     if !fields.has("enabled") {
-        return Err(AdminError::invalid("enabled", "is missing"));
+        return Err(AdminError::invalid("enabled", "is required"));
     }
     let is_enabled = fields.flag("enabled")?;
     fields.done()?;

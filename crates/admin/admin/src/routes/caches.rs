@@ -1,9 +1,9 @@
-//! `/api/v1/admin/caches`: keys and teams whose requests get stored answers.
+//! `/api/v1/admin/caches`: the response caches of keys and teams.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
 use super::quotas::find;
-use crate::caches;
+use crate::cluster::cache_sync;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -11,19 +11,21 @@ use base::clock::wall_us;
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json as value};
-use store::cache_terms::CacheTerms;
+use store::cache_settings::CacheTerms;
+use store::format::{self, moment};
 use store::identity::{ModelPatterns, StoreError};
-use store::written::{self, moment};
 
-/// For how long an answer is given again, and at what part of its price, where nobody says.
+/// The default time for which a cached response is served. `PRICE_PERCENT` is the default share of the price that a
+/// cache hit costs.
 const TTL_S: u64 = 86_400;
 const PRICE_PERCENT: u64 = 0;
 
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    let (all, held) = (all(&admin).await?, caches::held(&admin.app, admin.capacity.leader()).await);
+    let all = all(&admin).await?;
+    let held = cache_sync::held(&admin.app, admin.capacity.leader()).await;
     let mut listed = Vec::new();
     for terms in &all {
-        let name = find(&admin, &written::scope(terms.scope), None).await.map(|tenant| tenant.name);
+        let name = find(&admin, &format::scope(terms.scope), None).await.map(|tenant| tenant.name);
         let mut one = shown(terms, &name.unwrap_or_default());
         let (answers, bytes) = held.get(&hex::encode(terms.scope.id)).copied().unwrap_or_default();
         (one["answers"], one["bytes"]) = (answers.into(), bytes.into());
@@ -32,22 +34,26 @@ pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminEr
     Ok(json(StatusCode::OK, &value!({ "caches": listed })))
 }
 
-/// Turns one on, or changes it. It begins empty.
+/// Enables or updates a response cache. The cache starts empty.
 pub(super) async fn set(
     State(admin): State<Admin>,
     PathName(scope): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
-    let (ttl_s, percent) = (fields.limit("ttl_s")?, fields.whole("price_percent", 100)?);
+    let ttl_s = fields.limit("ttl_s")?;
+    let percent = fields.whole("price_percent", 100)?;
     let models = if fields.has("models") { Some(ModelPatterns::new(fields.texts("models")?)) } else { None };
     fields.done()?;
-    admin.needs_upgrade("answer caches")?;
+    admin.needs_upgrade("response caching")?;
     let (scope, name, before) = one(&admin, &scope).await?;
     let lasts_s = admin.app.answers.store().map_or(TTL_S, |store| store.lasts_s());
     let ttl_s = ttl_s.or(before.as_ref().map(|before| before.ttl_s)).unwrap_or(TTL_S.min(lasts_s));
     if !(1..=lasts_s).contains(&ttl_s) {
-        let problem = format!("must be 1 to {lasts_s} seconds: nodes keep answers for `idempotency.ttl_hours`");
+        let problem = format!(
+            "The cache TTL must be between 1 and {lasts_s} seconds. To allow a longer TTL, raise \
+             `idempotency.ttl_hours`."
+        );
         return Err(AdminError::invalid("ttl_s", problem));
     }
     let percent = percent.or(before.as_ref().map(|before| before.price_percent.into())).unwrap_or(PRICE_PERCENT);
@@ -63,22 +69,22 @@ pub(super) async fn set(
 
 pub(super) async fn clear(State(admin): State<Admin>, PathName(scope): PathName) -> Result<Response, AdminError> {
     let (_, name, terms) = one(&admin, &scope).await?;
-    begin(&admin, terms.ok_or_else(none)?, &name).await
+    begin(&admin, terms.ok_or_else(|| not_enabled(&name))?, &name).await
 }
 
 pub(super) async fn remove(State(admin): State<Admin>, PathName(scope): PathName) -> Result<Response, AdminError> {
     let (scope, name, terms) = one(&admin, &scope).await?;
-    terms.ok_or_else(none)?;
+    terms.ok_or_else(|| not_enabled(&name))?;
     admin.identity.while_up(admin.identity.database().remove_cache(scope)).await.map_err(StoreError::from)?;
-    caches::changed(&admin.app, admin.capacity.leader(), scope).await;
-    Ok(json(StatusCode::OK, &value!({ "scope": written::scope(scope), "name": name, "removed": true })))
+    cache_sync::changed(&admin.app, admin.capacity.leader(), scope).await;
+    Ok(json(StatusCode::OK, &value!({ "scope": format::scope(scope), "name": name, "removed": true })))
 }
 
-/// Has a cache begin anew, under names that none of its answers has.
+/// Resets a cache, so that it uses entry names that none of its existing responses have.
 async fn begin(admin: &Admin, terms: CacheTerms, name: &str) -> Result<Response, AdminError> {
     let terms = CacheTerms { begun_at: wall_us().max(terms.begun_at + 1), ..terms };
     admin.identity.while_up(admin.identity.database().set_cache(&terms)).await.map_err(StoreError::from)?;
-    caches::changed(&admin.app, admin.capacity.leader(), terms.scope).await;
+    cache_sync::changed(&admin.app, admin.capacity.leader(), terms.scope).await;
     Ok(json(StatusCode::OK, &shown(&terms, name)))
 }
 
@@ -86,9 +92,14 @@ async fn all(admin: &Admin) -> Result<Vec<CacheTerms>, AdminError> {
     Ok(admin.identity.while_up(admin.identity.database().caches()).await.map_err(StoreError::from)?)
 }
 
-/// A key or a team, its name, and its cache if it has one.
+/// Looks up a key or team, and returns its scope, its name and its cache settings, if any.
 async fn one(admin: &Admin, scope: &str) -> Result<(Scope, String, Option<CacheTerms>), AdminError> {
-    let wrong = || AdminError::invalid("scope", "must be key:NAME or team:NAME");
+    let wrong = || {
+        AdminError::invalid(
+            "scope",
+            "A response cache belongs to an API key or a team. Specify it as `key:NAME` or `team:NAME`.",
+        )
+    };
     scope.contains(':').then_some(()).ok_or_else(wrong)?;
     let tenant = find(admin, scope, None).await?;
     if tenant.scope.kind == ScopeKind::User {
@@ -98,13 +109,15 @@ async fn one(admin: &Admin, scope: &str) -> Result<(Scope, String, Option<CacheT
     Ok((tenant.scope, tenant.name, terms))
 }
 
-fn none() -> AdminError {
-    AdminError::NotFound("cache".to_owned())
+fn not_enabled(name: &str) -> AdminError {
+    AdminError::Unknown(format!(
+        "Response caching is not enabled for \"{name}\". Run `gateway cache list` to see all caches."
+    ))
 }
 
 fn shown(terms: &CacheTerms, name: &str) -> Value {
     value!({
-        "scope": written::scope(terms.scope), "name": name, "ttl_s": terms.ttl_s, "price_percent": terms.price_percent,
+        "scope": format::scope(terms.scope), "name": name, "ttl_s": terms.ttl_s, "price_percent": terms.price_percent,
         "models": terms.models.iter().collect::<Vec<_>>(), "begun_at": moment(terms.begun_at), "answers": 0, "bytes": 0,
     })
 }

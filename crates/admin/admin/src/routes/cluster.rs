@@ -1,11 +1,11 @@
-//! `/api/v1/admin/cluster`: who is in the group, where each member stands, and changes of that.
+//! `/api/v1/admin/cluster`: cluster membership, the status of each member, and membership changes.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::who::Who;
-use crate::cluster::{ClusterChange, ClusterStatus};
+use super::principal::Who;
+use crate::cluster::config_drift::FINDING;
+use crate::cluster::status::{ClusterChange, ClusterStatus};
 use crate::error::{AdminError, json};
-use crate::file_differences::FINDING;
 use crate::shared_settings::KEPT_ROWS;
 use axum::Json;
 use axum::body::Body;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 type Changed = Result<Json<ClusterStatus>, AdminError>;
 
-/// With `thorough=true` every member first looks at every row of its ledger.
+/// Returns the cluster status. With `thorough=true`, every member first checks every row of its ledger.
 pub(super) async fn status(State(admin): State<Admin>, uri: Uri) -> Changed {
     let mut query = Fields::of_query(&uri)?;
     let thorough = query.flag("thorough")?;
@@ -27,12 +27,13 @@ pub(super) async fn status(State(admin): State<Admin>, uri: Uri) -> Changed {
     Ok(Json(ClusterStatus { newest_version, file_differences, ..admin.capacity.survey(thorough).await }))
 }
 
-/// What the makers of the gateway get.
+/// Returns the telemetry data that is sent to the gateway's developers.
 pub(super) async fn telemetry(State(admin): State<Admin>) -> Response {
     json(StatusCode::OK, &admin.telemetry.shown())
 }
 
-/// The ledger in one file; with `whole`, what a cluster needs beside it, too. Any node gives it, with or without a leader.
+/// Returns the ledger as one backup file. With `whole`, the file also contains the other data that a cluster needs. Any
+/// node can serve this, with or without a leader.
 pub(super) async fn backup(State(admin): State<Admin>, uri: Uri) -> Result<Response, AdminError> {
     let mut query = Fields::of_query(&uri)?;
     let whole = query.flag("whole")?;
@@ -40,14 +41,15 @@ pub(super) async fn backup(State(admin): State<Admin>, uri: Uri) -> Result<Respo
     let mut files = BTreeMap::new();
     if whole {
         files = admin.settings.files().await.map_err(|cause| {
-            tracing::error!(%cause, "the settings cannot be read for a backup");
+            tracing::error!(%cause, "failed to read the settings for a backup");
             AdminError::Internal
         })?;
-        // Before the ledger: what changes meanwhile, the ledger is told once more.
+        // Read the database before the ledger. Changes made in between are then delivered to the ledger again.
         match admin.identity.database().kept_rows().await {
             Ok(rows) => _ = files.insert(KEPT_ROWS.to_owned(), rows),
             Err(cause) => {
-                tracing::warn!(%cause, "a backup lacks people, keys and prices: the database does not give them")
+                tracing::warn!(%cause, "failed to read the database, so the backup does not include users, keys or \
+                    prices")
             }
         }
     }
@@ -57,13 +59,14 @@ pub(super) async fn backup(State(admin): State<Admin>, uri: Uri) -> Result<Respo
 
 pub(super) async fn add(State(admin): State<Admin>, body: Body) -> Changed {
     let mut fields = Fields::of_body(body).await?;
-    let (id, addr) = (fields.limit("id")?, fields.text("addr")?);
+    let id = fields.limit("id")?;
+    let addr = fields.text("addr")?;
     fields.done()?;
-    let id = id.filter(|&id| id > 0).ok_or_else(|| AdminError::invalid("id", "ids begin with 1"))?;
+    let id = id.filter(|&id| id > 0).ok_or_else(|| AdminError::invalid("id", "The node ID must be 1 or greater."))?;
     let addr = addr.unwrap_or_default();
     let port = addr.rsplit_once(':').and_then(|(host, port)| (!host.is_empty()).then(|| port.parse::<u16>()));
     if !matches!(port, Some(Ok(_))) {
-        return Err(AdminError::invalid("addr", "is not HOST:PORT, as in 10.0.0.1:7081"));
+        return Err(AdminError::invalid("addr", "The node address must have the form HOST:PORT, e.g. 10.0.0.1:7081."));
     }
     admin.capacity.change_group(ClusterChange::Add { id, addr }).await.map(Json)
 }
@@ -76,7 +79,7 @@ pub(super) async fn remove(State(admin): State<Admin>, PathName(id): PathName) -
     admin.capacity.change_group(ClusterChange::Remove(member(&id)?)).await.map(Json)
 }
 
-/// Any other voter, when none is named.
+/// Transfers leadership to the given voter, or to any other voter if the request specifies none.
 pub(super) async fn transfer(State(admin): State<Admin>, body: Body) -> Changed {
     let mut fields = Fields::of_body(body).await?;
     let id = fields.limit("id")?;
@@ -84,7 +87,7 @@ pub(super) async fn transfer(State(admin): State<Admin>, body: Body) -> Changed 
     admin.capacity.change_group(ClusterChange::Transfer(id)).await.map(Json)
 }
 
-/// The node gives back what it holds and takes nothing new to keep.
+/// Drains a node, so that it releases its leased capacity and keeps no new capacity.
 pub(super) async fn drain(State(admin): State<Admin>, who: Who, PathName(id): PathName) -> Changed {
     drained(&admin, &who, &id, true).await
 }
@@ -98,7 +101,7 @@ async fn drained(admin: &Admin, who: &Who, id: &str, on: bool) -> Changed {
     admin.capacity.change_group(change).await.map(Json)
 }
 
-/// What a dead node held is free at once.
+/// Fences a dead node, which immediately releases the capacity that it held.
 pub(super) async fn fence(State(admin): State<Admin>, who: Who, PathName(id): PathName) -> Changed {
     admin.capacity.change_group(ClusterChange::Fence { id: member(&id)?, by: who.actor.to_string() }).await.map(Json)
 }
@@ -107,7 +110,7 @@ pub(super) async fn finalize(State(admin): State<Admin>) -> Changed {
     admin.capacity.change_group(ClusterChange::Finalize).await.map(Json)
 }
 
-/// The member that the address names.
+/// Parses the node ID in a request path.
 fn member(id: &str) -> Result<u64, AdminError> {
-    id.parse().map_err(|_| AdminError::invalid("id", "must be the id of a node, a whole number"))
+    id.parse().map_err(|_| AdminError::invalid("id", "The node ID must be a whole number."))
 }

@@ -1,15 +1,17 @@
-//! `/api/v1/admin/config`: all that was added to the nodes' files, as one document: what changed, undone in one step, and put in force as a whole or
-//! not at all. Keys of providers are never shown; one that is not told stays.
+//! `/api/v1/admin/config`: everything that was added on top of the nodes' configuration files, as one document.
+//!
+//! The routes list the changes, roll them back in one step, and apply a whole document atomically. Provider API keys
+//! are never shown, and an omitted key keeps its value.
 
 use super::Admin;
 use super::fields::{Fields, version};
 use super::models::done;
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json};
-use crate::model_documents::{Edit, ModelEdit};
-use crate::model_edits;
-use crate::model_history::{self, Change};
-use crate::model_limits::{EditPlan, named_keys, with_current_limits};
+use crate::limits::model_limits::{EditPlan, named_keys, with_current_limits};
+use crate::settings::model_documents::{Edit, ModelEdit};
+use crate::settings::model_edits;
+use crate::settings::model_history::{self, Change};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::{StatusCode, Uri};
@@ -17,13 +19,13 @@ use serde_json::{Map, Value, json as value};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::config::{AddedAlias, AddedModel, AddedModels};
+use store::format::moment;
 use store::redact;
-use store::written::moment;
 
-/// The longest body: ten thousand models.
+/// The maximum body size, which is enough for ten thousand models.
 const BODY_MAX: usize = 8 << 20;
 
-/// What says in a model's table that it counts over that of the files.
+/// The key in a model's table that makes the model override the configuration files.
 const OVER_FILE: &str = "over_file";
 
 pub(super) async fn export(State(admin): State<Admin>, uri: Uri) -> Result<Response, AdminError> {
@@ -71,25 +73,29 @@ pub(super) async fn history(State(admin): State<Admin>) -> Response {
     json(StatusCode::OK, &value!({ "history": shown.collect::<Vec<_>>() }))
 }
 
-/// Puts all that is given in the place of all that was added.
+/// Replaces all added models and aliases with those in the request.
 pub(super) async fn apply(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_large_body(body, BODY_MAX).await?;
     let version = version(&mut fields, &head.headers)?;
-    let (models, aliases) = (fields.table("models")?, fields.table("aliases")?);
+    let models = fields.table("models")?;
+    let aliases = fields.table("aliases")?;
     let dry_run = fields.flag("dry_run")?;
     fields.done()?;
     let mut all = AddedModels::default();
     for (name, table) in models.unwrap_or_default() {
         let Value::Object(mut table) = table else {
-            return Err(AdminError::invalid("models", format!("`{name}` must be a table")));
+            return Err(AdminError::invalid("models", format!("The settings of model \"{name}\" must be a table.")));
         };
         let over_file = table.remove(OVER_FILE).is_some_and(|over| over == true);
         all.models.insert(name, AddedModel { over_file, fields: table });
     }
     for (alias, model) in aliases.unwrap_or_default() {
         let Value::String(model) = model else {
-            return Err(AdminError::invalid("aliases", format!("`{alias}` must be the name of a model")));
+            return Err(AdminError::invalid(
+                "aliases",
+                format!("The value of alias \"{alias}\" must be a model name."),
+            ));
         };
         let over_file = admin.app.pools.configured().file.aliases.contains_key(&alias);
         all.aliases.insert(alias, AddedAlias { over_file, model });
@@ -99,11 +105,17 @@ pub(super) async fn apply(State(admin): State<Admin>, who: Who, request: Request
     changed(&admin, who, edit, version, dry_run, ("config.apply", "all")).await
 }
 
-/// Goes back to a version, with a new one.
+/// Restores an earlier version by creating a new version with the same contents.
 pub(super) async fn rollback(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
-    let (to, dry_run) = (fields.whole("to", u64::MAX)?, fields.flag("dry_run")?);
-    let to = to.ok_or_else(|| AdminError::invalid("to", "must be a version"))?;
+    let to = fields.whole("to", u64::MAX)?;
+    let dry_run = fields.flag("dry_run")?;
+    let to = to.ok_or_else(|| {
+        AdminError::invalid(
+            "to",
+            "Specify the version to roll back to. Run `gateway config history` to list the versions.",
+        )
+    })?;
     fields.done()?;
     let history: Vec<Change> = admin.settings.models.history().await;
     let edit: Edit = Arc::new(move |added, _| {
@@ -112,7 +124,10 @@ pub(super) async fn rollback(State(admin): State<Admin>, who: Who, request: Requ
         *added = then.ok_or_else(|| {
             AdminError::invalid(
                 "to",
-                format!("version {to} is not remembered: `gateway config history` has those that are"),
+                format!(
+                    "Version {to} is not in the configuration history. Run `gateway config history` to list the \
+                     available versions."
+                ),
             )
         })?;
         Ok(())
@@ -146,13 +161,15 @@ async fn changed(
     Ok(json(StatusCode::OK, &value!({ "version": version, "dry_run": dry_run, "changes": changes })))
 }
 
-/// What differs, entry by entry; keys by whether they do.
+/// Lists the differences entry by entry. For API keys, only the fact that they differ is reported.
 fn differences(before: &AddedModels, after: &AddedModels) -> Vec<Value> {
     let mut all = Vec::new();
     for name in before.models.keys().chain(after.models.keys()).collect::<BTreeSet<_>>() {
-        let (old, new) = (before.models.get(name), after.models.get(name));
+        let old = before.models.get(name);
+        let new = after.models.get(name);
         if old != new {
-            let (was, is) = (old.map(table), new.map(table));
+            let was = old.map(table);
+            let is = new.map(table);
             let has_other_key = old.is_some() && new.is_some() && was == is;
             all.push(value!({ "model": name, "before": was, "after": is, "other_key": has_other_key }));
         }

@@ -1,5 +1,5 @@
-//! `/api/v1/admin/usage/corrections` and `/usage/closed`: what prices from a past day would change and have changed, and months that nothing
-//! changes any more. The leader works corrections off.
+//! `/api/v1/admin/usage/corrections` and `/usage/closed`: previews and history of backdated price changes, and closed
+//! months, which can no longer change. The leader processes the corrections.
 
 use super::Admin;
 use super::fields::Fields;
@@ -15,9 +15,9 @@ use serde_json::{Value, json as value};
 use std::time::Duration;
 use store::corrections::{self, BudgetWindow, Budgets, Changes, Correction, Corrector, Names, PriceHistory};
 use store::db::sql::sql;
+use store::format::{self, moment};
 use store::identity::{Size, StoreError, StoredPrice, quota_name};
 use store::usage::{CLOSED_AFTER_US, Month, close_month, closed};
-use store::written::{self, moment};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -25,7 +25,7 @@ pub(super) async fn history(admin: &Admin) -> Result<PriceHistory, StoreError> {
     Ok(PriceHistory::new(&admin.identity.prices().await?, admin.prices.of_configuration().clone()))
 }
 
-/// What stands behind an alias today, and what its provider calls that.
+/// Returns the model that an alias currently resolves to, and the provider's name for that model.
 fn other_names(admin: &Admin, model: &str) -> Names {
     let Some(found) = admin.app.pools.find(model) else { return Names::unknown(model) };
     Names {
@@ -35,21 +35,28 @@ fn other_names(admin: &Admin, model: &str) -> Names {
     }
 }
 
-/// Which calls since then a price does not reach.
+/// Returns notes about the requests since the price's start time that the price does not apply to.
 pub(super) async fn notes(admin: &Admin, history: &PriceHistory, new: &StoredPrice) -> Result<Vec<String>, StoreError> {
     let next = history.next_after(&new.model, new.valid_from).map(moment);
-    let next = next.map(|at| format!("it holds until another price begins: `--from {at}` replaces that one, too"));
+    let next = next.map(|at| {
+        format!(
+            "This price applies only until the next price takes effect at {at}. To replace that price too, repeat the \
+             command with `--from {at}`."
+        )
+    });
     let first_row = sql("SELECT at FROM (SELECT min(started_at) AS at FROM usage_entries) AS r \
                          WHERE EXISTS (SELECT 1 FROM usage_quarters WHERE quarter >= $1 / 900000000 AND quarter < at / 900000000 AND calls > 0)");
     let first_row = admin.identity.while_up(admin.identity.database().first(first_row.bind(new.valid_from))).await?;
     let first_row = first_row.map(|row| row.whole("at")).transpose()?.map(moment);
     Ok(next
         .into_iter()
-        .chain(first_row.map(|at| format!("of calls before {at} only sums are kept, which stay as they are")))
+        .chain(first_row.map(|at| {
+            format!("Requests before {at} will not be repriced, because only their totals are still stored.")
+        }))
         .collect())
 }
 
-/// What a price would change, and whose budget it would end.
+/// Returns the changes that a price would make, and the budgets that it would exhaust.
 pub(super) async fn preview(admin: &Admin, prices: PriceHistory, new: StoredPrice) -> Result<Value, StoreError> {
     let own = admin.clone();
     let changes = admin.identity.report(Size::Sum, move |_| async move {
@@ -59,7 +66,8 @@ pub(super) async fn preview(admin: &Admin, prices: PriceHistory, new: StoredPric
             .await
     });
     let changes = changes.await?;
-    let (mut budgets, mut ended) = (Budgets::new(&admin.identity), Vec::new());
+    let mut budgets = Budgets::new(&admin.identity);
+    let mut ended = Vec::new();
     for (of, delta) in &changes.budgets {
         let Some(limits) = budgets.limits(of).await? else { continue };
         let Some(limit) = limits.quotas.get(of.kind).filter(|limit| !limit.soft) else { continue };
@@ -69,7 +77,7 @@ pub(super) async fn preview(admin: &Admin, prices: PriceHistory, new: StoredPric
         if now.window == of.window && now.used < limit.most && after >= limit.most {
             let name = admin.identity.names(&[of.scope]).await.remove(&of.scope);
             ended.push(value!({
-                "scope": written::scope(of.owner), "name": name, "quota": quota_name(of.kind), "limit": limit.most, "used": now.used, "used_after": after,
+                "scope": format::scope(of.owner), "name": name, "quota": quota_name(of.kind), "limit": limit.most, "used": now.used, "used_after": after,
             }));
         }
     }
@@ -103,19 +111,19 @@ pub(super) async fn close(State(admin): State<Admin>, request: Request) -> Resul
     let mut fields = Fields::of_body(request.into_body()).await?;
     let month = fields.text("month")?.and_then(|month| Month::parse(&month, &admin.quotas.calendar));
     fields.done()?;
-    let month = month.ok_or_else(|| AdminError::invalid("month", "must be a month, as 2026-11"))?;
+    let month = month.ok_or_else(|| AdminError::invalid("month", "must be a month, e.g. 2026-11"))?;
     close_through(&admin, month).await?;
     let closed = admin.identity.while_up(closed(admin.identity.database())).await.map_err(StoreError::from)?;
     Ok(json(StatusCode::OK, &value!({ "closed_through": closed.month })))
 }
 
 pub(super) async fn close_through(admin: &Admin, month: Month) -> Result<(), AdminError> {
-    admin.needs_upgrade("closed months")?;
+    admin.needs_upgrade("month closing")?;
     let from = month.period.to.wall_us + CLOSED_AFTER_US;
     if wall_us() < from {
         return Err(AdminError::invalid(
             "month",
-            format!("{month} can be closed from {} on, an hour after its end", moment(from)),
+            format!("The month {month} cannot be closed until {}, one hour after it ends.", base::format::time(from)),
         ));
     }
     Ok(admin.identity.while_up(close_month(admin.identity.database(), month)).await.map_err(StoreError::from)?)
@@ -128,7 +136,8 @@ pub(super) fn start(admin: &Admin) {
 }
 
 async fn work(admin: &Admin) -> jobs::Outcome {
-    let (identity, database) = (&admin.identity, admin.identity.database());
+    let identity = &admin.identity;
+    let database = admin.identity.database();
     if let Some(due) = identity.while_up(Correction::due(database, wall_us())).await? {
         let other_names = |model: &str| other_names(admin, model);
         let corrector = Corrector {
@@ -153,9 +162,10 @@ async fn work(admin: &Admin) -> jobs::Outcome {
     }
 }
 
-/// False where the ledger surely has none of it.
+/// Proposes budget corrections to the ledger. Returns `false` only if it is certain that none of them was applied.
 async fn tell_ledger(admin: &Admin, taken: &[(BudgetWindow, i64)]) -> bool {
-    let (mut budgets, mut ops) = (Budgets::new(&admin.identity), Vec::new());
+    let mut budgets = Budgets::new(&admin.identity);
+    let mut ops = Vec::new();
     for (of, delta) in taken {
         let Ok(limits) = budgets.limits(of).await else { return false };
         ops.extend(limits.map(|limits| Op::RepriceQuota { limits, kind: of.kind, window: of.window, delta: *delta }));
@@ -163,7 +173,9 @@ async fn tell_ledger(admin: &Admin, taken: &[(BudgetWindow, i64)]) -> bool {
     match admin.capacity.leader().propose(ops).await {
         Ok(_) => true,
         Err(Unproposed::Indeterminate) => {
-            tracing::error!("budgets may lack a correction of prices: `gateway usage verify` names them");
+            tracing::error!(
+                "a price correction may not have been applied to some budgets; run `gateway usage verify` to list them"
+            );
             true
         }
         Err(_) => false,

@@ -1,7 +1,8 @@
-//! `/api/v1/admin/database`: which database each node uses. Somebody who moves it sees here when no node uses the old one any more.
+//! `/api/v1/admin/database`: the database that each node uses. During a database move, this shows when no node uses the
+//! old database anymore.
 
 use super::Admin;
-use crate::databases;
+use crate::cluster::database_check;
 use crate::error::{AdminError, json};
 use axum::extract::State;
 use axum::response::Response;
@@ -9,9 +10,9 @@ use http::StatusCode;
 use serde_json::{Value, json as value};
 
 pub(super) async fn show(State(admin): State<Admin>) -> Result<Response, AdminError> {
-    let nodes = databases::of_all(&admin.app, admin.capacity.leader()).await;
-    let shown = |(node, used): (u64, Option<databases::Used>)| match used {
-        Some(databases::Used { id, name }) => value!({ "node": node, "id": id, "name": name }),
+    let nodes = database_check::of_all(&admin.app, admin.capacity.leader()).await;
+    let shown = |(node, used): (u64, Option<database_check::Used>)| match used {
+        Some(database_check::Used { id, name }) => value!({ "node": node, "id": id, "name": name }),
         None => value!({ "node": node, "id": null, "name": null }),
     };
     let nodes: Vec<Value> = nodes.into_iter().map(shown).collect();

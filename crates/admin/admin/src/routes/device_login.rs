@@ -1,14 +1,16 @@
-//! Programs sign in by a code that their person confirms in the console: what Claude Code's `/login` does with a gateway.
+//! Device login: a program signs in with a code that its user confirms in the console. Claude Code's `/login` uses this
+//! flow with a gateway.
 //!
-//! Nothing is stored before somebody has confirmed: what a program holds is sealed, and any node opens it. There is no token for renewal, since
-//! only the company's own sign-in can say that somebody is still there.
+//! Nothing is stored until the user confirms. The program's device code is encrypted, and any node can decrypt it.
+//! There is no refresh token, because only the company's identity provider can confirm that the user still has access.
 //!
-//! Source: RFC 8628 (device flow), RFC 8414 (where its addresses stand); docs.litellm.ai, "Claude Code Gateway reference", 2026-10.
+//! Source: RFC 8628 (device flow), RFC 8414 (endpoint discovery); docs.litellm.ai, "Claude Code Gateway reference",
+//! 2026-10.
 
 use super::Admin;
 use super::fields::Fields;
 use super::own_keys::user_id;
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -18,21 +20,25 @@ use http::{HeaderMap, StatusCode, Uri};
 use serde_json::json as value;
 use std::collections::HashMap;
 use store::config::seen_address;
+use store::encryption::Sealer;
 use store::identity::{KeyHash, StoreError};
-use store::seal::Sealer;
 
 const GRANT: &str = "urn:ietf:params:oauth:grant-type:device_code";
-/// How long a code is good, and how often its program asks.
+/// The lifetime of a device code, in seconds. `INTERVAL_S` is the program's polling interval.
 const CODE_S: u64 = 600;
 const INTERVAL_S: u64 = 2;
-/// Letters that make no words and are not mistaken for each other (RFC 8628, 6.1). Twelve of them, since anybody may have codes made.
+/// The alphabet of user codes, whose letters do not form words and are hard to confuse (RFC 8628, 6.1). A code has
+/// twelve letters, because any client can request codes.
 const LETTERS: &[u8; 20] = b"BCDFGHJKLMNPQRSTVWXZ";
 const CODE_CHARS: usize = 12;
 
-/// The gateway's address; not found where nobody signs in.
+/// Returns the gateway's URL, or a "not found" error if SSO is not configured.
 fn address(admin: &Admin, headers: &HeaderMap, uri: &Uri) -> Result<String, AdminError> {
     match admin.issuers.address() {
-        None => Err(AdminError::NotFound("sign-in".to_owned())),
+        None => Err(AdminError::Unknown(
+            "SSO is not configured. Add an `[issuers.NAME]` section with a `client_id` to the gateway's configuration."
+                .to_owned(),
+        )),
         Some("") => Ok(seen_address(headers, uri.authority().map(Authority::as_str))),
         Some(address) => Ok(address.to_owned()),
     }
@@ -42,7 +48,7 @@ fn sealer(admin: &Admin) -> Sealer {
     Sealer::of("devices", &hex::encode(admin.key.0.0))
 }
 
-/// What people compare, of what the program holds.
+/// Derives the code that the user confirms from the program's device code.
 fn user_code(device_code: &str) -> String {
     let hash = KeyHash::of(device_code);
     hash.0[..CODE_CHARS].iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
@@ -64,7 +70,7 @@ pub(super) async fn addresses(
 
 pub(super) async fn begin(State(admin): State<Admin>, headers: HeaderMap, uri: Uri) -> Result<Response, AdminError> {
     let address = address(&admin, &headers, &uri)?;
-    // A seal is another one each time.
+    // Encryption produces a different output each time, so every device code is unique.
     let device_code = sealer(&admin).seal(&(agreed_us() / 1_000_000 + CODE_S).to_string());
     let code = user_code(&device_code);
     let code = format!("{}-{}-{}", &code[..4], &code[4..8], &code[8..]);
@@ -103,15 +109,18 @@ pub(super) async fn token(
     }
 }
 
-/// Somebody who has signed in lets a program in, for as long as that sign-in lasts.
+/// Approves a device login for a signed-in user. The device login lasts as long as the user's sign-in.
 pub(super) async fn allow(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
     let code = fields.text("code")?.unwrap_or_default().to_uppercase().replace(['-', ' '], "");
     fields.done()?;
     if code.len() != CODE_CHARS || !code.bytes().all(|letter| LETTERS.contains(&letter)) {
-        return Err(AdminError::invalid("code", "must be the twelve letters that the program shows"));
+        return Err(AdminError::invalid(
+            "code",
+            "Enter the 12-letter code that `gateway login` or your application shows.",
+        ));
     }
     let ends_at = who.caller.as_ref().and_then(|caller| caller.expires_at).ok_or(AdminError::Unauthorized)?;
     admin.identity.allow_device(&code, user_id(&who)?, ends_at).await?;
-    Ok(json(StatusCode::OK, &value!({ "ends_at": store::written::moment(ends_at) })))
+    Ok(json(StatusCode::OK, &value!({ "ends_at": store::format::moment(ends_at) })))
 }

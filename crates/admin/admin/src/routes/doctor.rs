@@ -1,14 +1,15 @@
-//! `/api/v1/admin/doctor`, `/refusals` and `/activity`: what is wrong, whom it hits, and what to type next.
+//! `/api/v1/admin/doctor`, `/refusals` and `/activity`: active problems, the users they affect, and the commands to run
+//! next.
 
 use super::Admin;
 use super::fields::Fields;
-use crate::activity;
-use crate::cluster_findings;
+use crate::cluster::activity;
+use crate::doctor::cluster_findings;
+use crate::doctor::findings::{FINDINGS, Found, merged};
+use crate::doctor::monitor::found_here;
+use crate::doctor::rejections::{self, Wanted};
 use crate::error::{AdminError, json};
-use crate::findings::{FINDINGS, Found, merged};
 use crate::peers;
-use crate::refusals::{self, Wanted};
-use crate::watch::found_here;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -21,7 +22,8 @@ use store::identity::KeyRef;
 const ASKED_WITHIN: Duration = Duration::from_secs(2);
 const REFUSALS_MAX: u64 = 10_000;
 
-/// What is wrong as any node sees it: who has called a provider knows why it failed, and who waits for a model that it is full.
+/// Returns the findings of all nodes. Every node is queried, because only a node that called a provider knows why it
+/// failed, and only a node with queued requests knows that a model is at capacity.
 pub(super) async fn findings(State(admin): State<Admin>) -> Result<Response, AdminError> {
     let own = found_here(&admin.app).await;
     let leader = admin.capacity.leader();
@@ -34,32 +36,34 @@ pub(super) async fn findings(State(admin): State<Admin>) -> Result<Response, Adm
     let mut found = merged(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());
     found.extend(cluster.into_iter().chain(access).chain(prices));
     found.sort_by(|a, b| a.rank().cmp(&b.rank()));
-    let jobs = crate::job_findings::list(&admin.app);
+    let jobs = crate::doctor::job_findings::list(&admin.app);
     Ok(json(StatusCode::OK, &value!({ "node_id": leader.group().identity().node_id, "findings": found, "jobs": jobs })))
 }
 
 pub(super) async fn refusals(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
-    let (id, key, reason) = (fields.text("id")?, fields.text("key")?, fields.text("reason")?);
+    let id = fields.text("id")?;
+    let key = fields.text("key")?;
+    let reason = fields.text("reason")?;
     let most = fields.whole("limit", REFUSALS_MAX)?.unwrap_or(50);
     let all_nodes = fields.flag("all_nodes")?;
     fields.done()?;
-    // A key is found by its name also where the database is down.
+    // Ignore lookup errors, so that a key can still be matched by name while the database is down.
     let key_id = match &key {
         Some(key) => admin.identity.key(&KeyRef::parse(key)?).await.ok().map(|key| key.caller.key_id),
         None => None,
     };
     let wanted = Wanted { id, key, key_id, reason, most: usize::try_from(most).unwrap_or(usize::MAX) };
     let shown = if all_nodes {
-        let (found, silent) = refusals::everywhere(&admin.app, admin.capacity.leader(), &wanted).await;
+        let (found, silent) = rejections::everywhere(&admin.app, admin.capacity.leader(), &wanted).await;
         value!({ "refusals": found, "silent_nodes": silent })
     } else {
-        value!({ "refusals": refusals::here(&admin.app, &wanted).await })
+        value!({ "refusals": rejections::here(&admin.app, &wanted).await })
     };
     Ok(json(StatusCode::OK, &shown))
 }
 
-/// Who is refused most, and who holds the capacity of models.
+/// Returns the keys with the most rejections, and the keys that are using the models' capacity.
 pub(super) async fn activity(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let found = match Fields::of_query(request.uri())?.flag("all_nodes")? {
         true => activity::everywhere(&admin.app, admin.capacity.leader()).await,

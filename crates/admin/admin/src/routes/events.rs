@@ -1,4 +1,5 @@
-//! `/api/v1/admin/events`: the log as it grows, and the ledger as it was at an index. Any node answers, from its own disk.
+//! `/api/v1/admin/events`: follows the Raft log, and shows the state of the ledger at an earlier index. Any node can
+//! respond from its own disk.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
@@ -9,15 +10,16 @@ use axum::response::Response;
 use http::{StatusCode, Uri};
 use std::time::Duration;
 
-/// Entries in one answer.
+/// The maximum number of entries in one response.
 const PAGE: usize = 500;
 
-/// The longest that an answer waits for something to happen.
+/// The maximum time that a request waits for a new event, in milliseconds.
 const WAIT_MAX: u64 = 30_000;
 
 pub(super) async fn since(State(admin): State<Admin>, uri: Uri) -> Result<Response, AdminError> {
     let mut query = Fields::of_query(&uri)?;
-    let (from, last) = (query.limit("from")?, query.whole("last", PAGE as u64)?);
+    let from = query.limit("from")?;
+    let last = query.whole("last", PAGE as u64)?;
     let wait_ms = query.whole("wait_ms", WAIT_MAX)?;
     query.done()?;
     let wait = Duration::from_millis(wait_ms.unwrap_or(0));
@@ -26,7 +28,7 @@ pub(super) async fn since(State(admin): State<Admin>, uri: Uri) -> Result<Respon
 }
 
 pub(super) async fn at(State(admin): State<Admin>, PathName(at): PathName) -> Result<Response, AdminError> {
-    let problem = || AdminError::invalid("index", "must be a place in the log, or a moment as 2026-11-23T10:00:00Z");
+    let problem = || AdminError::invalid("index", "Specify a log index or a time, e.g. 2026-11-23T10:00:00Z.");
     let index = match at.parse() {
         Ok(index) => index,
         Err(_) => {

@@ -1,33 +1,35 @@
-//! `GET /api/v1/admin/why` and, with a key of one's own, `GET /api/v1/me/why`: the story of a request, as far as whoever asks may see it. Admins
-//! see everybody's names, a lead those of the team, and a caller nothing of others.
+//! `GET /api/v1/admin/why` and, for a caller's own key, `GET /api/v1/me/why`: explains a request, limited to what the
+//! viewer may see.
+//!
+//! Admins see all names, a team lead sees the names in the team, and other callers see nothing about anyone else.
 
 use super::fields::Fields;
-use super::who::Who;
-use super::{Admin, when};
+use super::principal::Who;
+use super::{Admin, relative_time};
+use crate::doctor::findings::named;
 use crate::error::{AdminError, json};
-use crate::findings::named;
-use crate::in_words::{self, limit_shown};
-use crate::stories::{Around, Names, Others, Share, Story, sentences};
+use crate::format::{self, limit_shown};
+use crate::reports::explain::{Around, Names, Others, Share, Story, sentences};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
 use ledger::model::{Dimension, Scope, ScopeKind};
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
+use store::format::moment;
 use store::identity::{KeyRef, Size, parse_id};
 use store::usage::decisions::{self, End, Entry, Head, LimitMet, LimitOf};
 use store::usage::{RequestId, calls_of};
-use store::written::moment;
 
-/// Callers that have a line of their own in a list.
+/// The maximum number of callers that a list shows individually.
 const LINES_MAX: usize = 10;
 
-/// Who asks.
+/// The party that requests the explanation.
 #[derive(Clone, Copy)]
 enum Viewer {
     Admin,
     Lead([u8; 16]),
-    /// With a key of their own.
+    /// A caller who uses their own key.
     Caller(decisions::Who),
 }
 
@@ -60,11 +62,13 @@ pub(super) async fn own(State(admin): State<Admin>, who: Who, request: Request) 
 }
 
 async fn tell(admin: &Admin, viewer: Viewer, mut fields: Fields) -> Result<Response, AdminError> {
-    let (id, key, at) = (fields.text("id")?, fields.text("key")?, when::moment(admin, &mut fields, "at")?);
+    let id = fields.text("id")?;
+    let key = fields.text("key")?;
+    let at = relative_time::moment(admin, &mut fields, "at")?;
     fields.done()?;
     let (story, around) = match id {
         Some(_) if key.is_some() || at.is_some() => {
-            return Err(AdminError::invalid("id", "names one request: not together with key or at"));
+            return Err(AdminError::invalid("id", "Specify either a request ID, or a key and a time, but not both."));
         }
         Some(id) => (by_id(admin, viewer, &id).await?, None),
         None => {
@@ -85,13 +89,17 @@ async fn tell(admin: &Admin, viewer: Viewer, mut fields: Fields) -> Result<Respo
 }
 
 async fn by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Story, AdminError> {
-    // As it is copied out of a sentence, or out of a usage row.
+    // Accept the ID as copied from a message or from a usage record.
     let digits = typed.trim().to_lowercase();
     let digits = digits.split_once("req_").map_or(&*digits, |(_, digits)| digits);
     let id =
         digits.get(..32).and_then(parse_id).filter(|_| !digits[32..].starts_with(|c: char| c.is_ascii_alphanumeric()));
     let id = id.ok_or_else(|| {
-        AdminError::invalid("id", "must be req_ and 32 hexadecimal digits, as the header x-request-id has it")
+        AdminError::invalid(
+            "id",
+            "The request ID must be `req_` followed by 32 hexadecimal digits. You can find it in the `x-request-id` \
+             response header.",
+        )
     })?;
     let found = Story::by_id(&admin.identity, id).await?;
     if let Some(story) = found.filter(|story| viewer.sees(story.tries[0].0.who)) {
@@ -108,13 +116,19 @@ async fn by_id(admin: &Admin, viewer: Viewer, typed: &str) -> Result<Story, Admi
         {
             return Err(unknown(
                 admin,
-                &format!("no decision on it is kept, but what it used: `gateway usage show {id}`"),
+                &format!(
+                    "No explanation is stored for request {id}, but you can see its usage with `gateway usage show \
+                     {id}`"
+                ),
             ));
         }
     }
     Err(unknown(
         admin,
-        &format!("nothing is known of {id}{}: it still runs, or the id is not that of this gateway", whose(viewer)),
+        &format!(
+            "Request {id} was not found{}. It may still be running, or it may have been sent to a different gateway",
+            whose(viewer)
+        ),
     ))
 }
 
@@ -124,18 +138,25 @@ async fn near(admin: &Admin, viewer: Viewer, key: Option<String>, at_us: u64) ->
         (Some(_), Viewer::Caller(_)) => {
             return Err(AdminError::invalid(
                 "key",
-                "is for leads and admins: with a key of your own, give the time alone",
+                "Only team leads and admins can look up requests by key. To look up your own requests, specify only \
+                 the time.",
             ));
         }
-        (Some(key), _) => Some(admin.identity.key(&KeyRef::parse(&key)?).await?.caller.key_id),
-        (None, _) => return Err(AdminError::invalid("id", "is missing: name a request, or a key and a time")),
+        (Some(key), _) => {
+            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::naming(&key))?.caller.key_id)
+        }
+        (None, _) => return Err(AdminError::invalid("id", "Specify a request ID, or a key and a time.")),
     };
     let found =
         Story::near(&admin.identity, at_us, |who| viewer.sees(who) && (key.is_none() || who.key == key)).await?;
     found.ok_or_else(|| {
         unknown(
             admin,
-            &format!("no such request{} came within a quarter of an hour of {}", whose(viewer), moment(at_us)),
+            &format!(
+                "No matching request was found{} within 15 minutes of {}",
+                whose(viewer),
+                base::format::time(at_us)
+            ),
         )
     })
 }
@@ -144,22 +165,23 @@ fn whose(viewer: Viewer) -> &'static str {
     match viewer {
         Viewer::Admin => "",
         Viewer::Lead(_) => " in your team",
-        Viewer::Caller(_) => " among your own",
+        Viewer::Caller(_) => " among your requests",
     }
 }
 
 fn unknown(admin: &Admin, said: &str) -> AdminError {
-    if let Err(not_yet) = admin.needs_upgrade("records of decisions") {
+    if let Err(not_yet) = admin.needs_upgrade("request history") {
         return not_yet;
     }
     AdminError::Unknown(match admin.app.pools.configured().served.usage.decisions_days {
-        0 => format!("{said}. No decisions are written, since usage.decisions_days is 0"),
-        days => format!("{said}. Decisions are kept for {}", in_words::several(days, "day")),
+        0 => format!("{said}. Request history is turned off, because `usage.decisions_days` is 0."),
+        days => format!("{said}. Request history is kept for {}.", format::several(days, "day")),
     })
 }
 
 async fn shown(admin: &Admin, viewer: Viewer, story: &Story, others: &Others) -> Value {
-    let ((first, came), held_up) = (&story.tries[0], story.held_up());
+    let (first, came) = &story.tries[0];
+    let held_up = story.held_up();
     let limit = held_up.and_then(|(head, _)| head.limit.as_deref());
     let is_caller = matches!(viewer, Viewer::Caller(_));
     let listed = [&others.held_by, &others.went_first]
@@ -170,8 +192,9 @@ async fn shown(admin: &Admin, viewer: Viewer, story: &Story, others: &Others) ->
         .names(&scopes.chain(first.who.scopes()).chain(limit.and_then(LimitMet::scope)).collect::<Vec<_>>())
         .await;
     let name = |kind, id: Option<[u8; 16]>| id.and_then(|id| names.get(&Scope { kind, id })).map(String::as_str);
-    let (key, zone) = (name(ScopeKind::Key, first.who.key), when::zone(admin));
-    let key = key.or(first.who.key.map(|_| "that is gone"));
+    let key = name(ScopeKind::Key, first.who.key);
+    let zone = relative_time::zone(admin);
+    let key = key.or(first.who.key.map(|_| "(deleted)"));
     let owner = limit.and_then(LimitMet::scope).and_then(|scope| names.get(&scope)).map(String::as_str);
     let mut shown = value!({
         "id": RequestId(came.request).to_string(), "at": moment(came.came_us()), "node": came.node,
@@ -184,7 +207,7 @@ async fn shown(admin: &Admin, viewer: Viewer, story: &Story, others: &Others) ->
     let Some((limit, (_, entry))) = limit.zip(held_up) else { return shown };
     shown["limit"] = match (&limit.of, limit.scope()) {
         (LimitOf::Pool(_), _) if is_caller => {
-            value!({ "of": first.terms.model.as_deref(), "in_words": "the model was full" })
+            value!({ "of": first.terms.model.as_deref(), "in_words": "the model was at capacity" })
         }
         (LimitOf::Pool(label), _) => limit_shown(limit, label),
         (_, scope) => limit_shown(limit, &scope.map(|scope| named(scope, names.get(&scope))).unwrap_or_default()),
@@ -199,7 +222,7 @@ async fn shown(admin: &Admin, viewer: Viewer, story: &Story, others: &Others) ->
         (shown["held_since"], shown["is_partial"]) =
             (others.since_us.filter(|us| *us > 0).map(moment).into(), others.is_partial.into());
         if limit.dimension() == Dimension::Concurrent {
-            // A call is written down when it ends.
+            // An attempt is recorded only when it completes, so attempts that are still running are unknown.
             shown["holders_unknown"] =
                 limit.most.saturating_sub(others.held_by.iter().map(|share| share.requests).sum()).into();
         }
@@ -207,12 +230,13 @@ async fn shown(admin: &Admin, viewer: Viewer, story: &Story, others: &Others) ->
     shown
 }
 
-/// Those that are listed, and all others in one line without a name.
+/// Returns one row for each listed share, and a single unnamed row for all other shares.
 fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeMap<Scope, String>) -> Value {
     let add = |(requests, amount): (u64, u64), share: &Share| {
         (requests + share.requests, amount.saturating_add(share.amount))
     };
-    let (whole, of_listed) = (all.iter().fold((0, 0), add), listed.iter().copied().fold((0, 0), add));
+    let whole = all.iter().fold((0, 0), add);
+    let of_listed = listed.iter().copied().fold((0, 0), add);
     let rest = Share { who: decisions::Who::default(), requests: whole.0 - of_listed.0, amount: whole.1 - of_listed.1 };
     let line = |share: &Share| {
         let name = |kind, id: Option<[u8; 16]>| {
@@ -220,7 +244,7 @@ fn shares(all: &[Share], listed: &[&Share], dimension: Dimension, names: &BTreeM
         };
         value!({
             "key": name(ScopeKind::Key, share.who.key), "user": name(ScopeKind::User, share.who.user), "team": name(ScopeKind::Team, share.who.team),
-            "requests": share.requests, "amount": share.amount, "in_words": in_words::amount(dimension, share.amount),
+            "requests": share.requests, "amount": share.amount, "in_words": format::amount(dimension, share.amount),
             "percent": u64::try_from(u128::from(share.amount) * 100 / u128::from(whole.1.max(1))).unwrap_or(100),
         })
     };

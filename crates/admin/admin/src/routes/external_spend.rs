@@ -1,11 +1,13 @@
-//! `PUT /api/v1/admin/spent-elsewhere`: what people and keys have spent of their budgets at another gateway while both run, so that nobody has two
-//! full ones. Each amount is that of a whole period so far; what of it counts already is not counted again. `PUT /used-elsewhere` has reports reach back
-//! to the time before.
+//! `PUT /api/v1/admin/spent-elsewhere`: counts the spend of users and keys at another gateway while both gateways run,
+//! so that they do not get a full budget at each.
+//!
+//! Each amount is the running total for a period, and the part that was already counted is not counted again. `PUT
+//! /used-elsewhere` imports earlier usage so that reports cover the time before the migration.
 
 use super::Admin;
 use super::fields::{Fields, day};
+use super::principal::Who;
 use super::quotas::{adjust_once, find};
-use super::who::Who;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -13,9 +15,9 @@ use http::StatusCode;
 use serde_json::{Value, json as value};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
+use store::format;
 use store::identity::{KeyHash, LIMIT_MAX, Once, OutsideChange, parse_quota};
 use store::usage::{DayElsewhere, set_days_elsewhere};
-use store::written;
 
 const BODY_MAX: usize = 16 << 20;
 
@@ -23,9 +25,10 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
     let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
     let rows = fields.objects("rows")?;
     fields.done()?;
-    let (mut counted, mut without_quota) = (0, Vec::new());
+    let mut counted = 0;
+    let mut without_quota = Vec::new();
     for mut row in rows {
-        let missing = |field: &str| AdminError::invalid(field, "is missing");
+        let missing = |field: &str| AdminError::invalid(field, "is required");
         let scope = row.text("scope")?.ok_or_else(|| missing("scope"))?;
         let quota = row.text("quota")?.ok_or_else(|| missing("quota"))?;
         let period = row.text("period")?.unwrap_or_default();
@@ -37,14 +40,15 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
             without_quota.push(scope);
             continue;
         }
-        let place = format!("{} {quota}", written::scope(tenant.scope));
+        let place = format!("{} {quota}", format::scope(tenant.scope));
         let before = admin.identity.spent_elsewhere(&place).await?.filter(|(of, _)| *of == period);
         let before = before.map_or(0, |(_, spent)| spent);
         if spent == before {
             continue;
         }
         let delta = i64::try_from(spent).unwrap_or(i64::MAX) - i64::try_from(before).unwrap_or(i64::MAX);
-        // A call that broke off after the ledger had it is found by this, and not counted twice.
+        // This idempotency key detects a request that was interrupted after the ledger was updated, so that it is not
+        // counted twice.
         let once = Once::new("spent elsewhere", &format!("{place} {period} {before}"), spent.to_string().as_bytes());
         let limits = tenant.limits.tenant(tenant.scope, tenant.version);
         adjust_once(&admin, &who, &once, limits, kind, delta).await?;
@@ -53,7 +57,8 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
     }
     if counted > 0 {
         let detail = value!({ "quotas": counted });
-        let (action, target_name) = ("quota.spent_elsewhere".to_owned(), String::new());
+        let action = "quota.spent_elsewhere".to_owned();
+        let target_name = String::new();
         admin
             .identity
             .note(OutsideChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
@@ -63,21 +68,23 @@ pub(super) async fn count(State(admin): State<Admin>, who: Who, request: Request
     Ok(json(StatusCode::OK, &value!({ "counted": counted, "without_quota": without_quota })))
 }
 
-/// Puts what was used there by the day in the place of all that is known of that.
+/// Replaces all imported daily usage from another gateway.
 pub(super) async fn used(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
-    let (from, rows) = (fields.text("from")?, fields.objects("rows")?);
+    let from = fields.text("from")?;
+    let rows = fields.objects("rows")?;
     fields.done()?;
-    let from = from.filter(|from| !from.is_empty()).ok_or_else(|| AdminError::invalid("from", "is missing"))?;
+    let from = from.filter(|from| !from.is_empty()).ok_or_else(|| AdminError::invalid("from", "is required"))?;
     let mut read = Vec::with_capacity(rows.len());
     for mut row in rows {
         let mut hash = [0; 32];
         let text = row.text("sha256")?.unwrap_or_default();
-        // What the master key did is nobody's.
+        // Usage by the master key belongs to no API key.
         let is_key = hex::decode_to_slice(&text, &mut hash).is_ok();
-        let date = day(&mut row, "day")?.ok_or_else(|| AdminError::invalid("day", "is missing"))?;
+        let date = day(&mut row, "day")?.ok_or_else(|| AdminError::invalid("day", "is required"))?;
         let mut whole = |field| Ok::<u64, AdminError>(row.whole(field, LIMIT_MAX)?.unwrap_or(0));
-        let (calls, tokens) = ([whole("calls")?, whole("failed")?], [whole("input_tokens")?, whole("output_tokens")?]);
+        let calls = [whole("calls")?, whole("failed")?];
+        let tokens = [whole("input_tokens")?, whole("output_tokens")?];
         let cost_nano_usd = whole("cost_nano_usd")?;
         let unnamed = Sha256::digest(text.as_bytes());
         let mut key = [0; 16];

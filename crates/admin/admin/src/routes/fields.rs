@@ -1,4 +1,4 @@
-//! Reads what an admin request says, field by field, so that every complaint names its field.
+//! Parses admin requests field by field, so that every error identifies its field.
 
 use crate::error::AdminError;
 use axum::body::Body;
@@ -15,10 +15,10 @@ use store::identity::{LIMIT_MAX, LIMITS, LimitsChange, SoftQuotas, ZoneName, nan
 use time::Date;
 use time::macros::format_description;
 
-/// The longest body of a request.
+/// The maximum size of a request body.
 const BODY_MAX: usize = 64 * 1024;
 
-/// What the address names: a key or a pool.
+/// The name of an object in the request path, such as a key or a pool.
 pub(super) struct PathName(pub(super) String);
 
 impl<S: Send + Sync> FromRequestParts<S> for PathName {
@@ -26,34 +26,42 @@ impl<S: Send + Sync> FromRequestParts<S> for PathName {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, AdminError> {
         let path = Path::<String>::from_request_parts(parts, state).await;
-        path.map(|Path(name)| Self(name)).map_err(|_| AdminError::invalid("path", "cannot be read"))
+        path.map(|Path(name)| Self(name)).map_err(|_| {
+            AdminError::invalid("path", "The name in the request path is not valid. Check its URL encoding.")
+        })
     }
 }
 
-/// The version that a change is meant for: the field, or the header `If-Match`.
+/// Returns the version that a change expects, from the `If-Match` header or the `version` field.
 pub(super) fn version(fields: &mut Fields, headers: &HeaderMap) -> Result<Option<u64>, AdminError> {
     let given = fields.whole("version", LIMIT_MAX)?;
     let Some(header) = headers.get(IF_MATCH) else { return Ok(given) };
     let text = header.to_str().map(|text| text.trim().trim_matches('"')).unwrap_or_default();
-    text.parse().map(Some).map_err(|_| AdminError::invalid("If-Match", "must be the version, a whole number"))
+    text.parse()
+        .map(Some)
+        .map_err(|_| AdminError::invalid("If-Match", "The `If-Match` header must be a version number."))
 }
 
-/// A day without a time.
+/// Reads an optional date without a time.
 pub(super) fn day(fields: &mut Fields, field: &str) -> Result<Option<Date>, AdminError> {
     let Some(text) = fields.text(field)? else { return Ok(None) };
     let day = Date::parse(&text, format_description!("[year]-[month]-[day]"));
-    day.map(Some).map_err(|_| AdminError::invalid(field, "must be a day, as 2027-01-31"))
+    day.map(Some).map_err(|_| AdminError::invalid(field, "must be a date, e.g. 2027-01-31"))
 }
 
-/// Reads a body whole. Of one that is too large only what fits is read, and the field named that does not.
+/// Reads a complete body. For an oversized body, stops at the limit and returns an error that names the field that
+/// exceeded it.
 pub(super) async fn read(body: Body) -> Result<Bytes, AdminError> {
     read_up_to(body, BODY_MAX).await
 }
 
 async fn read_up_to(body: Body, most: usize) -> Result<Bytes, AdminError> {
-    let (mut body, mut read) = (body.into_data_stream(), BytesMut::new());
+    let mut body = body.into_data_stream();
+    let mut read = BytesMut::new();
     while let Some(piece) = body.next().await {
-        read.extend_from_slice(&piece.map_err(|_| AdminError::invalid("body", "broke off"))?);
+        read.extend_from_slice(&piece.map_err(|_| {
+            AdminError::invalid("body", "The connection was interrupted before the request body was complete.")
+        })?);
         if read.len() > most {
             let field = last_field(&read[..most]).unwrap_or_else(|| "body".to_owned());
             return Err(AdminError::TooLarge { field });
@@ -62,9 +70,11 @@ async fn read_up_to(body: Body, most: usize) -> Result<Bytes, AdminError> {
     Ok(read.freeze())
 }
 
-/// The field of a JSON object that its first bytes come to.
+/// Returns the top-level field that a truncated JSON object ends in.
 fn last_field(bytes: &[u8]) -> Option<String> {
-    let (mut depth, mut is_name, mut field) = (0, false, None);
+    let mut depth = 0;
+    let mut is_name = false;
+    let mut field = None;
     let mut rest = bytes.iter().enumerate();
     while let Some((begin, byte)) = rest.next() {
         match byte {
@@ -89,16 +99,16 @@ fn last_field(bytes: &[u8]) -> Option<String> {
     field.map(|field| shown(&field))
 }
 
-/// A field's name, as far as it is fit to be said back.
+/// Sanitizes and truncates a field name so that it is safe to include in an error message.
 fn shown(field: &str) -> String {
     field.chars().filter(|c| !c.is_control()).take(64).collect()
 }
 
-/// The fields of a request that nobody has read yet.
+/// The fields of a request that have not been read yet.
 pub(super) struct Fields(Map<String, Value>);
 
 impl Fields {
-    /// Those of an object within another.
+    /// Wraps the fields of a nested object.
     pub(super) fn of_object(object: Map<String, Value>) -> Self {
         Self(object)
     }
@@ -108,7 +118,7 @@ impl Fields {
         Self::with_bytes(body).await.map(|(fields, _)| fields)
     }
 
-    /// Reads a JSON object that may have so many bytes.
+    /// Reads a JSON object of at most `most` bytes.
     pub(super) async fn of_large_body(body: Body, most: usize) -> Result<Self, AdminError> {
         Self::read(&read_up_to(body, most).await?)
     }
@@ -119,40 +129,40 @@ impl Fields {
         }
         match serde_json::from_slice(bytes) {
             Ok(Value::Object(map)) => Ok(Self(map)),
-            Ok(_) => Err(AdminError::invalid("body", "must be a JSON object")),
-            Err(error) => Err(AdminError::invalid("body", format!("is not JSON: {error}"))),
+            Ok(_) => Err(AdminError::invalid("body", "The request body must be a JSON object.")),
+            Err(error) => Err(AdminError::invalid("body", format!("The request body is not valid JSON: {error}."))),
         }
     }
 
-    /// Reads a JSON object, and keeps its bytes.
+    /// Reads a JSON object, and also returns its raw bytes.
     pub(super) async fn with_bytes(body: Body) -> Result<(Self, Bytes), AdminError> {
         let bytes = read(body).await?;
         Ok((Self::read(&bytes)?, bytes))
     }
 
-    /// Reads the parameters of an address.
+    /// Reads the query parameters of a URL.
     pub(super) fn of_query(uri: &Uri) -> Result<Self, AdminError> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri)
-            .map_err(|_| AdminError::invalid("query", "cannot be read"))?;
+            .map_err(|_| AdminError::invalid("query", "The query string is not valid. Check its URL encoding."))?;
         let mut map = Map::new();
         for (name, value) in pairs {
             if map.insert(name.clone(), Value::String(value)).is_some() {
-                return Err(AdminError::invalid(&name, "is given twice"));
+                return Err(AdminError::invalid(&name, "must be specified only once"));
             }
         }
         Ok(Self(map))
     }
 
-    /// Text, if it is given.
+    /// Reads an optional string.
     pub(super) fn text(&mut self, field: &str) -> Result<Option<String>, AdminError> {
         match self.take(field) {
             None => Ok(None),
             Some(Value::String(text)) => Ok(Some(text)),
-            Some(_) => Err(AdminError::invalid(field, "must be text")),
+            Some(_) => Err(AdminError::invalid(field, "must be a string")),
         }
     }
 
-    /// Text, or `Some(None)` where it is to be none: null or empty.
+    /// Reads an optional string that can be cleared. Returns `Some(None)` if the value is null or empty.
     #[expect(clippy::option_option, reason = "absent, none and some are three things")]
     pub(super) fn nullable_text(&mut self, field: &str) -> Result<Option<Option<String>>, AdminError> {
         match self.0.get(field) {
@@ -165,7 +175,7 @@ impl Fields {
         }
     }
 
-    /// A table, if one is given.
+    /// Reads an optional JSON object.
     pub(super) fn table(&mut self, field: &str) -> Result<Option<Map<String, Value>>, AdminError> {
         match self.take(field) {
             None => Ok(None),
@@ -174,17 +184,17 @@ impl Fields {
         }
     }
 
-    /// The names of all that is said, and was not read yet.
+    /// Returns the names of the fields that have not been read yet.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 
-    /// Whether a field is there, be it null.
+    /// Returns whether a field is present, even if it is null.
     pub(super) fn has(&self, field: &str) -> bool {
         self.0.contains_key(field)
     }
 
-    /// Limits, as far as they are given; 0 is none.
+    /// Reads the limits that the request specifies. Zero means unlimited.
     pub(super) fn limits(&mut self) -> Result<LimitsChange, AdminError> {
         let mut change = LimitsChange::default();
         for row in &LIMITS {
@@ -204,7 +214,7 @@ impl Fields {
         Ok(change)
     }
 
-    /// A whole number that may be below zero, if it is given.
+    /// Reads an optional signed integer.
     pub(super) fn signed(&mut self, field: &str) -> Result<Option<i64>, AdminError> {
         let Some(value) = self.take(field) else { return Ok(None) };
         let number = value.as_i64().filter(|number| number.unsigned_abs() <= LIMIT_MAX);
@@ -212,7 +222,7 @@ impl Fields {
         number.map(Some).ok_or_else(wrong)
     }
 
-    /// A whole number up to `most`, if it is given.
+    /// Reads an optional integer from 0 to `most`.
     pub(super) fn whole(&mut self, field: &str, most: u64) -> Result<Option<u64>, AdminError> {
         let number = match self.take(field) {
             None => return Ok(None),
@@ -224,12 +234,12 @@ impl Fields {
         number.map(Some).ok_or_else(|| AdminError::invalid(field, format!("must be a whole number from 0 to {most}")))
     }
 
-    /// A limit, if it is given; 0 is none.
+    /// Reads an optional limit. Zero means unlimited.
     pub(super) fn limit(&mut self, field: &str) -> Result<Option<u64>, AdminError> {
         self.whole(field, LIMIT_MAX)
     }
 
-    /// Dollars in billionths, if any are given; 0 is none.
+    /// Reads an optional dollar amount and returns it in nano-USD. Zero means no amount.
     pub(super) fn dollars(&mut self, field: &str) -> Result<Option<u64>, AdminError> {
         let text = match self.take(field) {
             None => return Ok(None),
@@ -239,10 +249,11 @@ impl Fields {
         };
         let nano = if ["0", "0.0"].contains(&text.as_str()) { Some(0) } else { nano_usd(&text) };
         let nano = nano.filter(|nano| *nano <= LIMIT_MAX);
-        nano.map(Some).ok_or_else(|| AdminError::invalid(field, "must be dollars, as 5 or 0.5; 0 is none"))
+        nano.map(Some)
+            .ok_or_else(|| AdminError::invalid(field, "must be an amount in US dollars, e.g. 5 or 0.5, or 0 for none"))
     }
 
-    /// Yes or no, if it is given.
+    /// Reads an optional boolean.
     pub(super) fn choice(&mut self, field: &str) -> Result<Option<bool>, AdminError> {
         if self.0.get(field).is_none_or(Value::is_null) {
             self.take(field).map_or(Ok(None), |_| Ok(None))
@@ -251,7 +262,7 @@ impl Fields {
         }
     }
 
-    /// Yes or no; no when it is not given.
+    /// Reads a boolean that defaults to `false`.
     pub(super) fn flag(&mut self, field: &str) -> Result<bool, AdminError> {
         match self.take(field) {
             None => Ok(false),
@@ -261,9 +272,9 @@ impl Fields {
         }
     }
 
-    /// A list of texts; empty when it is not given.
+    /// Reads a list of strings that defaults to empty.
     pub(super) fn texts(&mut self, field: &str) -> Result<Vec<String>, AdminError> {
-        let wrong = || AdminError::invalid(field, "must be a list of texts");
+        let wrong = || AdminError::invalid(field, "must be an array of strings");
         match self.take(field) {
             None => Ok(Vec::new()),
             Some(Value::Array(items)) => {
@@ -273,9 +284,9 @@ impl Fields {
         }
     }
 
-    /// A list of objects; empty when it is not given.
+    /// Reads a list of objects that defaults to empty.
     pub(super) fn objects(&mut self, field: &str) -> Result<Vec<Self>, AdminError> {
-        let wrong = || AdminError::invalid(field, "must be a list of objects");
+        let wrong = || AdminError::invalid(field, "must be an array of objects");
         let object = |item| if let Value::Object(map) = item { Ok(Self(map)) } else { Err(wrong()) };
         match self.take(field) {
             None => Ok(Vec::new()),
@@ -284,12 +295,12 @@ impl Fields {
         }
     }
 
-    /// All members that nobody has read, by name.
+    /// Returns all unread fields by name.
     pub(super) fn into_members(self) -> BTreeMap<String, Value> {
         self.0.into_iter().collect()
     }
 
-    /// To be called when everything known was read: what is left is unknown.
+    /// Rejects any remaining field as unknown. Call this after reading all known fields.
     pub(super) fn done(self) -> Result<(), AdminError> {
         match self.0.keys().next() {
             None => Ok(()),
@@ -307,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_field_that_a_cut_body_comes_to_is_known() {
+    fn the_field_at_which_a_body_is_truncated_is_identified() {
         for (body, field) in [
             (r#"{"name":"xxxx"#, Some("name")),
             (r#"{"rps": 1, "na\"me" : {"x":"y","z":[1,"#, Some("na\"me")),

@@ -1,18 +1,19 @@
-//! `/api/v1/admin/firewall`: the rules of the firewall, and texts that they are tried on.
+//! `/api/v1/admin/firewall`: manages guardrail rules and tests them on sample text.
 
 mod change;
-mod filter;
-mod shown;
-mod trial;
+mod dry_run;
+mod external_filter;
+mod released_title;
+mod view;
 
-pub(super) use trial::try_text;
+pub(super) use dry_run::try_text;
 
 use super::Admin;
 use super::fields::{Fields, PathName, version};
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json};
-use crate::routes;
-use crate::rule_documents::{KnownRules, RuleChange};
+use crate::settings::rule_documents::{KnownRules, RuleChange};
+use crate::targets::route_view;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use change::RuleFields;
@@ -22,20 +23,20 @@ use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json as value};
 use store::identity::{KeyRef, OutsideChange, OwnerRef};
 
-/// The longest body: a list with as many words as there may be.
+/// The maximum body size, which is enough for a word list of the maximum length.
 const BODY_MAX: usize = 16 << 20;
 
-const OUTSIDE: &str = "only a root_admin names a filter outside of the gateway";
+const OUTSIDE: &str = "Only a root_admin can configure an external guardrail.";
 
-/// The name that stands for all rules.
+/// The reserved name that refers to all rules.
 const ALL: &str = "all";
 
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
     let state = admin.settings.rules.state().await;
-    Ok(json(StatusCode::OK, &shown::all(&admin, &state, |_| true).await))
+    Ok(json(StatusCode::OK, &view::all(&admin, &state, |_| true).await))
 }
 
-/// Sets what is given of a rule, or for `all` the mode of every rule.
+/// Updates the given fields of a rule. For the name `all`, sets the mode of every rule.
 pub(super) async fn set(
     State(admin): State<Admin>,
     who: Who,
@@ -50,7 +51,7 @@ pub(super) async fn set(
     let given = RuleFields::read(&mut fields, scope)?;
     fields.done()?;
     if given.names_service() {
-        // Whoever names one has texts of everybody sent there, and secrets of the nodes.
+        // Configuring an external service sends it all users' text, as well as secrets of the nodes.
         who.root(OUTSIDE)?;
     }
     let mut detail = given.noted();
@@ -72,7 +73,7 @@ pub(super) async fn set(
     done(&admin, who, change, "firewall.set", name, detail).await
 }
 
-/// Removes a rule of one's own, or what was set of a built-in one; `all` begins anew.
+/// Deletes a custom rule, or resets a built-in rule. The name `all` resets everything.
 pub(super) async fn remove(
     State(admin): State<Admin>,
     who: Who,
@@ -84,14 +85,14 @@ pub(super) async fn remove(
             return Ok(RuleSet::default());
         }
         let mut rules = known(now)?;
-        rules.rules.remove(&rule).ok_or_else(|| AdminError::NotFound(format!("rule `{rule}`")))?;
+        rules.rules.remove(&rule).ok_or_else(|| AdminError::not_found("guardrail", &rule))?;
         Ok(rules)
     };
     let change = RuleChange { edit: Box::new(edit), version: None, by: who.actor.to_string() };
     done(&admin, who, change, "firewall.remove", name, value!({})).await
 }
 
-/// Sets what concerns all rules.
+/// Updates the settings that apply to all rules.
 pub(super) async fn settings(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
@@ -103,7 +104,7 @@ pub(super) async fn settings(State(admin): State<Admin>, who: Who, request: Requ
     for (field, is_agent) in [("coding_agent", true), ("no_coding_agent", false)] {
         if let Some(text) = fields.text(field)? {
             detail[field] = text.as_str().into();
-            // One that is gone is named by the id that the list shows.
+            // A deleted key or team is specified by the ID that the list shows.
             let known = text.parse::<For>().ok().filter(|_| !is_agent);
             agents.push((if let Some(of) = known { of } else { scope(&admin, Some(text)).await? }, is_agent));
         }
@@ -119,7 +120,8 @@ pub(super) async fn settings(State(admin): State<Admin>, who: Who, request: Requ
             if is_agent {
                 rules.coding_agents.insert(of);
             } else if !rules.coding_agents.remove(&of) {
-                let problem = "is not set as a coding agent by this name: `gateway firewall list` shows who is";
+                let problem = "This key or team is not marked as a coding agent. Run `gateway guardrail list` to see \
+                    which ones are.";
                 return Err(AdminError::invalid("no_coding_agent", problem));
             }
         }
@@ -129,7 +131,7 @@ pub(super) async fn settings(State(admin): State<Admin>, who: Who, request: Requ
     done(&admin, who, change, "firewall.settings", "settings".to_owned(), detail).await
 }
 
-/// Goes back to what held before the last change; once more, and the change holds again.
+/// Restores the rules from before the last change. A second undo applies that change again.
 pub(super) async fn undo(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
@@ -137,7 +139,8 @@ pub(super) async fn undo(State(admin): State<Admin>, who: Who, request: Request)
     fields.done()?;
     let by_root = who.clone();
     let edit = move |now: &KnownRules| {
-        let problem = "the last change of the rules is not kept, so that it cannot be undone".to_owned();
+        let problem =
+            "The last guardrail change cannot be undone, because the previous settings are not stored.".to_owned();
         let before = now.before.clone();
         let before = before.ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem })?;
         let holds = |name: &String| now.rules.as_ref().and_then(|rules| rules.rules.get(name)).map(|rule| &rule.finds);
@@ -150,7 +153,7 @@ pub(super) async fn undo(State(admin): State<Admin>, who: Who, request: Request)
     done(&admin, who, change, "firewall.undo", ALL.to_owned(), value!({})).await
 }
 
-/// Makes a change, notes it, and answers with what it was about.
+/// Applies a change, writes the audit entry, and responds with the affected rules.
 async fn done(
     admin: &Admin,
     who: Who,
@@ -169,22 +172,23 @@ async fn done(
         detail,
     };
     admin.identity.note(note).await;
-    let shown = shown::all(admin, &state, |rule| name == ALL || name == rule).await;
+    let shown = view::all(admin, &state, |rule| name == ALL || name == rule).await;
     Ok(json(StatusCode::OK, &shown))
 }
 
-/// The rules that a change is made of.
+/// Returns the rules from which a change starts.
 fn known(now: &KnownRules) -> Result<RuleSet, AdminError> {
-    let problem = "no node that answers has those of the group: start the others. After a restore of an older build's backup put the \
-                   `firewall.json` of a node of before into the data directory, or begin anew with `gateway firewall remove all`";
+    let problem = "None of the reachable nodes has the cluster's guardrail settings. Start the nodes that are down. \
+        If you restored a backup from an older version, copy `firewall.json` from one of the original nodes into the \
+        data directory, or reset all guardrails with `gateway guardrail delete all`.";
     now.rules.clone().ok_or_else(|| AdminError::Conflict { field: "rules".to_owned(), problem: problem.to_owned() })
 }
 
-/// Whoever has requests refused must have said what becomes of what nobody can read.
+/// Rejects enforced rules unless the handling of content that cannot be scanned has been chosen.
 fn decided(rules: RuleSet) -> Result<RuleSet, AdminError> {
     if rules.unreadable.is_none() && rules.rules.values().any(|rule| rule.strictest() == Mode::Enforce) {
-        let problem = "must be `pass` or `refuse` before a rule refuses requests: what becomes of those with pictures, PDFs and files that \
-                       nobody can read (`--unreadable` of the command)";
+        let problem = "Before you enforce a guardrail, choose how to handle images, PDFs and other files that cannot \
+            be scanned. Set `unreadable` (`--unreadable` in the CLI) to `pass` or `refuse`.";
         return Err(AdminError::invalid("unreadable", problem));
     }
     Ok(rules)
@@ -195,28 +199,39 @@ fn pass_or_refuse(fields: &mut Fields, name: &str) -> Result<Option<Unreadable>,
         None => Ok(None),
         Some("pass") => Ok(Some(Unreadable::Pass)),
         Some("refuse") => Ok(Some(Unreadable::Refuse)),
-        Some(_) => Err(AdminError::invalid(name, "must be pass or refuse")),
+        Some(_) => Err(AdminError::invalid(name, "must be `pass` or `refuse`")),
     }
 }
 
-/// For whom a mode is set: everybody, unless it is said.
+/// Parses the scope for which a mode is set. The default is the whole cluster.
 async fn scope(admin: &Admin, text: Option<String>) -> Result<For, AdminError> {
     let Some(text) = text else { return Ok(For::Cluster) };
     match text.split_once(':') {
         None if text == "cluster" => Ok(For::Cluster),
-        Some(("team", name)) => {
-            Ok(For::Team(admin.identity.owner(ScopeKind::Team, &OwnerRef::parse(name)).await?.scope.id))
-        }
-        Some(("key", name)) => Ok(For::Key(admin.identity.key(&KeyRef::parse(name)?).await?.caller.key_id)),
-        Some(("model", name)) if !name.is_empty() => match routes::explain(&admin.app, name).pool {
+        Some(("team", name)) => Ok(For::Team(
+            admin
+                .identity
+                .owner(ScopeKind::Team, &OwnerRef::parse(name))
+                .await
+                .map_err(AdminError::naming(name))?
+                .scope
+                .id,
+        )),
+        Some(("key", name)) => Ok(For::Key(
+            admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::naming(name))?.caller.key_id,
+        )),
+        Some(("model", name)) if !name.is_empty() => match route_view::explain(&admin.app, name).pool {
             Some(_) => Ok(For::Model(name.to_owned())),
-            None => Err(AdminError::invalid("for", format!("no requests are served for a model `{name}`"))),
+            None => Err(AdminError::invalid(
+                "for",
+                format!("Model \"{name}\" was not found. Run `gateway model list` to see all models."),
+            )),
         },
-        _ => Err(AdminError::invalid("for", "must be cluster, team:NAME, key:NAME or model:NAME")),
+        _ => Err(AdminError::invalid("for", "must be `cluster`, `team:NAME`, `key:NAME` or `model:NAME`")),
     }
 }
 
-/// The tenant of the ledger that a scope is, by which its name is known.
+/// Converts a rule's scope to the corresponding ledger scope, which is used to look up its name.
 fn tenant(of: &For) -> Option<Scope> {
     match *of {
         For::Team(id) => Some(Scope { kind: ScopeKind::Team, id }),

@@ -1,16 +1,17 @@
-//! `/api/v1/admin/firewall/stats`: what each rule of the firewall found on all nodes, by what it did with it, with masked examples.
+//! `/api/v1/admin/firewall/stats`: the match counts of each guardrail rule across all nodes, by mode, with masked
+//! examples.
 
 use super::Admin;
 use super::fields::Fields;
 use super::period::bound;
 use crate::error::{AdminError, json};
 use crate::peers;
-use crate::rule_documents::EXAMPLES;
+use crate::settings::rule_documents::EXAMPLES;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use engine::screening::counts::{HOUR_US, RuleCount, found};
 use engine::screening::examples::{EACH, Example};
-use engine::screening::found_by::{FoundBy, found_by};
+use engine::screening::match_report::{FoundBy, found_by};
 use firewall::rules::Mode;
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
@@ -18,10 +19,10 @@ use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use store::format::moment;
 use store::identity::Size;
-use store::written::moment;
 
-/// How far it looks back where nobody says.
+/// The default length of the period, in hours.
 const HOURS: u64 = 7 * 24;
 /// The maximum time that another node can take to return its examples. The exchange adds the measured round trip.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -29,15 +30,16 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
     let calendar = &admin.quotas.calendar;
-    let (since, until) = (bound(&mut fields, "since", calendar)?, bound(&mut fields, "until", calendar)?);
+    let since = bound(&mut fields, "since", calendar)?;
+    let until = bound(&mut fields, "until", calendar)?;
     let by = match fields.text("by")?.as_deref() {
         None => None,
         Some("key") => Some(FoundBy::Key),
         Some("team") => Some(FoundBy::Team),
-        Some(_) => return Err(AdminError::invalid("by", "must be key or team")),
+        Some(_) => return Err(AdminError::invalid("by", "must be `key` or `team`")),
     };
     fields.done()?;
-    // Counts are by the hour: one that is asked for in part is shown whole.
+    // Counts are stored per hour, so a partially requested hour is included in full.
     let until = until.map_or_else(base::clock::wall_us, |until| until.wall_us).div_ceil(HOUR_US);
     let since = since.map_or(until.saturating_sub(HOURS), |since| since.wall_us / HOUR_US);
     let (examples, silent) = examples(&admin, since..until, by).await;
@@ -67,9 +69,11 @@ pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Resul
     Ok(json(StatusCode::OK, &shown))
 }
 
-/// The latest examples of all nodes, for each rule and each who is told apart; and the nodes that did not say theirs.
+/// Returns the latest examples from all nodes for each rule, grouped by key or team if `by` is set. Also returns the
+/// nodes that did not respond.
 async fn examples(admin: &Admin, hours: Range<u64>, by: Option<FoundBy>) -> (Vec<Value>, Vec<u64>) {
-    let (mut all, mut silent) = (admin.app.firewall.examples.all(), Vec::new());
+    let mut all = admin.app.firewall.examples.all();
+    let mut silent = Vec::new();
     for (node, said) in peers::ask::<Vec<Example>>(admin.capacity.leader(), EXAMPLES, ANSWER_WITHIN).await {
         silent.extend(said.is_none().then_some(node));
         all.extend(said.into_iter().flatten());

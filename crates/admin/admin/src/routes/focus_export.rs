@@ -2,7 +2,7 @@
 
 use super::Admin;
 use super::usage_report::{no_report, quoted};
-use dialects::kinds::Unit;
+use dialects::endpoints::Unit;
 use engine::price_lookup::first_price;
 use jiff::ToSpan;
 use jiff::civil::Date;
@@ -112,7 +112,7 @@ fn bounds(day: &str, calendar: &Calendar) -> [String; 4] {
     let month_end = month.and_then(|month| month.checked_add(1.month()).ok());
     [day, day.and_then(|day| day.tomorrow().ok()), month, month_end].map(|date| {
         let wall_us = date.and_then(|date| calendar.wall_us(date.at(0, 0, 0, 0)));
-        wall_us.map(store::written::moment).unwrap_or_default()
+        wall_us.map(store::format::moment).unwrap_or_default()
     })
 }
 
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_day_of_a_team_is_a_charge_in_its_month() {
+    fn a_teams_daily_usage_is_a_charge_in_its_billing_month() {
         let text = as_csv(&[row()], &Calendar::of("Europe/Berlin").unwrap(), "c1", |_, _| true);
         let (head, line) = text.trim_end().split_once('\n').unwrap();
         assert_eq!(head.split(',').count(), 35);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn quantities_are_in_the_unit_of_the_calls_and_of_the_price() {
+    fn quantities_use_the_units_of_the_requests_and_the_price() {
         for (amounts, measured, by_tokens, consumed, priced) in [
             ([3, 0, 0, 0, 0], 2, false, "3E0,Images", "3E0,Images"),
             ([3, 0, 0, 0, 0], 2, true, "3E0,Images", "30E0,Tokens"),

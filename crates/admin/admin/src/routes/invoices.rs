@@ -1,9 +1,9 @@
-//! `/api/v1/admin/usage/reconcile`: the lines of a provider's bill, held against the calls that went there.
+//! `/api/v1/admin/usage/reconcile`: compares the lines of a provider's invoice with the requests sent to that provider.
 
 use super::Admin;
 use super::fields::Fields;
 use crate::error::{AdminError, json};
-use crate::reconcile::{self, BillLine, read_name};
+use crate::reports::reconcile::{self, BillLine, read_name};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -18,7 +18,7 @@ use store::usage::provider_day;
 const BODY_MAX: usize = 32 << 20;
 const DAYS_MAX: i32 = 800;
 
-/// Vendors, how the hosts of their own targets end, and the zone of the days of their bills.
+/// The supported providers, each with the host suffix of its own endpoints and the time zone of its billing days.
 const VENDORS: [(&str, &str, &str); 3] = [
     ("openai", "api.openai.com", "UTC"),
     ("anthropic", "api.anthropic.com", "UTC"),
@@ -27,12 +27,14 @@ const VENDORS: [(&str, &str, &str); 3] = [
 
 pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
-    let (vendor, providers, zone) = (fields.text("vendor")?, fields.texts("providers")?, fields.text("time_zone")?);
+    let vendor = fields.text("vendor")?;
+    let providers = fields.texts("providers")?;
+    let zone = fields.text("time_zone")?;
     let days = by_day(fields.objects("lines")?)?;
     fields.done()?;
     let known = VENDORS.into_iter().find(|(name, ..)| vendor.as_deref() == Some(name));
     let (_, host, own_zone) =
-        known.ok_or_else(|| AdminError::invalid("vendor", "must be openai, anthropic or google"))?;
+        known.ok_or_else(|| AdminError::invalid("vendor", "must be `openai`, `anthropic` or `google`"))?;
     let zone = zone.unwrap_or_else(|| own_zone.to_owned());
     let calendar = Calendar::of(&zone).map_err(|why| AdminError::invalid("time_zone", why))?;
     let span = days
@@ -40,10 +42,14 @@ pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Res
         .next()
         .zip(days.keys().next_back())
         .filter(|(first, last)| (**last - **first).get_days() <= DAYS_MAX);
-    let (first, last) = span.ok_or_else(|| AdminError::invalid("lines", format!("must be of 1 to {DAYS_MAX} days")))?;
+    let (first, last) = span.ok_or_else(|| {
+        AdminError::invalid("lines", format!("The invoice must cover between 1 and {DAYS_MAX} days."))
+    })?;
     let providers = if providers.is_empty() { targets_at(&admin, host) } else { providers };
     let billed: BTreeSet<String> = days.values().flatten().map(|line| read_name(&line.item).0).collect();
-    let (mut rows, mut called, mut sums) = (Vec::new(), BTreeSet::new(), [0i64; 2]);
+    let mut rows = Vec::new();
+    let mut called = BTreeSet::new();
+    let mut sums = [0i64; 2];
     for day in first.series(1.day()).take_while(|day| day <= last) {
         let span = [day, day.saturating_add(1.day())].map(|day| calendar.wall_us(day.at(0, 0, 0, 0)).unwrap_or(0));
         let mut calls = admin
@@ -51,7 +57,7 @@ pub(super) async fn compare(State(admin): State<Admin>, request: Request) -> Res
             .report(Size::Sum, move |database| async move { Ok(provider_day(&database, span).await?) })
             .await?;
         calls.iter_mut().for_each(|call| call.model = name_there(&admin, &call.model, &call.provider));
-        // Behind a relay nothing says whose a target is: then its models do.
+        // Behind a proxy, the host does not identify a target's provider, so match on the billed models instead.
         calls.retain(|call| {
             if providers.is_empty() {
                 billed.contains(&read_name(&call.model).0)
@@ -78,20 +84,20 @@ fn by_day(lines: Vec<Fields>) -> Result<BTreeMap<Date, Vec<BillLine>>, AdminErro
     let mut days: BTreeMap<Date, Vec<BillLine>> = BTreeMap::new();
     for mut line in lines {
         let day = line.text("day")?.and_then(|day| day.parse().ok());
-        days.entry(day.ok_or_else(|| AdminError::invalid("day", "must be like 2026-11-23"))?).or_default().push(
-            BillLine {
+        days.entry(day.ok_or_else(|| AdminError::invalid("day", "must be a date, e.g. 2026-11-23"))?)
+            .or_default()
+            .push(BillLine {
                 item: line.text("item")?.unwrap_or_default(),
                 cost_nano_usd: line.signed("cost_nano_usd")?,
                 tokens: line.limit("tokens")?,
                 rounded: line.limit("rounded")?.unwrap_or(0),
-            },
-        );
+            });
         line.done()?;
     }
     Ok(days)
 }
 
-/// The targets whose host ends so.
+/// Returns the names of the targets whose host ends with `host`.
 fn targets_at(admin: &Admin, host: &str) -> Vec<String> {
     let configured = admin.app.pools.configured();
     let targets = configured.served.pools().flat_map(|(label, pool)| pool.targets(label));
@@ -99,7 +105,7 @@ fn targets_at(admin: &Admin, host: &str) -> Vec<String> {
     targets.filter(|target| is_there(&target.base_url)).map(|target| target.name.clone()).collect()
 }
 
-/// What a target calls a model today.
+/// Returns the upstream name that a target currently uses for a model.
 fn name_there(admin: &Admin, model: &str, provider: &str) -> String {
     let Some(found) = admin.app.pools.find(model) else { return model.to_owned() };
     let target = found.pool.targets.iter().find(|target| *target.name == *provider);

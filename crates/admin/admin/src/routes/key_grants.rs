@@ -1,7 +1,7 @@
 //! Records where a key's rights come from when an actor creates, changes or rotates the key (decision 0052).
 
 use super::Admin;
-use super::who::{Action, Who};
+use super::principal::{Action, Who};
 use crate::error::AdminError;
 use ledger::model::Priority;
 use store::identity::{Delegation, Key, KeyChange, KeyRef, Role, RouteGroup};

@@ -1,9 +1,10 @@
-//! `/api/v1/admin/keys`: make, list, show, change, rotate and revoke API keys. A key in clear is in one answer only.
+//! `/api/v1/admin/keys`: creates, lists, shows, updates, rotates and revokes API keys. A plaintext key appears in only
+//! one response.
 
 use super::fields::{Fields, PathName, day, version};
-use super::people::{self, team_id, team_of, user_id};
+use super::owners::{self, team_id, team_of, user_id};
+use super::principal::{Action, Who};
 use super::time_rules;
-use super::who::{Action, Who};
 use super::{Admin, key_grants, member_keys, permissions, quotas};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -13,84 +14,84 @@ use http::StatusCode;
 use ledger::model::{Credential, Priority, Scope, ScopeKind};
 use serde::Serialize;
 use store::calendar::Calendar;
+use store::format::moment;
 use store::identity::{
     Key, KeyChange, KeyHash, KeyRef, Limits, ListPage, NewKey, Once, OwnerRef, PAGE, Role, RouteGroup, Scopes,
     StoreError, Tier, parse_id,
 };
 use store::usage::last_used;
-use store::written::moment;
 
-/// How long the secret before a rotation is good when nobody says, and at most.
+/// The default time for which the old secret stays valid after a rotation. `OVERLAP_S_MAX` is the maximum.
 const OVERLAP_S: u64 = 24 * 3_600;
 const OVERLAP_S_MAX: u64 = 90 * 24 * 3_600;
 const EXPIRES_S_MAX: u64 = 100 * 366 * 24 * 3_600;
 
-/// A key as it is shown. Limits of 0 are none.
+/// The admin API representation of an API key. A limit of 0 means unlimited.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct KeyView {
-    /// Its id, 32 hexadecimal digits.
+    /// The key's ID, as 32 hexadecimal digits.
     pub id: String,
-    /// Its first 12 characters.
+    /// The first 12 characters of the key.
     pub prefix: String,
-    /// Its name.
+    /// The key's name.
     pub name: String,
-    /// Its class.
+    /// The key's tier.
     pub tier: Tier,
-    /// How urgent its requests are.
+    /// The priority of the key's requests.
     pub priority: u8,
-    /// How far they may raise themselves.
+    /// The highest priority that the key's requests can ask for.
     pub priority_ceiling: u8,
-    /// Its limits.
+    /// The key's limits.
     #[serde(flatten)]
     pub limits: Limits,
-    /// Id of its user.
+    /// The ID of the key's user.
     pub user_id: Option<String>,
-    /// Name of its user.
+    /// The name of the key's user.
     pub user: Option<String>,
-    /// Id of its team, or of its user's.
+    /// The ID of the key's team, or of its user's team.
     pub team_id: Option<String>,
-    /// Name of that team.
+    /// The name of the team in `team_id`.
     pub team: Option<String>,
-    /// The groups of routes that it may use; none means all but the admin routes.
+    /// The route groups that the key can use. An empty list allows all but the admin routes.
     pub scopes: Vec<String>,
-    /// The models that it may use; none means all.
+    /// The models that the key can use. An empty list allows all models.
     pub models: Vec<String>,
-    /// What its calls are reported under where their requests say nothing.
+    /// The tag under which usage is reported if a request does not specify one.
     pub tag: Option<String>,
-    /// Raised with every change.
+    /// The version, which every change increments.
     pub version: u64,
-    /// While a rotation's overlap lasts: when the secret before ends.
+    /// The time at which the previous secret expires, during the grace period of a rotation.
     pub previous_until: Option<String>,
-    /// When it was made, RFC 3339.
+    /// The time at which the key was created, in RFC 3339 format.
     pub created_at: String,
-    /// When it ends.
+    /// The time at which the key expires.
     pub expires_at: Option<String>,
-    /// When it was taken back.
+    /// The time at which the key was revoked.
     pub revoked_at: Option<String>,
-    /// Since when it is refused, until it is resumed.
+    /// The time at which the key was suspended. The key is rejected until it is resumed.
     pub suspended_at: Option<String>,
-    /// The last day on which the key made a call, in `quotas.time_zone`.
+    /// The last day on which the key was used, in `quotas.time_zone`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_used_on: Option<String>,
-    /// The profile that gives it limits.
+    /// The profile that provides the key's limits.
     pub profile: Option<String>,
-    /// Where it was taken over from, as `litellm:ID`.
+    /// The source from which the key was imported, e.g. `litellm:ID`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
-    /// Where its requests name the person who asks.
+    /// The part of a request that identifies the end user: a header name, or `user` for the body field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub people_by: Option<String>,
-    /// The profile that each of these people gets.
+    /// The profile that each of the key's end users gets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub people_profile: Option<String>,
-    /// The networks that its requests must come from; empty for any.
+    /// The networks that the key's requests must come from. An empty list allows any network.
     pub allowed_ips: Vec<String>,
-    /// The role of its creator; null for a key from an earlier release.
+    /// The role of the key's creator; null for a key from an earlier release.
     pub created_by_role: Option<&'static str>,
-    /// In a list with `used`: the quota of which the largest part is taken.
+    /// The quota with the highest utilization. This is present only in a list that was requested with `used`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fullest_quota: Option<serde_json::Value>,
-    /// What is allowed, and may be a slip.
+    /// Warnings about settings that are valid but may be a mistake.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
@@ -133,7 +134,7 @@ impl From<&Key> for KeyView {
     }
 }
 
-/// A new key, or a new secret: the only answer that has it in clear.
+/// The response for a new key or a new secret. This is the only response that contains the plaintext key.
 #[derive(Serialize)]
 pub(super) struct Created<'a> {
     pub(super) key: &'a str,
@@ -148,7 +149,7 @@ pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Reques
     if let Some(answer) = done(&admin, once.as_ref()).await? {
         return Ok(answer);
     }
-    let mut new = NewKey::named(&fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is missing"))?);
+    let mut new = NewKey::named(&fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is required"))?);
     let mut change = change(&admin, &who, None, &mut fields).await?;
     fields.done()?;
     if let Some(own) = who.team()? {
@@ -173,10 +174,10 @@ pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Reques
     Ok(json(StatusCode::CREATED, &Created { key: secret.expose(), view }))
 }
 
-/// All that was said of a new key, but whose it is.
+/// Copies the requested settings to a new key, except for its owner.
 pub(super) fn fill(admin: &Admin, new: &mut NewKey, change: KeyChange) {
     new.tier = change.tier.unwrap_or(new.tier);
-    // The key's own priority beats its tier's, and that of a tier which was chosen beats the configuration's.
+    // An explicit priority overrides the tier's priority. An explicitly chosen tier overrides the configured default.
     let default = change.tier.is_none().then_some(Priority(admin.default_priority));
     (new.priority, new.ceiling) = (change.priority.or(default), change.ceiling);
     new.limits = change.limits.over(new.limits);
@@ -191,12 +192,13 @@ pub(super) fn fill(admin: &Admin, new: &mut NewKey, change: KeyChange) {
     new.suspended_at = change.suspended.unwrap_or(false).then(agreed_us);
 }
 
-/// The answer to a request that was done already. The key in clear was in the first answer only: who lost that one
-/// rotates the key.
+/// Returns the response for a repeated idempotent request, if the request has already completed.
+///
+/// Only the first response contained the plaintext key. A client that lost that response must rotate the key.
 pub(super) async fn done(admin: &Admin, once: Option<&Once>) -> Result<Option<Response>, AdminError> {
     let Some(once) = once else { return Ok(None) };
     let Some(id) = admin.identity.done(once).await? else { return Ok(None) };
-    let key = admin.identity.key(&KeyRef::parse(&id)?).await?;
+    let key = admin.identity.key(&KeyRef::parse(&id)?).await.map_err(AdminError::naming(&id))?;
     Ok(Some(json(StatusCode::OK, &KeyView::from(&key))))
 }
 
@@ -208,14 +210,18 @@ pub(super) async fn update(
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
-    let now = admin.identity.key(&KeyRef::parse(&which)?).await?;
+    let now = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::naming(&which))?;
     permissions::change_key(&admin, &who, &now).await?;
     let name = fields.text("name")?;
-    let (version, keep) = (version(&mut fields, &head.headers)?, fields.flag("keep")?);
+    let version = version(&mut fields, &head.headers)?;
+    let keep = fields.flag("keep")?;
     let mut change = KeyChange { name, version, ..change(&admin, &who, Some(&now), &mut fields).await? };
     fields.done()?;
     if now.is_of_sign_in() && (change.user.is_some() || change.expires_at.is_some()) {
-        return Err(AdminError::invalid("id", "is the key of a sign-in, which says whose it is and when it ends"));
+        return Err(AdminError::invalid(
+            "id",
+            "This key belongs to an SSO session, so you cannot change its user or its expiration time.",
+        ));
     }
     if let Some(own) = who.team()? {
         if now.is_of_sign_in() && change.team.is_some() {
@@ -245,12 +251,12 @@ pub(super) async fn rotate(
     if let Some(response) = done(&admin, rotation.once.as_ref()).await? {
         return Ok(response);
     }
-    let now = admin.identity.key(&KeyRef::parse(&which)?).await?;
+    let now = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::naming(&which))?;
     permissions::change_key(&admin, &who, &now).await?;
     if now.is_of_sign_in() {
         return Err(AdminError::invalid(
             "id",
-            "is the key of a sign-in, which its person renews: revoke it to end all of them",
+            "This key belongs to an SSO session and cannot be rotated. Revoke it to sign the user out everywhere.",
         ));
     }
     let default_priority = Priority(admin.default_priority);
@@ -289,10 +295,12 @@ pub(super) async fn rotate_secret(
     let before = if overlap_s == 0 { admin.identity.secrets(&id).await?.1 } else { Vec::new() };
     let (key, secret) = admin.identity.rotate_key(&id, until, once.as_ref(), &who.actor).await?;
     if !before.is_empty() {
-        // The ledger learns of their end from the database, too; all nodes are to refuse them now.
+        // The ledger also receives this revocation through the database, but all nodes must reject the old secrets
+        // immediately.
         let ended = before.iter().map(|hash| Credential::Hash(hash.0)).collect();
         if let Err(error) = admin.keys.revoke(ended, None).await {
-            tracing::warn!(%error, "other nodes hear later that the secrets before a rotation have ended");
+            tracing::warn!(%error, "failed to revoke the old secrets of a rotated key immediately; other nodes will \
+                reject them after a delay");
         }
         admin.identity.drop_revoked();
     }
@@ -301,10 +309,12 @@ pub(super) async fn rotate_secret(
 
 pub(super) async fn list(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
-    let (revoked, after) = (fields.flag("revoked")?, fields.text("after")?);
-    let (part, used) = (fields.text("find")?.unwrap_or_default(), fields.flag("used")?);
+    let revoked = fields.flag("revoked")?;
+    let after = fields.text("after")?;
+    let part = fields.text("find")?.unwrap_or_default();
+    let used = fields.flag("used")?;
     fields.done()?;
-    let unknown = || AdminError::invalid("after", "must be the id of a key");
+    let unknown = || AdminError::invalid("after", "must be an API key ID");
     let after = after.map(|text| parse_id(&text).ok_or_else(unknown)).transpose()?;
     let keys = admin.identity.list_keys(revoked, ListPage { after, part, team: who.team()?, user: None }).await?;
     let fullest = |key: &Key| {
@@ -323,14 +333,14 @@ pub(super) async fn show(
     who: Who,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
-    let key = admin.identity.key(&KeyRef::parse(&which)?).await?;
+    let key = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::naming(&which))?;
     who.sees(key.caller.team)?;
     let mut shown = [KeyView::from(&key)];
     note_use(&admin, &mut shown).await;
     Ok(json(StatusCode::OK, &shown[0]))
 }
 
-/// Says when each was used last, if the database does.
+/// Fills in the day on which each key was last used, if the database is available.
 async fn note_use(admin: &Admin, keys: &mut [KeyView]) {
     let ids: Vec<[u8; 16]> = keys.iter().filter_map(|key| parse_id(&key.id)).collect();
     let Ok(times) = admin.identity.while_up(last_used(admin.identity.database(), &ids)).await else { return };
@@ -343,9 +353,9 @@ async fn note_use(admin: &Admin, keys: &mut [KeyView]) {
 pub(super) async fn revoke(
     State(admin): State<Admin>,
     who: Who,
-    PathName(which): PathName,
+    PathName(name): PathName,
 ) -> Result<Response, AdminError> {
-    let which = KeyRef::parse(&which)?;
+    let which = KeyRef::parse(&name)?;
     let (id, expires_at, hashes) = match (admin.identity.key_to_revoke(&which).await, &which) {
         (Ok((caller, hashes)), _) => {
             who.authorize(Action::ChangeKey(&caller))?;
@@ -358,12 +368,15 @@ pub(super) async fn revoke(
             }
             (caller.key_id, caller.expires_at, hashes)
         }
-        // With the id the ledger needs no more.
+        // The ledger needs only the key's ID.
         (Err(StoreError::Down(_)), KeyRef::Id(id)) => {
-            who.root("while the database is down only a root_admin revokes a key that nobody knows")?;
+            who.root(
+                "While the database is unavailable, only a root_admin can revoke a key that the gateway has not \
+                 cached.",
+            )?;
             (*id, None, Vec::new())
         }
-        (Err(error), _) => return Err(error.into()),
+        (Err(error), _) => return Err(AdminError::naming(&name)(error)),
     };
     revoke_everywhere(&admin, who, id, expires_at, &hashes).await
 }
@@ -378,7 +391,7 @@ pub(super) async fn revoke_everywhere(
 ) -> Result<Response, AdminError> {
     let key = Credential::Scope(Scope { kind: ScopeKind::Key, id });
     let secrets = hashes.iter().map(|hash| Credential::Hash(hash.0));
-    // The ledger first: it beats every store, whatever becomes of them.
+    // Revoke in the ledger first. It takes precedence over every store, regardless of what happens to the stores.
     admin.keys.revoke(secrets.chain([key]).collect(), expires_at).await?;
     admin.identity.drop_revoked();
     match admin.identity.revoke_key(&KeyRef::Id(id), &who.actor).await {
@@ -395,12 +408,13 @@ pub(super) async fn revoke_everywhere(
     }
 }
 
-/// The models that nobody serves, with the nearest that there is: a key may name one that is to come.
+/// Returns a warning for each model that is not served, with the closest existing name. A key may refer to a model that
+/// will be added later.
 fn notes(admin: &Admin, models: Option<&[String]>) -> Vec<String> {
     models.unwrap_or_default().iter().filter_map(|model| admin.unknown_model(model)).collect()
 }
 
-/// What a request says of a key, beside its name and its version.
+/// Reads a key's settings from a request, except for its name and version.
 pub(super) async fn change(
     admin: &Admin,
     who: &Who,
@@ -421,7 +435,12 @@ pub(super) async fn change(
     change.tag = fields.nullable_text("tag")?.map(Option::unwrap_or_default);
     if fields.has("expires_in_s") {
         change.expires_at = Some(match fields.whole("expires_in_s", EXPIRES_S_MAX)? {
-            Some(0) => return Err(AdminError::invalid("expires_in_s", "must be at least 1, or null for never")),
+            Some(0) => {
+                return Err(AdminError::invalid(
+                    "expires_in_s",
+                    "must be at least 1, or null for a key that never expires",
+                ));
+            }
             seconds => seconds.map(|seconds| agreed_us() + seconds * 1_000_000),
         });
     }
@@ -445,28 +464,29 @@ pub(super) async fn change(
         };
         who.authorize(Action::GrantScope(RouteGroup::Admin, role))?;
     }
-    (change.profile, change.suspended) = (people::profile(fields)?, fields.choice("suspended")?);
+    (change.profile, change.suspended) = (owners::profile(fields)?, fields.choice("suspended")?);
     change.people_by = fields.nullable_text("people_by")?.map(|by| by.unwrap_or_default().trim().to_lowercase());
     change.people_profile = fields.nullable_text("people_profile")?.map(Option::unwrap_or_default);
     if change.people_by.as_ref().is_some_and(|by| !by.is_empty()) {
-        admin.needs_upgrade("keys that name people")?;
+        admin.needs_upgrade("keys that identify end users")?;
     }
     if change.scopes.is_some_and(|scopes| scopes.allows(RouteGroup::Own)) {
         if !now.is_some_and(|key| key.caller.scopes.allows(RouteGroup::Own)) {
             who.authorize(Action::GrantScope(RouteGroup::Own, None))?;
         }
-        admin.needs_upgrade("keys that make others")?;
+        admin.needs_upgrade("keys with the scope `own`")?;
     }
     change.allowed_ips = admin.read_allowed_ips(fields)?;
     if let Some(day) = day(fields, "expires_on")? {
         let of_now = now.map(|key| (key.caller.team, key.caller.user)).unwrap_or_default();
-        let (team, user) = (change.team.unwrap_or(of_now.0), change.user.unwrap_or(of_now.1));
+        let team = change.team.unwrap_or(of_now.0);
+        let user = change.user.unwrap_or(of_now.1);
         change.expires_at = Some(Some(end_of(admin, day, team, user).await?));
     }
     Ok(change)
 }
 
-/// When a day is over where a key's team is, or else where quotas begin anew.
+/// Returns the end of a day in the time zone of the key's team, or else in the time zone in which quotas reset.
 async fn end_of(
     admin: &Admin,
     day: time::Date,
@@ -479,7 +499,7 @@ async fn end_of(
     let calendar = calendar.as_ref().unwrap_or(&admin.quotas.calendar);
     let end = calendar.end_of_day(day.year(), u8::from(day.month()), day.day());
     let end = end.filter(|end| *end > agreed_us());
-    end.ok_or_else(|| AdminError::invalid("expires_on", "must be a day that is not over yet"))
+    end.ok_or_else(|| AdminError::invalid("expires_on", "The expiration date must be today or later."))
 }
 
 pub(super) fn tier(fields: &mut Fields) -> Result<Option<Tier>, AdminError> {

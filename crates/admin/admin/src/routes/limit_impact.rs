@@ -1,16 +1,18 @@
-//! `/api/v1/admin/damage`: who was refused or charged under one limit in some time, and giving that back to the quotas that are open. The books
-//! stay as they are: providers bill those calls all the same.
+//! `/api/v1/admin/damage`: reports the keys that were rejected or charged under one limit in a time range, and refunds
+//! that usage to the open quota windows.
+//!
+//! Recorded usage does not change, because providers bill those requests anyway.
 
 use super::fields::Fields;
 use super::preview::key_names;
-use super::who::Who;
-use super::{Admin, quotas, when};
+use super::principal::Who;
+use super::{Admin, quotas, relative_time};
+use crate::doctor::findings::named;
 use crate::error::{AdminError, json};
-use crate::findings::named;
-use crate::in_words::{self, dimension_name, money, several};
-use crate::quota_sums::window_at;
-use crate::recorded::RecordedTime;
-use crate::tenants::Tenants;
+use crate::format::{self, dimension_name, money, several};
+use crate::limits::quota_history::window_at;
+use crate::limits::tenant_cache::Tenants;
+use crate::reports::decision_reader::RecordedTime;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::wall_us;
@@ -21,24 +23,25 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use store::format::{moment, scope as format_scope};
 use store::identity::{KeyRef, OutsideChange, StoreError};
 use store::usage::decisions::{self, Called, End, Entry, Head, LimitOf, Repair, Slot};
-use store::written::{self, moment};
 
 /// An upper bound on the time until a finished attempt is in the database. The measured distance to the database is added.
 const SHIPPED_WITHIN: Duration = Duration::from_millis(1_500);
 const MINUTE_US: u64 = 60_000_000;
-/// Quotas of one repair, which is one entry of the log; and keys that have a line.
+/// The maximum number of quotas in one refund, which is a single log entry. `KEYS_MAX` is the maximum number of keys
+/// that are listed.
 const QUOTAS_MAX: usize = 1_000;
 const KEYS_MAX: usize = 500;
 
-/// What was found.
+/// The impact of a limit in a time range.
 #[derive(Default)]
 struct Damage {
     keys: BTreeMap<[u8; 16], OfKey>,
-    /// What open quotas count of the calls that a repair is of.
+    /// The amount that each open quota was charged for the attempts that a refund covers.
     counted: BTreeMap<(Scope, QuotaKind), (TenantLimits, u64)>,
-    /// Calls that an earlier repair was of.
+    /// The number of attempts that an earlier refund covered.
     repaired: u64,
 }
 
@@ -60,7 +63,7 @@ pub(super) async fn show(State(admin): State<Admin>, request: Request) -> Result
 
 pub(super) async fn repair(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let (asked, earlier) = read(&admin, Fields::of_body(request.into_body()).await?).await?;
-    // A later repair leaves out all calls that have ended by now, so this one has to see them.
+    // A later refund skips all attempts that have completed by now, so wait until this refund can see their records.
     tokio::time::sleep(admin.identity.allow_for_distance(SHIPPED_WITHIN)).await;
     let damage = find(&admin, &asked, &earlier).await?;
     let back: Vec<_> =
@@ -68,14 +71,15 @@ pub(super) async fn repair(State(admin): State<Admin>, who: Who, request: Reques
     if back.len() > QUOTAS_MAX {
         return Err(AdminError::invalid(
             "limit",
-            format!("more than {QUOTAS_MAX} quotas count these calls: repair one team after the other"),
+            format!("This refund affects more than {QUOTAS_MAX} quotas. Refund one team at a time."),
         ));
     }
     let shown = shown(&admin, &asked, &damage, true).await;
     if back.is_empty() {
         return Ok(json(StatusCode::OK, &shown));
     }
-    // It goes on when its client leaves: between the claim and the ledger nothing may stop.
+    // Spawn a task so that the refund continues if the client disconnects. It must not stop between the claim and the
+    // ledger update.
     let done = tokio::spawn(give_back(admin, who, asked, back)).await;
     done.map_err(|_| AdminError::Internal)?.map(|()| json(StatusCode::OK, &shown))
 }
@@ -86,19 +90,24 @@ async fn give_back(
     asked: Repair,
     back: Vec<(TenantLimits, QuotaKind, i64)>,
 ) -> Result<(), AdminError> {
-    let (identity, database) = (&admin.identity, admin.identity.database());
+    let identity = &admin.identity;
+    let database = admin.identity.database();
     if !identity.while_up(decisions::claim_repair(database, &asked)).await.map_err(StoreError::from)? {
-        return Err(AdminError::Stale("another repair was made meanwhile: look at the damage again".to_owned()));
+        return Err(AdminError::Stale(
+            "Another refund was made at the same time. Run `gateway impact` again to review the current figures."
+                .to_owned(),
+        ));
     }
     if let Err(error) = admin.quotas.adjust_all(&back, &who.actor.to_string()).await {
         if !matches!(error, AdminError::Indeterminate(_))
             && let Err(cause) = identity.while_up(decisions::forget_repair(database, asked.number)).await
         {
-            tracing::error!(%cause, "a repair that was not made counts as made: `gateway quota adjust` gives back by hand");
+            tracing::error!(%cause, "a failed refund is still recorded as complete; use `gateway quota adjust` to \
+                refund the usage manually");
         }
         return Err(error);
     }
-    let quotas = back.iter().map(|(limits, kind, delta)| value!({ "of": written::scope(limits.scope), "quota": dimension_name(kind.dimension()), "delta": delta }));
+    let quotas = back.iter().map(|(limits, kind, delta)| value!({ "of": format_scope(limits.scope), "quota": dimension_name(kind.dimension()), "delta": delta }));
     let detail = value!({ "from": moment(asked.from_us), "to": moment(asked.to_us), "key": asked.key.map(hex::encode), "quotas": quotas.collect::<Vec<_>>() });
     let action = "damage.repair".to_owned();
     identity
@@ -107,30 +116,37 @@ async fn give_back(
     Ok(())
 }
 
-/// What is asked about, as the repair that it would be; and the repairs before it.
+/// Parses the request as the refund that it would cause. Also returns the earlier refunds that overlap its time range.
 async fn read(admin: &Admin, mut fields: Fields) -> Result<(Repair, Vec<Repair>), AdminError> {
-    let (limit, key) = (fields.text("limit")?, fields.text("key")?);
-    let time = when::time(admin, &mut fields, None)?;
+    let limit = fields.text("limit")?;
+    let key = fields.text("key")?;
+    let time = relative_time::time(admin, &mut fields, None)?;
     fields.done()?;
-    let limit =
-        limit.ok_or_else(|| AdminError::invalid("limit", "is missing: a model, key:NAME, user:NAME or team:NAME"))?;
+    let limit = limit.ok_or_else(|| {
+        AdminError::invalid(
+            "limit",
+            "Specify whose limit to examine: a model name, `key:NAME`, `user:NAME` or `team:NAME`.",
+        )
+    })?;
     let subject = if ["key:", "user:", "team:"].iter().any(|kind| limit.starts_with(kind)) {
-        written::scope(quotas::find(admin, &limit, None).await?.scope)
+        format_scope(quotas::find(admin, &limit, None).await?.scope)
     } else {
         let found = admin.app.pools.named(&limit).or_else(|| admin.app.pools.find(&limit).map(|found| found.pool));
-        let unknown = || admin.unknown_model(&limit).unwrap_or_else(|| format!("no model is called `{limit}`"));
+        let unknown = || admin.unknown_model(&limit).unwrap_or_else(|| format!("Model \"{limit}\" was not found."));
         format!(
             "pool:{}",
             found
                 .ok_or_else(|| AdminError::Unknown(format!(
-                    "{}; a limit is a model, key:NAME, user:NAME or team:NAME",
+                    "{} Specify a model name, `key:NAME`, `user:NAME` or `team:NAME`.",
                     unknown()
                 )))?
                 .label
         )
     };
     let key = match key {
-        Some(key) => Some(admin.identity.key(&KeyRef::parse(&key)?).await?.caller.key_id),
+        Some(key) => {
+            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::naming(&key))?.caller.key_id)
+        }
         None => None,
     };
     let earlier =
@@ -141,21 +157,19 @@ async fn read(admin: &Admin, mut fields: Fields) -> Result<(Repair, Vec<Repair>)
     Ok((asked, earlier.into_iter().filter(|one| one.from_us < to_us && one.to_us > from_us).collect()))
 }
 
-/// Whether the requests of a head come under the limits of a subject.
+/// Returns whether the requests of a record head are subject to the limits of `subject`.
 fn is_under(subject: &str, head: &Head) -> bool {
     match subject.strip_prefix("pool:") {
         Some(label) => head.terms.pool.as_deref() == Some(label),
-        None => head.who.scopes().any(|scope| written::scope(scope) == subject),
+        None => head.who.scopes().any(|scope| format_scope(scope) == subject),
     }
 }
 
-/// Whether it is a limit of the subject that they met.
+/// Returns whether the requests of a record head hit a limit that belongs to `subject`.
 fn has_met(subject: &str, head: &Head) -> bool {
     head.limit.as_ref().is_some_and(|limit| match (&limit.of, limit.scope()) {
         (LimitOf::Pool(_), _) => subject.starts_with("pool:"),
-        (_, scope) => {
-            scope.and_then(|scope| head.who.owner_of(scope)).is_some_and(|own| written::scope(own) == subject)
-        }
+        (_, scope) => scope.and_then(|scope| head.who.owner_of(scope)).is_some_and(|own| format_scope(own) == subject),
     })
 }
 
@@ -167,7 +181,8 @@ fn is_of(repair: &Repair, head: &Head, entry: &Entry, call: &Called) -> bool {
 
 async fn find(admin: &Admin, asked: &Repair, earlier: &[Repair]) -> Result<Damage, AdminError> {
     let mut records = RecordedTime::of(&admin.identity, asked.from_us..asked.to_us).await?;
-    let (mut damage, mut tenants) = (Damage::default(), Tenants::new(&admin.identity));
+    let mut damage = Damage::default();
+    let mut tenants = Tenants::new(&admin.identity);
     while let Some(slots) = records.next().await? {
         for slot in &slots {
             damage.add(admin, slot, (asked, earlier), &mut tenants).await?;
@@ -187,7 +202,7 @@ impl Damage {
     ) -> Result<(), AdminError> {
         let under = |head: &Head| is_under(&asked.subject, head).then(|| has_met(&asked.subject, head));
         let heads: Vec<Option<bool>> = slot.heads.iter().map(under).collect();
-        // Windows begin with a minute.
+        // Group the attempts by minute, because quota windows start on a whole minute.
         let mut calls: BTreeMap<(usize, u64), Vec<(u64, Called)>> = BTreeMap::new();
         for (head, entry) in
             slot.decisions().filter(|(_, entry)| (asked.from_us..asked.to_us).contains(&entry.came_us()))
@@ -198,7 +213,8 @@ impl Damage {
                     self.keys.entry(key).or_default().refused += entry.facts.count()
                 }
                 End::Called(call) => {
-                    let (of_key, charged) = (self.keys.entry(key).or_default(), call.charged);
+                    let of_key = self.keys.entry(key).or_default();
+                    let charged = call.charged;
                     (of_key.waited, of_key.wait_us) =
                         (of_key.waited + u64::from(has_met), of_key.wait_us + u64::from(has_met) * entry.facts.wait.us);
                     of_key.calls += 1;
@@ -222,7 +238,7 @@ impl Damage {
         Ok(())
     }
 
-    /// Adds calls of one minute to the open quotas that counted them.
+    /// Adds one minute's attempts to the open quotas that were charged for them.
     async fn count(
         &mut self,
         admin: &Admin,
@@ -233,7 +249,8 @@ impl Damage {
     ) -> Result<(), AdminError> {
         let names: Vec<&str> =
             [&head.terms.model, &head.terms.pool].into_iter().flatten().map(|name| &**name).collect();
-        let (calendar, now_us) = (&admin.quotas.calendar, wall_us());
+        let calendar = &admin.quotas.calendar;
+        let now_us = wall_us();
         for scope in head.who.scopes() {
             let Some(tenant) = tenants.get(scope).await? else { continue };
             for (limits, group) in tenant.limits_for(&names) {
@@ -254,7 +271,7 @@ impl Damage {
     }
 }
 
-/// What a repair gives back: never more than is used.
+/// Returns the amount to refund to each quota, which never exceeds the quota's usage.
 fn given_back<'a>(admin: &'a Admin, damage: &'a Damage) -> impl Iterator<Item = (TenantLimits, QuotaKind, u64)> + 'a {
     damage.counted.iter().filter_map(|(&(scope, kind), &(limits, counted))| {
         let used = admin.quotas.of(scope).into_iter().find(|quota| quota.kind == kind)?.used;
@@ -268,15 +285,15 @@ async fn shown(admin: &Admin, asked: &Repair, damage: &Damage, is_repaired: bool
     let sum = |of: fn(&OfKey) -> u64| keys.iter().map(|(_, key)| of(key)).fold(0, u64::saturating_add);
     let refused_keys = keys.iter().filter(|(_, key)| key.refused > 0).count() as u64;
     let mut summary = format!(
-        "It refused {} of {}. Under it {} were charged, with {} and {}.",
+        "This limit rejected {} from {}. Charges under this limit: {}, {} and {}.",
         several(sum(|key| key.refused), "request"),
         several(refused_keys, "key"),
-        several(sum(|key| key.calls), "call"),
+        several(sum(|key| key.calls), "request"),
         several(sum(|key| key.tokens), "token"),
         money(sum(|key| key.cost_nano_usd))
     );
     if damage.repaired > 0 {
-        summary.push_str(&format!(" Given back before: {}.", several(damage.repaired, "call")));
+        summary.push_str(&format!(" Already refunded: {}.", several(damage.repaired, "request")));
     }
     let names = key_names(admin, keys.iter().take(KEYS_MAX).map(|(id, _)| **id)).await;
     let lines = keys.iter().zip(names).map(|((id, key), name)| {
@@ -288,9 +305,10 @@ async fn shown(admin: &Admin, asked: &Repair, damage: &Damage, is_repaired: bool
     let back: Vec<_> = given_back(admin, damage).collect();
     let names = admin.identity.names(&back.iter().map(|(limits, ..)| limits.scope).collect::<Vec<_>>()).await;
     let quotas = back.iter().map(|(limits, kind, amount)| {
-        let (of, dimension) = (named(limits.scope, names.get(&limits.scope)), kind.dimension());
+        let of = named(limits.scope, names.get(&limits.scope));
+        let dimension = kind.dimension();
         let limit = decisions::LimitMet::of_tenant(limits, dimension);
-        value!({ "limit": in_words::limit_shown(&limit, &of), "amount": amount, "in_words": in_words::amount(dimension, *amount) })
+        value!({ "limit": format::limit_shown(&limit, &of), "amount": amount, "in_words": format::amount(dimension, *amount) })
     });
     value!({
         "from": moment(asked.from_us), "to": moment(asked.to_us), "summary": summary, "keys": lines.collect::<Vec<_>>(),

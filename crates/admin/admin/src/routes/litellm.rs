@@ -1,12 +1,13 @@
-//! `GET /key/info` and `GET /spend/logs`, as scripts ask a LiteLLM proxy for them: what a key may spend, and what it has spent by the day. A key sees
-//! itself, and a role sees what it sees in the admin API.
+//! LiteLLM-compatible `GET /key/info` and `GET /spend/logs` for scripts: a key's budget and its daily spend.
 //!
-//! Source of the shapes: `key_management_endpoints.py` and `spend_management_endpoints.py` of litellm 1.108.
+//! A key can see only itself. A caller with a role sees the same data as in the admin API.
+//!
+//! Source of the response formats: `key_management_endpoints.py` and `spend_management_endpoints.py` of litellm 1.108.
 
 use super::fields::Fields;
+use super::principal::{Action, Who};
 use super::route::Access;
 use super::usage_report::no_report;
-use super::who::{Action, Who};
 use super::{Admin, period, quotas};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -15,12 +16,12 @@ use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeMap;
+use store::format::moment;
 use store::identity::{Key, KeyHash, KeyRef, Role, Size, StoreError, quota_rows};
 use store::usage::{Bound, By, Only, Period, ReportRow, date_of, usage_report};
-use store::written::moment;
 
 const NANO: f64 = 1e9;
-/// A year and a month of days.
+/// The maximum length of a report in days: about a year and a month.
 const DAYS_MAX: u64 = 400;
 /// The roles of `GET /keys/{key}` and of `GET /usage/summary`.
 const KEY_READERS: [Role; 4] = [Role::GatewayAdmin, Role::RootAdmin, Role::TeamLead, Role::Auditor];
@@ -52,7 +53,7 @@ async fn requested_key(
     };
     if own != Some(key.caller.key_id) {
         if !has_role {
-            return Err(AdminError::Forbidden("a key sees itself alone".to_owned()));
+            return Err(AdminError::Forbidden("This API key can only view its own details.".to_owned()));
         }
         who.sees(key.caller.team)?;
     }
@@ -62,10 +63,11 @@ async fn requested_key(
 pub(super) async fn key_info(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let shown = Fields::of_query(request.uri())?.text("key")?;
     let key = requested_key(&admin, &who, &KEY_READERS, shown.as_deref()).await?;
-    let key = key.ok_or_else(|| AdminError::invalid("key", "is missing: an admin says which"))?;
+    let key =
+        key.ok_or_else(|| AdminError::invalid("key", "Specify the API key to look up in the `key` parameter."))?;
     let scope = Scope { kind: ScopeKind::Key, id: key.caller.key_id };
     let known = admin.quotas.of(scope);
-    // The budget that begins anew soonest is the one that people look at.
+    // Report the budget that resets soonest, because that is the budget that users watch.
     let budget = quota_rows().filter(|row| row.is_money() && row.of(&key.limits) > 0).find_map(|row| {
         let kind = row.quota()?;
         let ledger = key.limits.tenant(scope, key.version);
@@ -97,7 +99,7 @@ pub(super) async fn key_info(State(admin): State<Admin>, who: Who, request: Requ
         "max_parallel_requests": limit(key.limits.concurrency), "blocked": key.refused_since.is_some() || key.revoked_at.is_some(),
         "created_at": moment(key.created_at), "updated_at": moment(key.updated_at), "metadata": {},
     });
-    // What was asked with is not said back: it may be the key itself.
+    // Do not echo the `key` parameter if it may be the secret itself.
     let shown = shown.filter(|named| !named.starts_with("sk-") && !named.starts_with("tok_"));
     Ok(json(StatusCode::OK, &value!({ "key": shown.unwrap_or_else(|| hex::encode(scope.id)), "info": info })))
 }
@@ -116,7 +118,7 @@ async fn report(
     rows.await
 }
 
-/// Reads a date, as the number of its day.
+/// Reads an optional date as a day number.
 fn day(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, AdminError> {
     let Some(text) = fields.text(field)? else { return Ok(None) };
     let day = period::moment(&text, admin.calendar()).and_then(|bound| bound.day);
@@ -131,13 +133,14 @@ pub(super) async fn spend_logs(State(admin): State<Admin>, who: Who, request: Re
     let last = day(&admin, &mut fields, "end_date")?;
     let is_summed = fields.choice("summarize")?.unwrap_or(true);
     let (Some(first), Some(last), true) = (first, last, is_summed) else {
-        let problem = "and end_date are needed: single calls are at GET /api/v1/admin/usage";
+        let problem = "Both `start_date` and `end_date` are required, and `summarize` must be true. For individual \
+            requests, use `GET /api/v1/admin/usage`.";
         return Err(AdminError::invalid("start_date", problem));
     };
     for filter in ["user_id", "request_id"] {
         if fields.text(filter)?.is_some_and(|value| !value.is_empty()) {
-            let problem =
-                "is not supported here. Use GET /api/v1/admin/usage/summary or GET /api/v1/admin/usage/{request}.";
+            let problem = "is not supported by this endpoint. Use `GET /api/v1/admin/usage/summary` or `GET \
+                /api/v1/admin/usage/{request}` instead";
             return Err(AdminError::invalid(filter, problem));
         }
     }

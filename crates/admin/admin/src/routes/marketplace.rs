@@ -1,9 +1,10 @@
-//! `/api/v1/admin/marketplace`: what was agreed with the marketplace, who may reach suppliers, what is on sale, and what it cost.
+//! `/api/v1/admin/marketplace`: the marketplace agreement, access to suppliers, the models offered for sale, and
+//! marketplace spend.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
+use super::principal::Who;
 use super::quotas::find;
-use super::who::Who;
 use crate::error::{AdminError, json};
 use axum::body::Body;
 use axum::extract::State;
@@ -13,19 +14,19 @@ use http::StatusCode;
 use serde_json::json as value;
 use std::collections::BTreeSet;
 use store::config::Publication;
-use store::written;
+use store::format;
 
 impl From<NotChanged> for AdminError {
     fn from(cause: NotChanged) -> Self {
         match cause {
             NotChanged::NoAccount => Self::Conflict {
                 field: "provider.marketplace.api_key".to_owned(),
-                problem:
-                    "there is no account: `gateway marketplace enable` makes one, or set the key of one on all nodes"
-                        .to_owned(),
+                problem: "This gateway has no marketplace account. Run `gateway marketplace enable` to create one, or \
+                    set `provider.marketplace.api_key` on every node."
+                    .to_owned(),
             },
             NotChanged::Database(cause) => {
-                tracing::warn!(%cause, "what is agreed with the marketplace cannot be changed");
+                tracing::warn!(%cause, "failed to save the marketplace settings");
                 Self::Unavailable("the database".to_owned())
             }
         }
@@ -41,29 +42,34 @@ pub(super) async fn show(State(admin): State<Admin>) -> Response {
     json(StatusCode::OK, &admin.app.marketplace.shown())
 }
 
-/// What an operator says to the terms.
+/// Records whether the operator accepts the marketplace terms.
 pub(super) async fn agree(State(admin): State<Admin>, who: Who, body: Body) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(body).await?;
     let said = |fields: &mut Fields, field: &str| match fields.has(field) {
         true => fields.flag(field).map(Some),
         false => Ok(None),
     };
-    let (buying, selling, terms) = (said(&mut fields, "buying")?, said(&mut fields, "selling")?, fields.text("terms")?);
+    let buying = said(&mut fields, "buying")?;
+    let selling = said(&mut fields, "selling")?;
+    let terms = fields.text("terms")?;
     fields.done()?;
     let agrees = buying == Some(true) || selling == Some(true);
     if agrees && terms.as_deref() != Some(TERMS_VERSION) {
         return Err(AdminError::invalid(
             "terms",
-            format!("must be {TERMS_VERSION}, the version of the terms that hold now"),
+            format!("You must accept the current version of the marketplace terms, which is {TERMS_VERSION}."),
         ));
     }
     if buying == Some(true) && admin.app.marketplace.is_without_price() {
         return Err(AdminError::Conflict {
             field: "provider.marketplace.max_price_usd_per_million".to_owned(),
-            problem: "must be set on all nodes first: the most that you pay for a million tokens".to_owned(),
+            problem: "Before you enable buying, set `provider.marketplace.max_price_usd_per_million` on every node to \
+                the highest price that you will pay per million tokens."
+                .to_owned(),
         });
     }
-    let (by, at_us) = (who.actor.to_string(), base::clock::wall_us());
+    let by = who.actor.to_string();
+    let at_us = base::clock::wall_us();
     let reply = |agrees: bool| Reply { agrees, terms: TERMS_VERSION.to_owned(), by: by.clone(), at_us };
     changed(&admin, |it| {
         buying.into_iter().for_each(|agrees| it.buying = Some(reply(agrees)));
@@ -72,17 +78,26 @@ pub(super) async fn agree(State(admin): State<Admin>, who: Who, body: Body) -> R
     .await
 }
 
-/// Makes an account at the marketplace, or proves the address of one, and keeps its key on all nodes.
+/// Creates a marketplace account or verifies its email address, and stores the account's API key on all nodes.
 pub(super) async fn sign_up(State(admin): State<Admin>, who: Who, body: Body) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(body).await?;
     let mut text = |field: &str| fields.text(field);
-    let (terms, email, name, id, code) = (text("terms")?, text("email")?, text("name")?, text("id")?, text("code")?);
+    let terms = text("terms")?;
+    let email = text("email")?;
+    let name = text("name")?;
+    let id = text("id")?;
+    let code = text("code")?;
     fields.done()?;
     let market = &admin.app.marketplace;
     let made = match (id, code) {
         (Some(id), Some(code)) => market.prove(&id, &code).await.map(SignUp::Made),
         (None, None) => market.sign_up(&terms.unwrap_or_default(), email.as_deref(), name.as_deref()).await,
-        _ => return Err(AdminError::invalid("code", "needs the id of the account that waits for it, too")),
+        _ => {
+            return Err(AdminError::invalid(
+                "code",
+                "To verify a marketplace account, provide both the account `id` and the verification `code`.",
+            ));
+        }
     };
     match made.map_err(no_answer)? {
         SignUp::WaitsForCode(id) => Ok(json(StatusCode::ACCEPTED, &value!({ "account": false, "waits_for_code": id }))),
@@ -93,14 +108,14 @@ pub(super) async fn sign_up(State(admin): State<Admin>, who: Who, body: Body) ->
     }
 }
 
-/// Gives the account another key; the one before is refused from then on.
+/// Rotates the account's API key. The previous key is rejected from then on.
 pub(super) async fn renew_key(State(admin): State<Admin>, who: Who) -> Result<Response, AdminError> {
     let account = admin.app.marketplace.renew_key().await.map_err(no_answer)?;
     admin.settings.target_keys.keep_account(account, who.actor.to_string()).await?;
     Ok(json(StatusCode::OK, &admin.app.marketplace.shown()))
 }
 
-/// Says which suppliers a key or a team may reach; none takes that back.
+/// Sets the suppliers that a key or team can use. An empty list revokes the access.
 pub(super) async fn allow(
     State(admin): State<Admin>,
     PathName(scope): PathName,
@@ -110,9 +125,9 @@ pub(super) async fn allow(
     let suppliers: BTreeSet<String> = fields.texts("external_suppliers")?.into_iter().collect();
     fields.done()?;
     if !scope.starts_with("key:") && !scope.starts_with("team:") {
-        return Err(AdminError::invalid("scope", "must be key:NAME or team:NAME"));
+        return Err(AdminError::invalid("scope", "must be `key:NAME` or `team:NAME`"));
     }
-    let scope = written::scope(find(&admin, &scope, None).await?.scope);
+    let scope = format::scope(find(&admin, &scope, None).await?.scope);
     changed(&admin, |it| {
         it.allowed.insert(scope.clone(), suppliers.clone());
         it.allowed.retain(|_, suppliers| !suppliers.is_empty());
@@ -127,8 +142,8 @@ pub(super) async fn publish(
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(body).await?;
     let mut usd = |field: &str| fields.dollars(field).map(|nano| nano.unwrap_or(0) as f64 / 1e9);
-    let (input_usd_per_million, output_usd_per_million) =
-        (usd("input_usd_per_million")?, usd("output_usd_per_million")?);
+    let input_usd_per_million = usd("input_usd_per_million")?;
+    let output_usd_per_million = usd("output_usd_per_million")?;
     let usual = Publication::default();
     let share = fields.whole("share_percent", 100)?.and_then(|share| u8::try_from(share).ok());
     let publication = Publication {

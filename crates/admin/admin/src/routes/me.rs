@@ -1,23 +1,23 @@
-//! `GET /me`, with a key of one's own: what it used, what is left and when that begins anew, which models it may ask, and at which price. Agents can
-//! ask before they begin.
+//! `GET /me`: shows the caller's usage, remaining quotas and their reset times, and the available models with their
+//! prices. Agents can check this before they start.
 
 use super::Admin;
+use super::principal::Who;
 use super::quotas::{of_models, shown_use};
-use super::who::Who;
 use crate::error::{AdminError, json};
-use crate::quotas::QuotaUse;
+use crate::limits::quotas::QuotaUse;
 use axum::extract::State;
 use axum::response::Response;
 use engine::price_lookup::first_price;
 use http::{HeaderMap, StatusCode};
 use ledger::model::{QuotaKind, Scope, ScopeKind};
 use serde_json::{Map, Value, json as value};
+use store::format::{kind, moment};
 use store::identity::{Caller, Size};
 use store::identity::{
     Dollars, KeyRef, LIMITS, Limits, ModelQuotas, OwnerRef, PayerError, Role, RouteGroup, TEAM_HEADER,
 };
 use store::usage::{By, Month, Only, usage_report};
-use store::written::{kind, moment};
 
 pub(super) async fn me(State(admin): State<Admin>, who: Who, headers: HeaderMap) -> Result<Response, AdminError> {
     let Some(caller) = who.caller else {
@@ -42,7 +42,8 @@ pub(super) async fn me(State(admin): State<Admin>, who: Who, headers: HeaderMap)
     };
     let mut limits =
         of(&admin, Scope { kind: ScopeKind::Key, id }, &caller.key_name, (&key.limits, &key.model_quotas), key.version);
-    let (mut user, mut team) = (None, None);
+    let mut user = None;
+    let mut team = None;
     for (kind, id, name) in [(ScopeKind::User, caller.user, &mut user), (ScopeKind::Team, caller.team, &mut team)] {
         let Some(id) = id else { continue };
         let owner = admin.identity.owner(kind, &OwnerRef::Id(id)).await?;
@@ -59,7 +60,8 @@ pub(super) async fn me(State(admin): State<Admin>, who: Who, headers: HeaderMap)
     Ok(json(StatusCode::OK, &shown))
 }
 
-/// What the person, or else the key, has used this month, whether or not anything limits it; null where the database does not say.
+/// Returns this month's usage of the user, or of the key if it has no user, whether or not a limit applies. Returns
+/// null if the database query fails.
 async fn used(admin: &Admin, caller: &Caller) -> Value {
     let calendar = admin.quotas.calendar.clone();
     let Some(month) = Month::at(base::clock::wall_us(), &calendar) else { return Value::Null };
@@ -73,7 +75,7 @@ async fn used(admin: &Admin, caller: &Caller) -> Value {
     value!({ "month": month.to_string(), "models": super::usage_report::as_json(&[By::Model], &rows) })
 }
 
-/// Every limit of a key, its user or its team; of quotas also what was used.
+/// Returns every limit of a key, user or team, including the usage of each quota.
 fn of(
     admin: &Admin,
     scope: Scope,
@@ -81,7 +83,8 @@ fn of(
     (limits, groups): (&Limits, &[ModelQuotas]),
     version: u64,
 ) -> Vec<Value> {
-    let (known, ledger) = (admin.quotas.of(scope), limits.tenant(scope, version));
+    let known = admin.quotas.of(scope);
+    let ledger = limits.tenant(scope, version);
     let whose = value!({ "of": kind(scope.kind), "name": name });
     let with = |mut shown: Value| {
         shown["whose"] = whose.clone();
@@ -90,7 +93,7 @@ fn of(
     let quotas = QuotaKind::ALL.into_iter().filter(|&kind| limits.quota(kind) > 0).map(|kind| {
         let used = known.iter().find(|used| used.kind == kind).copied();
         let used = used.unwrap_or_else(|| admin.quotas.unused(&ledger, kind));
-        // A changed limit is on its way to the ledger.
+        // Use the stored limit, because a change may not have reached the ledger yet.
         with(shown_use(&QuotaUse { most: limits.quota(kind), soft: limits.soft_quotas.has(kind), ..used }))
     });
     let rates = LIMITS.iter().filter(|row| row.quota().is_none() && row.of(limits) > 0);
@@ -98,7 +101,7 @@ fn of(
     quotas.chain(of_models(admin, &ledger, groups).into_iter().map(with)).chain(rates).collect()
 }
 
-/// The models that somebody may ask, with their prices where they have one.
+/// Returns the models that the caller can use, with their prices if they have any.
 fn models(admin: &Admin, may: impl Fn(&str) -> bool) -> Vec<Value> {
     let configured = admin.app.pools.configured();
     let aliases = configured.served.aliases.iter().map(|(alias, model)| (alias.as_str(), model.as_str()));

@@ -1,11 +1,12 @@
-//! What a team gives the keys of its members, and how far its lead and its members may go.
+//! A team's defaults for its members' keys, and the bounds on what its lead and members can grant.
 
 use super::Admin;
 use crate::error::AdminError;
 use ledger::model::Priority;
 use store::identity::{KeyChange, LimitsChange, MemberKeys, ModelPatterns, Owner, Tier};
 
-/// Sets what the team gives, where nothing was said. Its models are not copied: a key that names none has those of the day.
+/// Applies the team's defaults to settings that the request omits. The team's models are not copied, because a key
+/// without a model list follows the team's current list.
 pub(super) fn given(change: &mut KeyChange, members: &MemberKeys) {
     let MemberKeys { profile, priority, .. } = members;
     if change.tier.is_none() {
@@ -16,12 +17,15 @@ pub(super) fn given(change: &mut KeyChange, members: &MemberKeys) {
     }
 }
 
-/// Fails where a key would get more than the team has: more urgent requests, or other models.
+/// Rejects a change that would give a key more than its team allows: a higher priority or additional models.
 pub(super) fn within(admin: &Admin, team: &Owner, change: &KeyChange) -> Result<(), AdminError> {
     let most = team.members.priority.unwrap_or(Priority(admin.default_priority));
     let asked = [change.tier.map(Tier::priority), change.priority, change.ceiling];
     if asked.into_iter().flatten().any(|priority| priority < most) {
-        let problem = format!("keys of {} have {} at the most urgent: an admin gives more", team.name, most.0);
+        let problem = format!(
+            "The highest priority allowed for keys in team \"{}\" is {}. Ask an admin if you need a higher priority.",
+            team.name, most.0
+        );
         return Err(AdminError::Forbidden(problem));
     }
     let allowed = ModelPatterns::new(&team.members.models);
@@ -29,7 +33,10 @@ pub(super) fn within(admin: &Admin, team: &Owner, change: &KeyChange) -> Result<
         && models.iter().any(|model| !allowed.allows(model))
     {
         let models = team.members.models.join(", ");
-        return Err(AdminError::Forbidden(format!("keys of {} may use {models}: an admin gives more", team.name)));
+        return Err(AdminError::Forbidden(format!(
+            "Keys in team \"{}\" can only use these models: {models}. Ask an admin if you need other models.",
+            team.name
+        )));
     }
     Ok(())
 }

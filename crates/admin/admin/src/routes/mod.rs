@@ -1,4 +1,4 @@
-//! The admin routes: keys, users, teams, usage, pools and the cluster's state as JSON, behind an admin's key.
+//! The admin API: JSON routes for keys, users, teams, usage, pools and cluster state, protected by an admin credential.
 
 mod access_findings;
 mod advice;
@@ -7,24 +7,26 @@ mod all_routes;
 mod audit;
 mod authentication;
 mod batches;
-mod bills;
 mod builtin_prices;
 mod caches;
 mod cluster;
+mod cluster_routes;
 mod config;
 mod corrections;
-mod damage;
 mod database;
-mod devices;
+mod device_login;
 mod doctor;
 mod events;
-mod extras;
+mod explain_request;
+mod external_spend;
 mod fields;
 mod firewall;
 mod firewall_stats;
-mod focus;
+mod focus_export;
+mod invoices;
 mod key_grants;
 mod keys;
+mod limit_impact;
 mod litellm;
 mod marketplace;
 mod me;
@@ -33,7 +35,7 @@ mod models;
 mod monthly_report;
 mod openapi;
 mod own_keys;
-mod people;
+mod owners;
 mod period;
 mod permissions;
 mod pools;
@@ -41,41 +43,40 @@ mod preview;
 mod price_import;
 mod price_updates;
 mod prices;
+mod principal;
 mod profiles;
+mod quota_increases;
 mod quotas;
+mod relative_time;
 mod replicas;
 mod route;
+mod route_table;
 mod routing;
 mod sessions;
 mod sign_in;
-mod spent_elsewhere;
-mod table;
 mod target_keys;
 mod time_rules;
 mod unpriced;
 mod usage;
 mod usage_report;
-mod when;
-mod who;
-mod why;
 
 pub use all_routes::{Requirement, RouteRule, paths_without_rule, route_rules, router};
 
-use crate::capacity::Capacity;
+use crate::background::telemetry::Telemetry;
+use crate::doctor::monitor;
 use crate::error::AdminError;
-use crate::quotas::QuotaLedger;
-use crate::replays::Replays;
-use crate::revocations::KeyLedger;
-use crate::sessions::SessionLedger;
+use crate::limits::capacity::Capacity;
+use crate::limits::quotas::QuotaLedger;
+use crate::limits::revocations::KeyLedger;
+use crate::limits::sessions::SessionLedger;
+use crate::limits::time_rules::TimeRules;
+use crate::oidc::Issuers;
+use crate::reports::replays::Replays;
 use crate::shared_settings::SharedSettings;
-use crate::time_rules::TimeRules;
-use crate::watch;
-use crate::{databases, file_differences, finding_alerts, pace};
+use crate::{cluster::config_drift, cluster::database_check, doctor::finding_alerts, limits::burn_rate};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use engine::issuers::Issuers;
-use engine::telemetry::Telemetry;
 use engine::{App, RejectedClients};
 use futures_util::future::BoxFuture;
 use std::path::Path;
@@ -84,37 +85,37 @@ use store::config::{AllowedIps, Config, PriceCatalogue};
 use store::identity::{Identity, KeyHash, ModelPatterns};
 use store::price_book::PriceBook;
 
-/// What the admin routes work on.
+/// The shared state of the admin routes.
 #[derive(Clone)]
 pub struct Admin {
-    /// Who may use them.
+    /// The admin key, which grants access to the admin routes.
     key: AdminKey,
-    /// The networks that can use them.
+    /// The networks that can use the admin routes.
     allowed_ips: AllowedIps,
     identity: Identity,
-    /// The priority of a new key that says nothing of it.
+    /// The priority of a new key that does not specify one.
     default_priority: u8,
     app: Arc<App>,
-    /// Pools, the group and its log.
+    /// The view of the pools, the cluster and its log.
     capacity: Arc<Capacity>,
-    /// Revocations, in the ledger.
+    /// The handle to key revocations in the ledger.
     keys: KeyLedger,
     quotas: QuotaLedger,
     sessions: SessionLedger,
     replays: Replays,
-    /// What tokens cost.
+    /// The token prices.
     prices: Arc<PriceBook>,
     unpriced_search: unpriced::LastSearch,
     settings: SharedSettings,
     time_rules: TimeRules,
     telemetry: Telemetry,
-    /// What prices are kept up to date by.
+    /// The settings of the catalog that keeps prices up to date.
     price_catalogue: PriceCatalogue,
-    /// Whether models are changed in files alone.
+    /// Whether models can only be changed in the configuration files.
     pub(super) models_are_of_files: bool,
-    /// Who was refused and logged.
+    /// The clients whose rejections have been logged.
     rejected_clients: RejectedClients,
-    /// With whom people sign in.
+    /// The identity providers that users sign in with.
     issuers: Issuers,
 }
 
@@ -124,7 +125,7 @@ impl Admin {
         &self.quotas.calendar
     }
 
-    /// Puts in force what operators have set before on any node, and begins to look for what is wrong.
+    /// Applies the settings that operators previously made on any node, and starts the jobs that check for problems.
     pub async fn start(
         key: AdminKey,
         config: &Config,
@@ -133,12 +134,13 @@ impl Admin {
         prices: Arc<PriceBook>,
         data_dir: &Path,
     ) -> Self {
-        let (identity, leader) = (app.identity.clone(), capacity.leader().clone());
-        watch::start(&app);
+        let identity = app.identity.clone();
+        let leader = capacity.leader().clone();
+        monitor::start(&app);
         finding_alerts::start(&app, leader.clone());
-        file_differences::start(&app, leader.clone());
-        databases::start(&app, capacity.quotas());
-        pace::start(&app, capacity.quotas());
+        config_drift::start(&app, leader.clone());
+        database_check::start(&app, capacity.quotas());
+        burn_rate::start(&app, capacity.quotas());
         let settings = SharedSettings::start(app.clone(), &capacity, prices.clone(), data_dir).await;
         let models = settings.models.clone();
         app.ask_for_models(Box::new(move || {
@@ -177,19 +179,19 @@ impl Admin {
 }
 
 impl Admin {
-    /// Refuses to change models here: all of them stand in files.
+    /// Sets whether model changes are rejected because all models are defined in configuration files.
     #[must_use]
     pub fn with_models_of_files(self, models_are_of_files: bool) -> Self {
         Self { models_are_of_files, ..self }
     }
 
-    /// Has people sign in with these.
+    /// Sets the identity providers that users sign in with.
     #[must_use]
     pub fn with_issuers(self, issuers: Issuers) -> Self {
         Self { issuers, ..self }
     }
 
-    /// Fails while nodes of the release before may be in the group, which know nothing of this.
+    /// Rejects a feature while the cluster may contain nodes of the previous release, which do not support it.
     fn needs_upgrade(&self, what: &str) -> Result<(), AdminError> {
         self.capacity.leader().with_state(|state| crate::error::may_have(what, 3, state))
     }
@@ -202,12 +204,12 @@ impl Admin {
         let list = AllowedIps::parse(&fields.texts("allowed_ips")?);
         let list = list.map_err(|problem| AdminError::invalid("allowed_ips", problem))?;
         if !list.is_empty() {
-            self.capacity.leader().with_state(|state| crate::error::may_have("IP allow-lists", 4, state))?;
+            self.capacity.leader().with_state(|state| crate::error::may_have("IP allowlists", 4, state))?;
         }
         Ok(Some(list))
     }
 
-    /// Says so where a name or a pattern means no model that is served.
+    /// Returns a warning if a name or pattern matches no served model.
     pub(super) fn unknown_model(&self, name: &str) -> Option<String> {
         let served = &self.app.pools.configured().served;
         let known = || served.pools().map(|(label, _)| label).chain(served.aliases.keys().map(String::as_str));
@@ -215,11 +217,11 @@ impl Admin {
         if known().any(fits) {
             return None;
         }
-        let near = store::nearest(name, known()).map(|near| format!("; the nearest is `{near}`"));
-        Some(format!("no model is called `{name}`{}", near.unwrap_or_default()))
+        let near = store::nearest(name, known()).map(|near| format!(" Did you mean \"{near}\"?"));
+        Some(format!("Model \"{name}\" was not found.{}", near.unwrap_or_default()))
     }
 
-    /// Takes over models and aliases of the node's file, which has changed.
+    /// Loads the models and aliases from the node's changed configuration file.
     pub fn set_file(&self, file: Config) -> BoxFuture<'static, ()> {
         let models = self.settings.models.clone();
         Box::pin(async move { models.set_file(file).await })
@@ -232,32 +234,33 @@ impl std::fmt::Debug for Admin {
     }
 }
 
-/// The admin key, of which only the hash is kept.
+/// The admin key. Only its hash is stored.
 #[derive(Clone, Debug)]
 pub struct AdminKey(KeyHash);
 
 impl AdminKey {
-    /// Keeps the hash of the configured key.
+    /// Creates the admin key by hashing the configured secret.
     pub fn new(secret: &str) -> Self {
         Self(KeyHash::of(secret))
     }
 
-    /// Whether this is the key; in constant time.
+    /// Returns whether `presented` is the admin key. The comparison runs in constant time.
     pub fn is(&self, presented: &str) -> bool {
         self.0 == KeyHash::of(presented)
     }
 }
 
-/// Every admin route, as `get /keys`, with the roles that may use it.
+/// Returns every admin route, e.g. `get /keys`, with the roles that can use it.
 pub fn roles_of_routes() -> Vec<(String, Vec<store::identity::Role>)> {
-    table::routes().iter().map(|route| (format!("{} {}", route.method, route.path), route.may())).collect()
+    route_table::routes().iter().map(|route| (format!("{} {}", route.method, route.path), route.may())).collect()
 }
 
-/// What is read out of the ledger.
+/// The first path segments of the routes that read from the ledger.
 const OF_THE_LEDGER: [&str; 9] =
     ["circuits", "events", "firewall", "guarantees", "pools", "quotas", "replicas", "sessions", "time-rules"];
 
-/// Keeps a node that knows nothing of the ledger from showing that as if it were the ledger.
+/// Rejects requests for ledger data on a node that has no ledger state yet, so that its empty state is not presented as
+/// real.
 async fn known(State(admin): State<Admin>, request: Request, next: Next) -> Response {
     let path = request.uri().path().strip_prefix("/api/v1/admin/").unwrap_or_default();
     let is_of_it = path.split('/').next().is_some_and(|first| OF_THE_LEDGER.contains(&first));

@@ -1,13 +1,15 @@
-//! `/api/v1/admin/models` and `/aliases`: what is served, where each entry is from, and models that are added while the nodes serve.
+//! `/api/v1/admin/models` and `/aliases`: lists the served models with their origin, and manages models that are added
+//! at runtime.
 
 use super::Admin;
 use super::fields::{Fields, PathName, version};
-use super::who::Who;
-use crate::documents::NodeStanding;
+use super::principal::Who;
 use crate::error::{AdminError, json};
-use crate::model_documents::{Edit, ModelEdit};
-use crate::model_edits::{self, ModelChange};
-use crate::model_limits::show_in_effect;
+use crate::limits::model_limits::show_in_effect;
+use crate::settings::documents::NodeStanding;
+use crate::settings::model_documents::{Edit, ModelEdit};
+use crate::settings::model_edits::{self, ModelChange};
+use crate::settings::model_validation;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use engine::replicas::Replica;
@@ -20,7 +22,7 @@ use store::config::{Origin, Pool, Target};
 use store::identity::OutsideChange;
 use store::redact;
 
-/// The longest body: a model with all its targets.
+/// The maximum body size, which is enough for a model with all its targets.
 const BODY_MAX: usize = 1 << 20;
 
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
@@ -33,7 +35,8 @@ pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminEr
         shown
     });
     let aliases = configured.served.aliases.iter().map(|(alias, model)| {
-        let (in_file, added) = (configured.file.aliases.contains_key(alias), configured.added.aliases.get(alias));
+        let in_file = configured.file.aliases.contains_key(alias);
+        let added = configured.added.aliases.get(alias);
         let origin = match added {
             Some(added) if added.over_file => Origin::ClusterOverFile,
             Some(_) if !in_file => Origin::Cluster,
@@ -85,7 +88,7 @@ fn short_url(url: &str) -> String {
 
 pub(super) async fn show(State(admin): State<Admin>, PathName(name): PathName) -> Result<Response, AdminError> {
     admin.capacity.try_catch_up().await;
-    let shown = shown(&admin, &name).ok_or_else(|| AdminError::NotFound(format!("model `{name}`")))?;
+    let shown = shown(&admin, &name).ok_or_else(|| AdminError::not_found("model", &name))?;
     Ok(json(StatusCode::OK, &shown))
 }
 
@@ -103,7 +106,7 @@ fn shown(admin: &Admin, name: &str) -> Option<Value> {
     Some(shown)
 }
 
-/// Adds a model, or changes what is said of one.
+/// Creates a model or updates its settings.
 pub(super) async fn set(
     State(admin): State<Admin>,
     who: Who,
@@ -123,7 +126,7 @@ pub(super) async fn set(
     let untested = fields.flag("untested")?;
     fields.done()?;
     if change.target.as_ref().is_some_and(|target| target.get("name").and_then(Value::as_str).is_none()) {
-        return Err(AdminError::invalid("target", "needs a `name`"));
+        return Err(AdminError::invalid("target", "The target must have a `name`."));
     }
     let detail = noted(&change);
     let named = change.named_keys(&name);
@@ -137,15 +140,14 @@ pub(super) async fn set(
     Ok(json(StatusCode::OK, &body))
 }
 
-/// Asks the providers of a model before anybody is sent there. One that answers in no way keeps the change from being made.
+/// Tests a model's targets before any client request is routed to them. The change is rejected if a target fails every
+/// test.
 async fn try_first(admin: &Admin, who: &Who, name: &str, edit: &Edit) -> Result<Vec<Value>, AdminError> {
     let before = admin.app.pools.configured();
     let mut added = before.added.clone();
     edit(&mut added, &before)?;
-    let (served, problems) = before.file.with(&added);
-    if let Some(problem) = problems.iter().find(|problem| !before.problems.contains(problem)) {
-        return Err(AdminError::invalid(&problem.key, problem.message.clone()));
-    }
+    model_validation::check(&before.file, &before.added, &added)?;
+    let (served, _) = before.file.with(&added);
     let places = |pool: Option<&Pool>| {
         let targets = pool.map(|pool| pool.targets(name)).unwrap_or_default();
         let place =
@@ -156,7 +158,9 @@ async fn try_first(admin: &Admin, who: &Who, name: &str, edit: &Edit) -> Result<
     if places(pools.get(name)) == places(before.served.provider.local.pools.get(name)) {
         return Ok(Vec::new());
     }
-    let pool = admin.app.pools.build(&served, name).map_err(|bad| AdminError::invalid("set", bad.to_string()))?;
+    let pool = admin.app.pools.build(&served, name).map_err(|bad| {
+        AdminError::invalid("set", format!("The settings of model \"{name}\" are invalid: {}.", bad.problem))
+    })?;
     let Some(pool) = pool else { return Ok(Vec::new()) };
     let mut all = Vec::new();
     let is_testable = |target: &&Arc<routing::Target>| !target.is_of_marketplace() && !name.contains('*');
@@ -167,26 +171,32 @@ async fn try_first(admin: &Admin, who: &Who, name: &str, edit: &Edit) -> Result<
         if let Some(ModelTrial { why: Some(why), .. }) = tried.iter().find(|one| !one.works)
             && !tried.iter().any(|one| one.works)
         {
-            let problem = format!(
-                "`{}` does not answer: {why}. Nothing was changed; `untested` sets it all the same",
-                target.name
-            );
-            return Err(AdminError::invalid("target", problem));
+            return Err(AdminError::invalid("target", test_failure(&target.name, why)));
         }
         all.push(value!({ "target": &*target.name, "calls": tried }));
     }
     Ok(all)
 }
 
-/// Asks each target of a model: plain, as a stream, and with a tool.
+/// Returns the error message for a target that failed its test.
+pub(super) fn test_failure(target: &str, cause: &str) -> String {
+    let cause = crate::format::terminated(cause);
+    format!(
+        "The test request to target \"{target}\" failed: {cause} No changes were saved. To skip the test, use \
+         `--untested`."
+    )
+}
+
+/// Tests each target of a model with a plain request, a streaming request and a tool call.
 pub(super) async fn test(
     State(admin): State<Admin>,
     who: Who,
     PathName(name): PathName,
 ) -> Result<Response, AdminError> {
-    let found = admin.app.pools.find(&name).ok_or_else(|| AdminError::NotFound(format!("model `{name}`")))?;
+    let found = admin.app.pools.find(&name).ok_or_else(|| AdminError::not_found("model", &name))?;
     let mut targets = Vec::new();
-    let (pool, first) = (&found.pool, found.pool.first());
+    let pool = &found.pool;
+    let first = found.pool.first();
     let replicas = first.base().map(|base| admin.app.replicas.ready(&pool.label, base)).unwrap_or_default();
     let at_replica =
         |replica: Replica| admin.app.pools.target_at(pool, replica.name(&first.name), &replica.base).map(Arc::new);
@@ -235,11 +245,15 @@ pub(super) async fn set_alias(
     request: Request,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
-    let (model, over_file) = (fields.text("model")?, fields.flag("over_file")?);
+    let model = fields.text("model")?;
+    let over_file = fields.flag("over_file")?;
     fields.done()?;
-    let model = model.filter(|model| !model.is_empty()).ok_or_else(|| AdminError::invalid("model", "must be set"))?;
+    let model = model.filter(|model| !model.is_empty()).ok_or_else(|| AdminError::invalid("model", "is required"))?;
     if admin.app.pools.find(&model).is_none() {
-        return Err(AdminError::invalid("model", format!("`{model}` is not served: `gateway model list`")));
+        return Err(AdminError::invalid(
+            "model",
+            format!("Model \"{model}\" was not found. Run `gateway model list` to see all models."),
+        ));
     }
     let edit = model_edits::set_alias(name.clone(), model.clone(), over_file);
     done(&admin, who, edit, None, ("alias.set", &name), value!({ "model": model })).await?;
@@ -255,7 +269,7 @@ pub(super) async fn remove_alias(
     Ok(json(StatusCode::OK, &value!({ "alias": name, "removed": true })))
 }
 
-/// Makes a change on all nodes, and notes it.
+/// Applies a change on all nodes and writes the audit entry.
 pub(super) async fn done(
     admin: &Admin,
     who: Who,
@@ -265,7 +279,8 @@ pub(super) async fn done(
     detail: Value,
 ) -> Result<u64, AdminError> {
     if admin.models_are_of_files {
-        let problem = "models are changed in the nodes' files alone: `[node] models = \"file\"`";
+        let problem = "Models can only be changed in the configuration files, because this gateway is configured with \
+            `[node] models = \"file\"`.";
         return Err(AdminError::Conflict { field: "models".to_owned(), problem: problem.to_owned() });
     }
     let version = admin.settings.models.change(edit.into(), version, &who.actor.to_string()).await?;

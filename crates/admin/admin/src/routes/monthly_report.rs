@@ -1,8 +1,10 @@
-//! The report of the month before, which the leader sends by itself. The database notes where it has arrived; until then it is tried again.
+//! The report for the previous month, which the leader sends automatically. Delivery to each destination is retried
+//! until the database records that it succeeded.
 
 use super::usage_report::{as_csv, as_json, as_workbook, no_report};
-use super::{Admin, corrections, focus};
+use super::{Admin, corrections, focus_export};
 use base::clock::wall_us;
+use base::format::{plural, signed_money};
 use engine::webhook::Webhook;
 use jobs::{Job, Reporter};
 use serde_json::json;
@@ -11,10 +13,10 @@ use std::path::Path;
 use std::time::Duration;
 use store::config::{MonthlyReport, Quotas};
 use store::db::sql::sql;
-use store::identity::{Actor, Amount, OutsideChange, Size, StoreError};
+use store::identity::{Actor, OutsideChange, Size, StoreError};
 use store::usage::{By, CLOSED_AFTER_US, Month, Only, ReportRow, UsageSum, closed, usage_report};
 
-/// It looks soon after the start, and less and less often.
+/// The delay before the first check after startup. The delay then doubles up to `PAUSE_MAX`.
 const FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 const DAY_US: u64 = 86_400_000_000;
@@ -57,7 +59,7 @@ async fn run(admin: &Admin, config: &MonthlyReport, hook: Option<&Result<Webhook
             }
             reporter.report(&failures.first().map_or(Ok(()), Err));
         }
-        admin.app.set_notices(crate::findings::REPORT_UNSENT, failures);
+        admin.app.set_notices(crate::doctor::findings::REPORT_UNSENT, failures);
     }
 }
 
@@ -68,10 +70,11 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// Has it go to a place, unless it has arrived there; says what went wrong.
+    /// Delivers the report to a destination, unless it was already delivered there. Returns a message on failure.
     async fn once(&self, place: &str, deliver: impl Future<Output = Result<(), Failure>>) -> Result<(), String> {
-        let (identity, database, month) =
-            (&self.admin.identity, self.admin.identity.database(), self.month.to_string());
+        let identity = &self.admin.identity;
+        let database = self.admin.identity.database();
+        let month = self.month.to_string();
         let work = async {
             let sent = sql("SELECT month FROM monthly_reports WHERE month = $1 AND place = $2")
                 .bind(month.as_str())
@@ -82,7 +85,8 @@ impl Report<'_> {
             if self.config.close && identity.while_up(closed(database)).await?.month.is_none_or(|closed| closed < month)
             {
                 corrections::close_through(self.admin, self.month).await?;
-                let (action, detail) = ("usage.close".to_owned(), json!({ "month": month }));
+                let action = "usage.close".to_owned();
+                let detail = json!({ "month": month });
                 identity
                     .note(OutsideChange {
                         actor: Actor::node(),
@@ -96,10 +100,12 @@ impl Report<'_> {
             deliver.await?;
             let note = sql("INSERT INTO monthly_reports (month, place) VALUES ($1, $2) ON CONFLICT DO NOTHING");
             identity.while_up(database.run(note.bind(month.as_str()).bind(place))).await?;
-            tracing::info!(month, place, "the monthly report was delivered");
+            tracing::info!(month, place, "delivered the monthly report");
             Ok(())
         };
-        work.await.map_err(|why: Failure| format!("the report of {month} has not reached its {place}: {why}"))
+        work.await.map_err(|why: Failure| {
+            format!("The monthly report for {month} could not be delivered to its {place}: {why}")
+        })
     }
 
     fn by(&self) -> Vec<By> {
@@ -107,7 +113,8 @@ impl Report<'_> {
     }
 
     async fn rows(&self, by: Vec<By>) -> Result<Vec<ReportRow>, StoreError> {
-        let (period, calendar) = (self.month.period, self.admin.quotas.calendar.clone());
+        let period = self.month.period;
+        let calendar = self.admin.quotas.calendar.clone();
         let rows = move |database| async move {
             usage_report(&database, &by, &Only::default(), period, &calendar).await.map_err(no_report)
         };
@@ -115,22 +122,26 @@ impl Report<'_> {
     }
 
     async fn write(&self) -> Result<(), Failure> {
-        let (by, rows, folder) = (self.by(), self.rows(self.by()).await?, Path::new(&self.config.folder));
+        let by = self.by();
+        let rows = self.rows(self.by()).await?;
+        let folder = Path::new(&self.config.folder);
         tokio::fs::create_dir_all(folder).await?;
         let put = async |end: &str, bytes: Vec<u8>| {
-            // Whoever watches the folder sees whole files only.
-            let (new, path) = (folder.join(".usage.new"), folder.join(format!("usage-{}{end}", self.month)));
+            // Write and rename, so that a process watching the folder sees only complete files.
+            let new = folder.join(".usage.new");
+            let path = folder.join(format!("usage-{}{end}", self.month));
             tokio::fs::write(&new, bytes).await?;
             tokio::fs::rename(new, path).await
         };
         put(".xlsx", as_workbook(&by, &rows).await?).await?;
         put(".csv", as_csv(&by, &rows).into()).await?;
-        let focus = focus::export(self.admin, Only::default(), self.month.period).await?;
+        let focus = focus_export::export(self.admin, Only::default(), self.month.period).await?;
         Ok(put("-focus.csv", focus.into()).await?)
     }
 
     async fn send(&self, hook: &Webhook) -> Result<(), Failure> {
-        let (rows, month) = (self.rows(self.by()).await?, self.month.to_string());
+        let rows = self.rows(self.by()).await?;
+        let month = self.month.to_string();
         let mut total = UsageSum::default();
         for row in &rows {
             total.add(&row.sum);
@@ -138,7 +149,7 @@ impl Report<'_> {
         let UsageSum { cost_nano_usd: cost, calls, ok, provider_errors, interrupted, rejected, unreachable, .. } =
             total;
         let body = json!({
-            "id": format!("report-{month}"), "type": "monthly_report", "month": month, "what": format!("{month} cost {} for {calls} calls", Amount(cost)),
+            "id": format!("report-{month}"), "type": "monthly_report", "month": month, "what": format!("Spend for {month}: {} across {}.", signed_money(cost), plural(calls, "request")),
             "cost_nano_usd": cost, "calls": calls, "by": self.config.by.join(","), "sums": as_json(&self.by(), &rows),
             "ok": ok, "provider_errors": provider_errors, "interrupted": interrupted, "rejected": rejected, "unreachable": unreachable,
         });

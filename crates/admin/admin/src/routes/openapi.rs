@@ -1,7 +1,7 @@
-//! `/api/v1/openapi.json`: the table of routes as an OpenAPI document.
+//! `/api/v1/openapi.json`: the route table as an OpenAPI document.
 
 use super::route::{Kind, ROOT, Route};
-use super::table::routes;
+use super::route_table::routes;
 use crate::error::json;
 use axum::response::Response;
 use http::StatusCode;
@@ -12,7 +12,7 @@ pub(super) async fn shown() -> Response {
     json(StatusCode::OK, &document())
 }
 
-/// The table as an OpenAPI document.
+/// Builds the OpenAPI document from the route table.
 pub(super) fn document() -> Value {
     let mut paths = Map::new();
     for route in routes() {
@@ -22,7 +22,7 @@ pub(super) fn document() -> Value {
     }
     value!({
         "openapi": "3.1.0",
-        "info": { "title": "Tokligence Gateway admin", "version": env!("CARGO_PKG_VERSION") },
+        "info": { "title": "Tokligence Gateway admin API", "version": env!("CARGO_PKG_VERSION") },
         "paths": paths,
         "security": [{ "admin_key": [] }],
         "components": {

@@ -1,11 +1,11 @@
 //! `/api/v1/me/keys` and `/api/v1/me/team`: users create, rotate and revoke their own keys, within their team's member settings.
 
-mod allowance;
+mod usage_carryover;
 
 use super::fields::{Fields, PathName};
 use super::keys::{self, Created, KeyView, Rotation};
-use super::people::team_of;
-use super::who::{Action, Who, covers_models, is_owner_or_same};
+use super::owners::team_of;
+use super::principal::{Action, Who, covers_models, is_owner_or_same};
 use super::{Admin, key_grants, member_keys};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -47,19 +47,30 @@ pub(super) async fn list(State(admin): State<Admin>, who: Who) -> Result<Respons
 pub(super) async fn create(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
     if let Some(other) = fields.names().find(|name| !USER_FIELDS.contains(name)) {
-        return Err(AdminError::invalid(other, "is set by whoever leads your team"));
+        return Err(AdminError::invalid(other, "can only be set by your team lead or an admin"));
     }
-    let name = fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is missing"))?;
+    let name = fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is required"))?;
     let mut change = keys::change(&admin, &who, None, &mut fields).await?;
     fields.done()?;
     let team = current_team(&admin, &who).await?;
-    let team = team.ok_or_else(|| AdminError::Forbidden("you are in no team: an admin gives you one".to_owned()))?;
+    let team = team.ok_or_else(|| {
+        AdminError::Forbidden(
+            "You must belong to a team to create API keys. Ask an admin to add you to one.".to_owned(),
+        )
+    })?;
     let had = personal_keys(&admin, &who).await?.len() as u64;
     let most = team.members.most;
     if had >= most {
         let problem = match most {
-            0 => format!("keys of {} are made by whoever leads it", team.name),
-            _ => format!("you have {had} keys, and {} lets each member have {most}: end one first", team.name),
+            0 => format!(
+                "Members of team \"{}\" cannot create their own API keys. Ask your team lead for a key.",
+                team.name
+            ),
+            _ => format!(
+                "Team \"{}\" allows {} per member, and you have {had}. Revoke a key before you create another.",
+                team.name,
+                base::format::plural(most, "API key")
+            ),
         };
         return Err(AdminError::Forbidden(problem));
     }
@@ -101,11 +112,13 @@ async fn activate(admin: &Admin, who: &Who, key: &Key, team: &Owner) -> Result<(
     let most = team.members.most;
     if personal_keys(admin, who).await?.len() as u64 > most {
         return Err(AdminError::Forbidden(format!(
-            "{} lets each member have {most} keys: make one at a time",
-            team.name
+            "Team \"{}\" allows {} per member, and another key was created at the same time. Create keys one at a \
+             time.",
+            team.name,
+            base::format::plural(most, "API key")
         )));
     }
-    allowance::carry_over(admin, who, key).await
+    usage_carryover::carry_over(admin, who, key).await
 }
 
 pub(super) async fn rotate(
@@ -114,7 +127,7 @@ pub(super) async fn rotate(
     PathName(which): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
-    let key = admin.identity.key(&KeyRef::parse(&which)?).await?;
+    let key = admin.identity.key(&KeyRef::parse(&which)?).await.map_err(AdminError::naming(&which))?;
     let default_priority = Priority(admin.default_priority);
     who.authorize(Action::RotateOwnKey(&key, default_priority))?;
     let rotation = Rotation::read(&who, &hex::encode(key.caller.key_id), request).await?;
@@ -148,20 +161,23 @@ pub(super) async fn choose_team(
     request: Request,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
-    let named = fields.text("team")?.ok_or_else(|| AdminError::invalid("team", "is missing"))?;
+    let named = fields.text("team")?.ok_or_else(|| AdminError::invalid("team", "is required"))?;
     fields.done()?;
     who.authorize(Action::ChooseTeam)?;
     let user = user_id(&who)?;
     let teams = admin.identity.teams_of(user).await?;
     let Some((id, name)) = teams.iter().find(|(id, name)| *name == named || hex::encode(id) == named) else {
         let names: Vec<&str> = teams.iter().map(|(_, name)| name.as_str()).collect();
-        return Err(AdminError::invalid("team", format!("must be one of yours: {}", names.join(", "))));
+        return Err(AdminError::invalid(
+            "team",
+            format!("You can only choose a team that you belong to: {}.", names.join(", ")),
+        ));
     };
     let credential = &who.own_key()?.caller;
     if credential.team != Some(*id) {
         if credential.role == Some(Role::TeamLead) {
-            let problem =
-                "you lead your team, and stay in it: the header X-Tokligence-Team has another one pay for a request";
+            let problem = "A team lead cannot switch teams. To bill a request to another team, send the \
+                `X-Tokligence-Team` header.";
             return Err(AdminError::Forbidden(problem.to_owned()));
         }
         let team = admin.identity.owner(ScopeKind::Team, &OwnerRef::Id(*id)).await?;
@@ -171,7 +187,12 @@ pub(super) async fn choose_team(
             let has_old_priority = key.delegation.creator.is_none() && key.delegation.fallback_priority.is_none();
             let ceiling = has_old_priority.then_some(key.caller.ceiling);
             member_keys::within(&admin, &team, &KeyChange { models, ceiling, ..KeyChange::default() }).map_err(
-                |why| AdminError::Forbidden(format!("end your key {} first, since {why}", key.caller.key_name)),
+                |why| {
+                    AdminError::Forbidden(format!(
+                        "Revoke your key \"{}\" before you switch teams. {why}",
+                        key.caller.key_name
+                    ))
+                },
             )?;
         }
     }

@@ -1,16 +1,16 @@
-//! `/api/v1/admin/users` and `/teams`: make, list, show, change and remove.
+//! `/api/v1/admin/users` and `/teams`: creates, lists, shows, updates and deletes users and teams.
 
 mod import;
-mod leaving;
+mod offboarding;
 mod sync;
 
 pub(super) use import::import_users;
-pub(super) use leaving::{forget, keys_of, unlink};
+pub(super) use offboarding::{forget, keys_of, unlink};
 pub(super) use sync::sync;
 
 use super::Admin;
 use super::fields::{Fields, PathName as Path, version};
-use super::who::{Action, Who};
+use super::principal::{Action, Who};
 use super::{permissions, quotas, time_rules};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -20,16 +20,16 @@ use http::StatusCode;
 use ledger::model::{Credential, Priority, ScopeKind};
 use serde_json::{Value, json as value};
 use store::config::AllowedIps;
+use store::format::moment;
 use store::identity::{
     LIMITS, Limits, ListPage, MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef, PAGE, Role,
     StoreError, parse_id,
 };
-use store::written::moment;
 
-/// How many keys a team may let each member make.
+/// The maximum number of keys that a team can allow each member to create.
 const MEMBER_KEYS_MAX: u64 = 1_000;
 
-/// Users or teams: which of the two a route is about.
+/// A marker that selects whether a route handles users or teams.
 pub(super) trait OwnerKind {
     const KIND: ScopeKind;
 }
@@ -64,9 +64,9 @@ pub(super) async fn create<K: OwnerKind>(
     Ok(json(StatusCode::CREATED, &shown(&made)))
 }
 
-/// Reads a user or a team that is to be made.
+/// Reads a new user or team from a request.
 async fn new_owner(admin: &Admin, who: &Who, kind: ScopeKind, fields: &mut Fields) -> Result<NewOwner, AdminError> {
-    let name = fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is missing"))?;
+    let name = fields.text("name")?.ok_or_else(|| AdminError::invalid("name", "is required"))?;
     let mut person = Person::read(admin, kind, fields).await?;
     if let Some(own) = who.team()? {
         person.team.get_or_insert(Some(own));
@@ -93,16 +93,16 @@ async fn new_owner(admin: &Admin, who: &Who, kind: ScopeKind, fields: &mut Field
     Ok(new)
 }
 
-/// Roles that the first releases do not know need a group in which all nodes do.
+/// Authorizes granting a role. Roles that the first releases do not support require a fully upgraded cluster.
 fn may_give(admin: &Admin, who: &Who, role: Role) -> Result<(), AdminError> {
     who.authorize(Action::GrantRole(role))?;
     match role {
         Role::GatewayUser | Role::GatewayAdmin | Role::RootAdmin => Ok(()),
-        _ => admin.needs_upgrade("roles for one team, auditors and finance"),
+        _ => admin.needs_upgrade("the team_lead, auditor and finance roles"),
     }
 }
 
-/// What a team gives the keys of its members; nothing of a user.
+/// Reads a team's settings for its members' keys. Returns an empty change for a user.
 fn members(fields: &mut Fields, kind: ScopeKind) -> Result<MemberKeysChange, AdminError> {
     if kind != ScopeKind::Team {
         return Ok(MemberKeysChange::default());
@@ -116,14 +116,15 @@ fn members(fields: &mut Fields, kind: ScopeKind) -> Result<MemberKeysChange, Adm
     })
 }
 
-/// The regions of a team. A node of an earlier release would send its requests anywhere.
+/// Reads a team's regions. They require a finalized upgrade, because a node of an earlier release would route the
+/// team's requests anywhere.
 fn regions(admin: &Admin, fields: &mut Fields, kind: ScopeKind) -> Result<Option<Vec<String>>, AdminError> {
     if kind != ScopeKind::Team || !fields.has("regions") {
         return Ok(None);
     }
     let regions = fields.texts("regions")?;
     if !regions.is_empty() {
-        admin.needs_upgrade("regions of teams")?;
+        admin.needs_upgrade("team regions")?;
     }
     Ok(Some(regions))
 }
@@ -133,7 +134,7 @@ fn allowed_ips(admin: &Admin, fields: &mut Fields, kind: ScopeKind) -> Result<Op
     if kind == ScopeKind::Team { admin.read_allowed_ips(fields) } else { Ok(None) }
 }
 
-/// What a request says of a user, and no request of a team.
+/// The request fields that apply to users but not to teams.
 #[derive(Default)]
 struct Person {
     email: Option<Option<String>>,
@@ -146,7 +147,8 @@ impl Person {
         if kind == ScopeKind::Team {
             return Ok(Self::default());
         }
-        let (email, role) = (fields.nullable_text("email")?, role(fields)?);
+        let email = fields.nullable_text("email")?;
+        let role = role(fields)?;
         let team = match fields.nullable_text("team")? {
             Some(Some(team)) => Some(Some(team_id(admin, &team).await?)),
             other => other.map(|_| None),
@@ -181,7 +183,7 @@ pub(super) async fn show<K: OwnerKind>(
     who: Who,
     Path(which): Path,
 ) -> Result<Response, AdminError> {
-    let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await?;
+    let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
     who.sees_owner(&owner)?;
     Ok(json(StatusCode::OK, &shown(&owner)))
 }
@@ -194,14 +196,17 @@ pub(super) async fn update<K: OwnerKind>(
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
-    let now = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await?;
+    let now = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
     let ties = permissions::change_owner(&admin, &who, &now).await?;
     let name = fields.text("name")?;
     let Person { email, role, team } = Person::read(&admin, K::KIND, &mut fields).await?;
-    let (limits, version) = (fields.limits()?, version(&mut fields, &head.headers)?);
-    let (profile, suspended) = (profile(&mut fields)?, fields.choice("suspended")?);
+    let limits = fields.limits()?;
+    let version = version(&mut fields, &head.headers)?;
+    let profile = profile(&mut fields)?;
+    let suspended = fields.choice("suspended")?;
     let tag = fields.nullable_text("tag")?.map(Option::unwrap_or_default);
-    let (members, regions) = (members(&mut fields, K::KIND)?, regions(&admin, &mut fields, K::KIND)?);
+    let members = members(&mut fields, K::KIND)?;
+    let regions = regions(&admin, &mut fields, K::KIND)?;
     if let Some(team) = team {
         who.sees(team)?;
     }
@@ -243,9 +248,9 @@ pub(super) async fn remove<K: OwnerKind>(
     Path(which): Path,
 ) -> Result<Response, AdminError> {
     if K::KIND == ScopeKind::Team {
-        who.root("only a root_admin removes a team, with all of its keys")?;
+        who.root("Only a root_admin can delete a team, because this also revokes all of its API keys.")?;
     }
-    let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await?;
+    let owner = admin.identity.owner(K::KIND, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
     permissions::change_owner(&admin, &who, &owner).await?;
     who.authorize(Action::RemoveUser(&owner))?;
     admin.keys.revoke(vec![Credential::Scope(owner.scope)], None).await?;
@@ -254,7 +259,7 @@ pub(super) async fn remove<K: OwnerKind>(
     show::<K>(State(admin), who, Path(hex::encode(owner.scope.id))).await
 }
 
-/// `/api/v1/admin/audit`: who changed what, the latest first.
+/// `/api/v1/admin/audit`: lists who changed what, newest first.
 pub(super) async fn audit(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
     let before = fields.whole("before", i64::MAX as u64)?;
@@ -277,7 +282,7 @@ pub(super) async fn audit(State(admin): State<Admin>, request: Request) -> Resul
     Ok(json(StatusCode::OK, &value!({ "events": events, "next": next })))
 }
 
-/// Changes of quotas are noted as `key:ID`.
+/// Parses an audit target of the form `key:ID`, which quota changes use.
 fn scope_by_id(noted: &str) -> Option<ledger::model::Scope> {
     let (kind, id) = noted.split_once(':')?;
     let kinds = [("key", ScopeKind::Key), ("user", ScopeKind::User), ("team", ScopeKind::Team)];
@@ -285,18 +290,18 @@ fn scope_by_id(noted: &str) -> Option<ledger::model::Scope> {
     Some(ledger::model::Scope { kind, id: hex::decode(id).ok()?.try_into().ok()? })
 }
 
-/// The id of a user that a field names.
+/// Returns the ID of the user that a field refers to.
 pub(super) async fn user_id(admin: &Admin, who: &Who, named: &str) -> Result<[u8; 16], AdminError> {
     let user = named_owner(admin, ScopeKind::User, named).await?;
     who.authorize(Action::IssueKeyFor(&user)).map(|()| user.scope.id)
 }
 
-/// The id of a team that a field names.
+/// Returns the ID of the team that a field refers to.
 pub(super) async fn team_id(admin: &Admin, named: &str) -> Result<[u8; 16], AdminError> {
     named_owner(admin, ScopeKind::Team, named).await.map(|team| team.scope.id)
 }
 
-/// The team that a key is of: its own, or that of its user.
+/// Returns the team that a key belongs to: its own team, or else its user's team.
 pub(super) async fn team_of(
     admin: &Admin,
     team: Option<[u8; 16]>,
@@ -315,12 +320,19 @@ pub(super) async fn team_of(
 
 async fn named_owner(admin: &Admin, kind: ScopeKind, named: &str) -> Result<Owner, AdminError> {
     admin.identity.owner(kind, &OwnerRef::parse(named)).await.map_err(|error| match error {
-        StoreError::NotFound(what) => AdminError::invalid(what, format!("there is no {what} `{named}`: make it first")),
+        StoreError::NotFound(what) => AdminError::invalid(
+            what,
+            format!(
+                "There is no {what} named \"{named}\". Check the name with `gateway {what} list`, or create it with \
+                 `gateway {what} create {}`.",
+                store::format::word(named)
+            ),
+        ),
         error => error.into(),
     })
 }
 
-/// The profile that a request names; empty for none.
+/// Reads the profile in a request. An empty string means no profile.
 pub(super) fn profile(fields: &mut Fields) -> Result<Option<String>, AdminError> {
     Ok(fields.nullable_text("profile")?.map(Option::unwrap_or_default))
 }
@@ -331,13 +343,14 @@ fn role(fields: &mut Fields) -> Result<Option<Role>, AdminError> {
     Role::parse(&name).map(Some).ok_or_else(|| AdminError::invalid("role", format!("must be one of {names}")))
 }
 
-/// Behind whom a page begins, and what its names have in them.
+/// Reads the list parameters: the page cursor, the substring that names must contain, and the `used` flag.
 fn place(request: &Request) -> Result<(Option<[u8; 16]>, String, bool), AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
-    let (after, part) = (fields.text("after")?, fields.text("find")?.unwrap_or_default());
+    let after = fields.text("after")?;
+    let part = fields.text("find")?.unwrap_or_default();
     let used = fields.flag("used")?;
     fields.done()?;
-    let unknown = || AdminError::invalid("after", "must be an id of the page before");
+    let unknown = || AdminError::invalid("after", "must be an ID from the previous page");
     Ok((after.map(|after| parse_id(&after).ok_or_else(unknown)).transpose()?, part, used))
 }
 

@@ -1,4 +1,5 @@
-//! `from` and `to` of a request, as people write them. A day is one of the quotas, and so is a time that names no zone of its own.
+//! Parses the `from` and `to` of a request in human-friendly formats. Days, and times without a zone, are in the time
+//! zone of the quotas.
 
 use super::fields::Fields;
 use crate::error::AdminError;
@@ -7,26 +8,28 @@ use jiff::{Timestamp, ToSpan};
 use store::calendar::Calendar;
 use store::usage::{Bound, Period};
 
-/// Reads the period that rows are asked of.
+/// Reads the period for which records are requested.
 pub(super) fn period(fields: &mut Fields, calendar: &Calendar) -> Result<Period, AdminError> {
     let all = Period::default();
-    let (from, to) = (bound(fields, "from", calendar)?, bound(fields, "to", calendar)?);
-    let month = whole(fields, "month", calendar, "must be a month, as 2026-12")?;
-    let through = whole(fields, "through", calendar, "must be a day that is the last one, as 2026-12-31, or a month")?;
+    let from = bound(fields, "from", calendar)?;
+    let to = bound(fields, "to", calendar)?;
+    let month = whole(fields, "month", calendar, "must be a month, e.g. 2026-12")?;
+    let through =
+        whole(fields, "through", calendar, "must be the last day or month to include, e.g. 2026-12-31 or 2026-12")?;
     if month.is_some() && (from.is_some() || to.is_some() || through.is_some()) {
-        return Err(AdminError::invalid("month", "is a whole one: not together with from, to or through"));
+        return Err(AdminError::invalid("month", "cannot be combined with `from`, `to` or `through`"));
     }
     if to.is_some() && through.is_some() {
         return Err(AdminError::invalid(
             "through",
-            "is the last day, and to the first that is left out: name one of them",
+            "Specify either `through` (the last day to include) or `to` (the first day to exclude), but not both.",
         ));
     }
     let begin = month.map(|(first, _)| first).or(from).unwrap_or(all.from);
     Ok(Period { from: begin, to: month.or(through).map(|(_, end)| end).or(to).unwrap_or(all.to) })
 }
 
-/// Reads a day or a month, from its first moment to the first behind it.
+/// Reads a day or a month as a half-open range.
 fn whole(
     fields: &mut Fields,
     field: &str,
@@ -49,7 +52,10 @@ fn whole(
 /// Reads one end of a period, if it is given.
 pub(super) fn bound(fields: &mut Fields, field: &str, calendar: &Calendar) -> Result<Option<Bound>, AdminError> {
     let Some(text) = fields.text(field)? else { return Ok(None) };
-    let problem = || AdminError::invalid(field, "must be like 2026-11-23 or 2026-11-23T10:00:00Z");
+    let problem = || {
+        let format = "Use a date such as 2026-11-23, or a time such as 2026-11-23T10:00:00Z.";
+        AdminError::invalid(field, format!("The `{field}` value is not a valid date or time. {format}"))
+    };
     moment(text.trim(), calendar).map(Some).ok_or_else(problem)
 }
 
@@ -64,9 +70,11 @@ pub(super) fn moment(text: &str, calendar: &Calendar) -> Option<Bound> {
         let wall_us = calendar.wall_us(day.to_datetime(time(0, 0, 0, 0)))?;
         return Some(Bound { wall_us, day: Some(calendar.windows(wall_us).day) });
     }
-    // In an address that was typed by hand a plus is a space.
+    // An unescaped plus sign in a hand-typed URL is decoded as a space.
     let zoned = text.rsplit_once(' ').map(|(time, zone)| format!("{time}+{zone}"));
-    let texts = [Some(text), zoned.as_deref()];
+    // The CLI prints times in this format.
+    let in_utc = text.strip_suffix(" UTC").map(|time| format!("{time}Z"));
+    let texts = [Some(text), zoned.as_deref(), in_utc.as_deref()];
     let zoned = texts.into_iter().flatten().find_map(|text| text.parse::<Timestamp>().ok());
     let wall_us = match zoned {
         Some(at) => u64::try_from(at.as_microsecond()).ok(),
@@ -80,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn days_and_times_are_those_of_the_quotas_unless_they_name_a_zone() {
+    fn dates_and_times_default_to_the_quota_time_zone() {
         let berlin = Calendar::of("Europe/Berlin").unwrap();
         let at = |text: &str| u64::try_from(text.parse::<Timestamp>().unwrap().as_microsecond()).unwrap();
         let midnight = Bound { wall_us: at("2026-11-22T23:00:00Z"), day: Some(20_780) };
@@ -93,6 +101,7 @@ mod tests {
             ("2026-11-23T12:00:00 02:00", Some(ten)),
             ("2026-11-23T11:00:00", Some(ten)),
             ("2026-11-23 11:00", Some(ten)),
+            ("2026-11-23 10:00:00 UTC", Some(ten)),
             ("yesterday", None),
             ("2026-13-01", None),
             ("1800-01-01", None),

@@ -1,7 +1,7 @@
 //! Loads the facts that an authorization decision depends on, and passes them to [`Who::authorize`].
 
 use super::Admin;
-use super::who::{Action, Who};
+use super::principal::{Action, Who};
 use crate::error::AdminError;
 use ledger::model::ScopeKind;
 use store::identity::{Key, Owner, OwnerChange, Role, UserTies};

@@ -1,9 +1,9 @@
-//! `/api/v1/admin/pools`: limits of pools, as the ledger has them.
+//! `/api/v1/admin/pools`: the pool limits in the ledger.
 
 use super::Admin;
 use super::fields::{Fields, PathName, version};
 use crate::error::{AdminError, json};
-use crate::pool_view::{PoolChange, PoolView};
+use crate::limits::pool_view::{PoolChange, PoolView};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::{StatusCode, Uri};
@@ -22,10 +22,10 @@ pub(super) async fn show(
     uri: Uri,
 ) -> Result<Response, AdminError> {
     let found = pools(&admin, &uri).await?.into_iter().find(|view| view.model == pool);
-    Ok(json(StatusCode::OK, &found.ok_or_else(|| AdminError::NotFound("pool".to_owned()))?))
+    Ok(json(StatusCode::OK, &found.ok_or_else(|| AdminError::not_found("model limits", &pool))?))
 }
 
-/// As the group has them; with `stale=true` as this node knows them, which needs nobody else.
+/// Returns the cluster's current pools. With `stale=true`, returns this node's copy without contacting other nodes.
 async fn pools(admin: &Admin, uri: &Uri) -> Result<Vec<PoolView>, AdminError> {
     let mut query = Fields::of_query(uri)?;
     let stale = query.flag("stale")?;
@@ -40,7 +40,9 @@ pub(super) async fn set(
 ) -> Result<Response, AdminError> {
     let chars = pool.chars().count();
     if chars > NAME_CHARS_MAX || pool.chars().any(char::is_control) || pool.matches('*').count() > 1 {
-        let problem = format!("must be a model or a pattern with one `*`, of at most {NAME_CHARS_MAX} characters");
+        let problem = format!(
+            "The model must be a name or a pattern with one `*`, and can have at most {NAME_CHARS_MAX} characters."
+        );
         return Err(AdminError::invalid("model", problem));
     }
     let (head, body) = request.into_parts();
@@ -48,20 +50,21 @@ pub(super) async fn set(
     let version = version(&mut fields, &head.headers)?;
     let change = read(fields)?;
     let view = admin.capacity.set_pool(pool, change, version).await?;
-    tracing::info!(pool = %view.model, ?change, "limits of a pool were set");
+    tracing::info!(pool = %view.model, ?change, "updated a model's limits");
     Ok(json(StatusCode::OK, &view))
 }
 
 pub(super) async fn remove(State(admin): State<Admin>, PathName(pool): PathName) -> Result<Response, AdminError> {
     admin.capacity.remove_pool(pool.clone()).await?;
-    tracing::info!(%pool, "limits of a pool were removed");
+    tracing::info!(%pool, "deleted a model's limits");
     Ok(json(StatusCode::OK, &serde_json::json!({ "model": pool, "removed": true })))
 }
 
 fn mode(text: Option<String>) -> Result<Option<DegradedMode>, AdminError> {
     let Some(text) = text else { return Ok(None) };
     let mode = serde_json::from_value(serde_json::Value::String(text));
-    mode.map(Some).map_err(|_| AdminError::invalid("degraded_mode", "must be fail_closed, fair_share or fail_open"))
+    mode.map(Some)
+        .map_err(|_| AdminError::invalid("degraded_mode", "must be `fail_closed`, `fair_share` or `fail_open`"))
 }
 
 pub(super) fn read(mut fields: Fields) -> Result<PoolChange, AdminError> {
@@ -82,7 +85,7 @@ pub(super) fn read(mut fields: Fields) -> Result<PoolChange, AdminError> {
     let keep = fields.flag("keep")?;
     fields.done()?;
     if change == PoolChange::default() {
-        return Err(AdminError::invalid("body", "names nothing to change"));
+        return Err(AdminError::invalid("body", "Specify at least one limit to change."));
     }
     change.check()?;
     Ok(PoolChange { keep: keep.then_some(true), ..change })

@@ -1,53 +1,60 @@
-//! `POST /api/v1/admin/preview`: what changes of limits would have done to the requests that are recorded. They are replayed twice, under
-//! today's limits and under the changed ones; the first replay, held against what happened, says how far the second can be believed.
+//! `POST /api/v1/admin/preview`: shows how limit changes would have affected the recorded requests.
+//!
+//! The requests are replayed twice: under the current limits and under the changed limits. Comparing the first replay
+//! with what actually happened shows how reliable the second replay is.
 
 mod changes;
-pub(super) mod compared;
+pub(super) mod comparison;
 
 use super::fields::Fields;
-use super::who::Who;
-use super::{Admin, when};
+use super::principal::Who;
+use super::{Admin, relative_time};
 use crate::error::{AdminError, json};
-use crate::in_words::{listed, several};
-use crate::replays::{Outcome, Scenario, Today};
+use crate::format::{listed, several};
+use crate::reports::replays::{Outcome, Scenario, Today};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use changes::Changes;
-use compared::{Compared, by_key, summary};
+use comparison::{Compared, by_key, summary};
 use http::StatusCode;
 use ledger::model::{Scope, ScopeKind};
 use replay::{Guesses, Stream};
 use serde_json::{Value, json as value};
 use std::collections::{BTreeMap, BTreeSet};
-use store::written::moment;
+use store::format::moment;
 
-/// Days that are replayed where nobody says.
+/// The default number of days to replay.
 pub(super) const DAYS: u64 = 7;
 const CHANGES_MAX: usize = 100;
-/// Keys that have a line of their own.
+/// The maximum number of keys that are listed individually.
 const KEYS_MAX: usize = 500;
 
 pub(super) async fn preview(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
-    let (asked, most) = (fields.objects("changes")?, fields.whole("requests_max", u64::MAX)?.unwrap_or(u64::MAX));
-    let time = when::time(&admin, &mut fields, Some(DAYS))?;
+    let asked = fields.objects("changes")?;
+    let most = fields.whole("requests_max", u64::MAX)?.unwrap_or(u64::MAX);
+    let time = relative_time::time(&admin, &mut fields, Some(DAYS))?;
     fields.done()?;
     if !(1..=CHANGES_MAX).contains(&asked.len()) {
         return Err(AdminError::invalid(
             "changes",
-            format!("must be 1 to {CHANGES_MAX}, each with method, path and body"),
+            format!(
+                "A preview needs between 1 and {CHANGES_MAX} changes, each with a `method`, a `path` and a `body`."
+            ),
         ));
     }
-    let (today, team) = (admin.replays.today(), who.team()?);
+    let today = admin.replays.today();
+    let team = who.team()?;
     let mut changes =
         Changes { admin: &admin, who: &who, today: &today, scenario: Scenario::default(), left_out: Vec::new() };
     for change in asked {
         changes.add(change).await?;
     }
-    let (scenarios, left_out) = ([Scenario::default(), changes.scenario], changes.left_out);
+    let scenarios = [Scenario::default(), changes.scenario];
+    let left_out = changes.left_out;
     let outcome = admin.replays.run(&today, &scenarios, (time.clone(), most)).await?;
     let mut keys = of_two_runs(&outcome, team);
-    // A replay in steps takes too long to be made twice.
+    // A replay that runs in steps takes too long to repeat.
     if outcome.step_us == 0 && keys.iter().any(|(_, key)| key.leans_on_guesses()) {
         let extremes = [Guesses::Shorter, Guesses::Longer].map(|guesses| Scenario { guesses, ..scenarios[1].clone() });
         let again = admin.replays.run(&today, &extremes, (time, most)).await?;
@@ -69,12 +76,16 @@ pub(super) async fn preview(State(admin): State<Admin>, who: Who, request: Reque
     let touched: u64 = streams.filter(|(stream, _)| is_touched(stream)).map(|(_, tally)| tally.requests).sum();
     let mut notes = doubts(&named);
     if !left_out.is_empty() {
-        notes.push(format!("It cannot tell what {} would do, and leaves that out.", listed(&left_out, 10)));
+        notes.push(format!(
+            "The preview ignores changes to {}, because it cannot simulate them.",
+            listed(&left_out, 10)
+        ));
     }
     let open: Vec<String> = named.iter().filter(|(_, key)| !key.is_close()).map(|(name, _)| name.clone()).collect();
     if !open.is_empty() {
         notes.push(format!(
-            "For {} it cannot tell closely: much depends on answers that are guessed, on how soon a free place is taken again, or on a few requests more or less that wait long.",
+            "The results for {} are approximate. They depend heavily on estimated response sizes, on exact timing, or \
+             on a few requests with long waits.",
             listed(&open, 5)
         ));
     }
@@ -92,14 +103,14 @@ fn of_two_runs(outcome: &Outcome, team: Option<[u8; 16]>) -> Vec<([u8; 16], Comp
     by_key(outcome, [0, 1].map(|run| &outcome.replayed[run].tallies[..]), team)
 }
 
-/// The names of keys, in their order; the id of one that is gone.
+/// Returns the names of keys in the given order. A deleted key is represented by its ID.
 pub(super) async fn key_names(admin: &Admin, ids: impl Iterator<Item = [u8; 16]>) -> Vec<String> {
     let scopes: Vec<Scope> = ids.map(|id| Scope { kind: ScopeKind::Key, id }).collect();
     let names = admin.identity.names(&scopes).await;
     scopes.iter().map(|scope| names.get(scope).cloned().unwrap_or_else(|| hex::encode(scope.id))).collect()
 }
 
-/// Whether a change may concern the requests of a stream by their own limits.
+/// Returns whether a scenario may change the limits that apply to a stream's own requests.
 fn touches(scenario: &Scenario, stream: &Stream) -> bool {
     let is_of_pool =
         |label: &str| label.strip_prefix(&*stream.pool).is_some_and(|rest| rest.is_empty() || rest.starts_with('@'));
@@ -109,34 +120,39 @@ fn touches(scenario: &Scenario, stream: &Stream) -> bool {
         || stream.who.scopes().any(|scope| scenario.tenants.contains_key(&scope))
 }
 
-/// For whom the replay under today's limits is not what happened.
+/// Returns a note that lists the keys for which the replay under the current limits does not match what happened.
 pub(super) fn doubts(keys: &[(String, &Compared)]) -> Vec<String> {
     let unsure: Vec<String> =
         keys.iter().filter(|(_, key)| !key.is_confirmed()).map(|(name, _)| name.clone()).collect();
     let doubt = format!(
-        "For {} it is not confirmed: under today's limits the replay does not come to what happened. Limits were others then, or a node or a provider failed.",
+        "The results for {} may be unreliable, because a replay with the current limits does not match what actually \
+         happened. The limits may have been different at the time, or a node or provider may have failed.",
         listed(&unsure, 5)
     );
     (!unsure.is_empty()).then_some(doubt).into_iter().collect()
 }
 
-/// What a replay takes for granted.
+/// Returns notes about the assumptions that a replay makes.
 pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> Vec<String> {
-    let (recorded, mut notes) = (&outcome.recorded, Vec::new());
+    let recorded = &outcome.recorded;
+    let mut notes = Vec::new();
     for (count, said) in [
         (
             recorded.guessed,
-            "For {} that went unserved, answers are guessed from those of their key and model. A retry counts as a request.",
+            "For {} that got no response, the response size is estimated from other requests with the same key and \
+             model. Each retry counts as a separate request.",
         ),
         (
             recorded.guessed_blindly,
-            "For {} no answer of the model had been seen: each is taken to use all that it asked for, for a second.",
+            "For {}, the model had no earlier responses to estimate from. The preview assumes that each one uses all \
+             of its reserved tokens and takes one second.",
         ),
         (
             recorded.refused_otherwise,
-            "It leaves out {} that something else refused: a wrong request, a session, the firewall, a failure.",
+            "The preview excludes {} rejected for other reasons, such as invalid input, a session limit, a guardrail \
+             or an error.",
         ),
-        (recorded.unpriced, "Costs are without {} whose model had no price."),
+        (recorded.unpriced, "Costs exclude {} to models that had no price."),
     ] {
         notes.extend((count > 0).then(|| said.replace("{}", &several(count, "request"))));
     }
@@ -145,7 +161,8 @@ pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> 
         pools.iter().filter(|pool| today.with_replicas.contains(**pool)).map(|pool| (*pool).to_owned()).collect();
     if !of_replicas.is_empty() {
         notes.push(format!(
-            "It cannot tell who would wait for the replicas of {}: they count as having room for all.",
+            "The preview assumes that the replicas of {} always have free capacity, so it does not include time spent \
+             waiting for a replica.",
             listed(&of_replicas, 5)
         ));
     }
@@ -153,16 +170,19 @@ pub(super) fn guesses(outcome: &Outcome, today: &Today, scenario: &Scenario) -> 
         pools.into_iter().filter(|pool| today.has_limited_targets(scenario, pool)).map(str::to_owned).collect();
     if !summed.is_empty() {
         notes.push(format!(
-            "The limits of the targets of {} count as their sum, without their rules by time.",
+            "For {}, the preview adds up the limits of all targets and ignores their schedules.",
             listed(&summed, 5)
         ));
     }
     if outcome.step_us > 0 {
         let step = crate::span(outcome.step_us);
-        notes.push(format!("So many requests are decided in steps of up to {step}: a wait may be off by that much."));
+        notes.push(format!(
+            "Because of the large number of requests, the preview runs in steps of up to {step}. Queue times can be \
+             off by that much."
+        ));
     }
     if !today.has_limits {
-        notes.push("No limit counts, since scheduling.enabled is false.".to_owned());
+        notes.push("No limits apply, because `scheduling.enabled` is false.".to_owned());
     }
     notes
 }

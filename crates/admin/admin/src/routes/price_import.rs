@@ -1,9 +1,10 @@
-//! `PUT /api/v1/admin/prices`: the prices of a catalogue, all at once. Those that people set stay, unless they are to be replaced.
+//! `PUT /api/v1/admin/prices`: imports all prices of a catalog in one step. Manually set prices are kept unless
+//! `replace` is set.
 
 use super::Admin;
 use super::fields::Fields;
 use super::prices::{learn, read, shown};
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -14,10 +15,10 @@ use std::collections::{BTreeMap, HashMap};
 use store::identity::Actor;
 use store::prices::Price;
 
-/// The longest body: many times what is known of all models that there are.
+/// The maximum body size, which is many times the size of a catalog of all known models.
 const BODY_MAX: usize = 64 << 20;
 
-/// The price that a model has now.
+/// A model's current price.
 struct PriceNow {
     price: Price,
     from: Option<u64>,
@@ -26,15 +27,19 @@ struct PriceNow {
 
 pub(super) async fn import(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
-    let (replace, dry_run) = (fields.flag("replace")?, fields.flag("dry_run")?);
+    let replace = fields.flag("replace")?;
+    let dry_run = fields.flag("dry_run")?;
     let mut asked = BTreeMap::new();
     for mut fields in fields.objects("prices")? {
-        let model = fields.text("model")?.ok_or_else(|| AdminError::invalid("model", "is missing"))?;
+        let model = fields.text("model")?.ok_or_else(|| AdminError::invalid("model", "is required"))?;
         let price = read(&mut fields)?;
         fields.done()?;
         let price = price.complete()?;
         if asked.insert(model.clone(), price).is_some() {
-            return Err(AdminError::invalid("prices", format!("has `{model}` twice")));
+            return Err(AdminError::invalid(
+                "prices",
+                format!("The price list contains model \"{model}\" more than once."),
+            ));
         }
     }
     fields.done()?;
@@ -42,28 +47,29 @@ pub(super) async fn import(State(admin): State<Admin>, who: Who, request: Reques
     Ok(json(StatusCode::OK, &value!({ "changes": changes, "dry_run": dry_run })))
 }
 
-/// What becomes of prices that differ.
+/// The options for handling prices that differ.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Choice {
-    /// Those that people set are replaced, too.
+    /// Whether manually set prices are also replaced.
     pub(super) replace: bool,
-    /// Nothing is set.
+    /// Whether to report the changes without applying them.
     pub(super) dry_run: bool,
-    /// Those stay that would move by more than this part, in percent.
+    /// The largest change, in percent, that is applied. A price that would change by more is kept.
     pub(super) held: Option<u64>,
 }
 
-/// Sets prices where they differ, and says what became of each.
+/// Sets the prices that differ, and returns the outcome for each price.
 pub(super) async fn put(
     admin: &Admin,
     mut asked: BTreeMap<String, Price>,
     choice: Choice,
     actor: &Actor,
 ) -> Result<Vec<Value>, AdminError> {
-    let (now, at) = (in_force(admin).await?, wall_us());
+    let now = in_force(admin).await?;
+    let at = wall_us();
     let mut changes = Vec::new();
     let served = admin.prices.served();
-    // The first price of a target would take the place of its model's.
+    // A target's first price would override its model's price.
     let set_for_model = |name: &str| {
         let model = &served.iter().find(|served| served.has_target(name))?.model;
         now.get(model).filter(|price| !price.is_imported && !choice.replace)
@@ -89,7 +95,8 @@ pub(super) async fn put(
     Ok(changes)
 }
 
-/// Whether a price goes up or down by more than so many percent: catalogues are wrong by a factor of ten now and then.
+/// Returns whether a price rises or falls by more than `percent` percent. Catalogs are occasionally wrong by a factor
+/// of ten.
 fn moves(before: &Price, after: &Price, percent: u64) -> bool {
     [(1_000, 0), (0, 1_000)].into_iter().any(|(input, output)| {
         let cost = |price: &Price| u128::from(price.spend(input, output).cost_nano_usd);
@@ -97,8 +104,8 @@ fn moves(before: &Price, after: &Price, percent: u64) -> bool {
     })
 }
 
-/// The prices that count now: those of the database that have begun, the newest of each model, and where it has none those of the
-/// configuration.
+/// Returns the prices in effect. For each model, this is the newest database price that has taken effect, or else the
+/// configured price.
 async fn in_force(admin: &Admin) -> Result<HashMap<String, PriceNow>, AdminError> {
     let configured = admin.prices.of_configuration().iter();
     let configured = configured.filter(|(_, price)| price.is_known());

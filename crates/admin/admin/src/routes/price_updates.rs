@@ -1,14 +1,14 @@
-//! Prices that keep themselves up to date by a public catalogue: those that people set stay, and one that would move by more than half waits for an
-//! admin.
+//! Automatic price updates from a public catalog. Manually set prices are kept, and a change of more than 50% waits for
+//! an admin's approval.
 
 use super::Admin;
 use super::fields::Fields;
 use super::price_import::{Choice, put};
-use super::who::Who;
+use super::principal::Who;
+use crate::download;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
-use engine::download;
 use http::StatusCode;
 use jobs::{Job, Schedule};
 use serde_json::{Value, json as value};
@@ -16,16 +16,16 @@ use std::time::Duration;
 use store::identity::Actor;
 use store::price_catalogue::{Catalogue, Selection, ServedModel};
 
-/// A price that would move by more percent waits.
+/// The change, in percent, above which a price update needs approval.
 const HELD_FROM: u64 = 50;
 
-/// The kind of finding that says so.
+/// The finding kind for a price update that needs approval.
 const FINDING: &str = "price_held";
 
-/// The longest catalogue; today's has two MB.
+/// The maximum size of the catalog. The current catalog is 2 MB.
 const BYTES_MAX: usize = 64 << 20;
 
-/// How long it may take to come.
+/// The timeout for downloading the catalog.
 const WITHIN: Duration = Duration::from_secs(60);
 
 /// The delay before the first update, and before the first retry of a failed update.
@@ -44,7 +44,7 @@ pub(super) fn start(admin: &Admin) {
     admin.app.jobs().schedule(job, schedule, admin.clone(), |admin| {
         Box::pin(async move {
             let changes = update(admin, false, &Actor::node()).await?;
-            tracing::info!(changes = set(&changes), "prices were compared with the catalogue");
+            tracing::info!(changes = set(&changes), "compared prices with the catalog");
             Ok(())
         })
     });
@@ -54,13 +54,15 @@ fn set(changes: &[Value]) -> usize {
     changes.iter().filter(|change| ["new", "changed"].iter().any(|word| change["change"] == *word)).count()
 }
 
-/// `POST /api/v1/admin/price-updates`: reads it now, and takes what waits where that is accepted.
+/// `POST /api/v1/admin/price-updates`: updates prices from the catalog now. With `accept`, also applies the changes
+/// that need approval.
 pub(super) async fn now(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
     let accept = fields.flag("accept")?;
     fields.done()?;
     if admin.price_catalogue.url.is_empty() {
-        let problem = "no catalogue is configured: set `price_catalogue.url`, or `gateway price import FILE`";
+        let problem = "No price catalog is configured. Set `price_catalogue.url`, or import a file with `gateway \
+            model price import FILE`.";
         return Err(AdminError::Conflict { field: "price_catalogue.url".to_owned(), problem: problem.to_owned() });
     }
     let changes = update(&admin, accept, &who.actor).await?;
@@ -70,24 +72,29 @@ pub(super) async fn now(State(admin): State<Admin>, who: Who, request: Request) 
 async fn update(admin: &Admin, accept: bool, actor: &Actor) -> Result<Vec<Value>, AdminError> {
     let text = download::text(&admin.price_catalogue.url, WITHIN, BYTES_MAX)
         .await
-        .map_err(|why| AdminError::Unavailable(format!("the catalogue of prices ({why})")))?;
+        .map_err(|why| AdminError::Unavailable(format!("the price catalog ({why})")))?;
     let served = serde_json::to_value(admin.prices.served()).and_then(serde_json::from_value::<Vec<ServedModel>>);
     let served = served.map_err(|_| AdminError::Internal)?;
-    // It is long, and read whole.
+    // The catalog is large and is parsed in full, so use a blocking thread.
     let selected = tokio::task::spawn_blocking(move || Selection::of_served(&Catalogue::of(&text)?, &served)).await;
     let selected = selected.map_err(|_| AdminError::Internal)?;
-    let selected = selected.map_err(|why| AdminError::Unavailable(format!("a catalogue that can be read ({why})")))?;
+    let selected = selected.map_err(|why| AdminError::Unavailable(format!("a valid price catalog ({why})")))?;
     let choice = Choice { held: (!accept).then_some(HELD_FROM), ..Choice::default() };
     let changes = put(admin, selected.prices, choice, actor).await?;
     let held = changes.iter().filter(|change| change["change"] == "held");
     let sentence = |change: &Value| {
         let cost = |side: &str| {
             let per_million = |field: &str| change[side][field].as_u64().unwrap_or(0) as f64 / 1e6;
-            format!("${} and ${}", per_million("input_nano_usd_per_1k"), per_million("output_nano_usd_per_1k"))
+            format!(
+                "${} input and ${} output",
+                per_million("input_nano_usd_per_1k"),
+                per_million("output_nano_usd_per_1k")
+            )
         };
         let model = change["model"].as_str().unwrap_or_default();
         format!(
-            "the catalogue has another price for {model}: {} for a million tokens, and until now {}",
+            "The catalog price of model \"{model}\" changed to {} per million tokens (currently {}), and the change \
+             needs your approval",
             cost("catalogue"),
             cost("before")
         )

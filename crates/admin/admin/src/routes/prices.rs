@@ -1,7 +1,7 @@
-//! `/api/v1/admin/prices`: what models cost, by model or pool.
+//! `/api/v1/admin/prices`: prices by model or pool.
 
 use super::fields::{Fields, PathName};
-use super::who::Who;
+use super::principal::Who;
 use super::{Admin, builtin_prices, corrections};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
@@ -9,11 +9,11 @@ use axum::response::Response;
 use base::clock::wall_us;
 use http::StatusCode;
 use serde_json::{Value, json as value};
+use store::format::moment;
 use store::identity::StoredPrice;
 use store::prices::{ImagePrice, OPTIONAL_PRICES, Price, Rate, ServiceClass};
-use store::written::moment;
 
-/// Prices of the database, all that were ever set, and those of the configuration; and the models that have none.
+/// Lists all prices that were ever set in the database, the configured prices, and the models without a price.
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
     let stored = admin.identity.prices().await?;
     let stored = stored.iter().map(|row| {
@@ -23,7 +23,8 @@ pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminEr
     });
     let configured = admin.prices.of_configuration().iter().map(|(model, price)| shown(model, price, None));
     let prices: Vec<Value> = stored.chain(configured).chain(builtin_prices::in_effect(&admin)).collect();
-    let (without_price, served) = (admin.prices.without_price(), admin.prices.served());
+    let without_price = admin.prices.without_price();
+    let served = admin.prices.served();
     let setting = admin.identity.list_price_setting().await?;
     let builtin = value!({ "enabled": setting.is_enabled, "set_by_admin": setting.is_explicit });
     Ok(json(
@@ -49,7 +50,7 @@ pub(super) async fn set(
     let history = corrections::history(&admin).await?;
     let mut shown = shown(&new.model, &new.price, Some(new.valid_from));
     let mut notes: Vec<String> = unserved(&admin, &new.model).into_iter().collect();
-    let may_correct = admin.needs_upgrade("corrections of past calls");
+    let may_correct = admin.needs_upgrade("price corrections for past requests");
     if is_past {
         notes.extend(may_correct.as_ref().err().map(ToString::to_string));
         notes.extend(corrections::notes(&admin, &history, &new).await?);
@@ -70,7 +71,7 @@ pub(super) async fn set(
     Ok(json(StatusCode::OK, &shown))
 }
 
-/// Says so where a price is of nothing that is served: neither of a model nor of what an upstream calls it.
+/// Returns a warning if a price matches nothing that is served, by either model name or upstream name.
 fn unserved(admin: &Admin, model: &str) -> Option<String> {
     let served = admin.prices.served();
     let is_upstream = served.iter().any(|served| served.is_called(model) || served.has_target(model));
@@ -82,36 +83,38 @@ pub(super) async fn remove(
     who: Who,
     PathName(model): PathName,
 ) -> Result<Response, AdminError> {
-    admin.identity.remove_price(&model, &who.actor).await?;
+    admin.identity.remove_price(&model, &who.actor).await.map_err(AdminError::naming(&model))?;
     learn(&admin).await;
     Ok(json(StatusCode::OK, &value!({ "model": model, "removed": true })))
 }
 
-/// This node goes by the change at once, the others when they read the database next.
+/// Reloads the prices so that a change takes effect on this node immediately. Other nodes apply the change when they
+/// next read the database.
 pub(super) async fn learn(admin: &Admin) {
     if let Err(error) = admin.prices.refresh(&admin.identity).await {
-        tracing::warn!(%error, "a changed price is not in force here yet");
+        tracing::warn!(%error, "failed to reload prices, so the new price is not in effect on this node yet");
     }
 }
 
-/// A price as somebody sets it, perhaps without what it needs.
+/// A price from a request, which may lack required fields.
 pub(super) struct PriceFields {
     price: Price,
     missing: Option<&'static str>,
 }
 
 impl PriceFields {
-    /// The price. One of nothing but 0 is free.
+    /// Returns the price, or an error if a required field is missing. A price whose amounts are all 0 is free.
     pub(super) fn complete(self) -> Result<Price, AdminError> {
-        self.missing.map_or(Ok(self.price.or_free()), |field| Err(AdminError::invalid(field, "is missing")))
+        self.missing.map_or(Ok(self.price.or_free()), |field| Err(AdminError::invalid(field, "is required")))
     }
 }
 
-/// Reads all that a price may have.
+/// Reads all fields of a price.
 pub(super) fn read(fields: &mut Fields) -> Result<PriceFields, AdminError> {
     let free = fields.flag("free")?;
     let [input, output] = ["input_nano_usd_per_1k", "output_nano_usd_per_1k"].map(|name| (name, fields.limit(name)));
-    let (input, output) = ((input.0, input.1?), (output.0, output.1?));
+    let input = (input.0, input.1?);
+    let output = (output.0, output.1?);
     let mut price = Price {
         input_nano_usd_per_1k: input.1.unwrap_or(0),
         output_nano_usd_per_1k: output.1.unwrap_or(0),
@@ -137,7 +140,7 @@ fn image(mut fields: Fields) -> Result<ImagePrice, AdminError> {
         quality: fields.text("quality")?.unwrap_or_default().to_lowercase(),
         nano_usd: fields
             .limit("nano_usd")?
-            .ok_or_else(|| AdminError::invalid("images", "each entry needs `nano_usd`"))?,
+            .ok_or_else(|| AdminError::invalid("images", "Every entry in `images` must have a `nano_usd` price."))?,
     };
     fields.done()?;
     Ok(image)

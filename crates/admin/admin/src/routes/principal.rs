@@ -11,7 +11,7 @@ const ONCE_CHARS_MAX: usize = 255;
 /// An authenticated caller, with the role that it has on the current route.
 #[derive(Clone, Debug)]
 pub(super) struct Who {
-    /// `GatewayUser` if the credential does not open the admin routes.
+    /// The caller's role, which is `GatewayUser` if the credential has no access to the admin routes.
     pub(super) role: Role,
     pub(super) actor: Actor,
     /// The caller's credential. The configured admin key has none.
@@ -71,9 +71,10 @@ impl Who {
         match action {
             Action::Call(access) => self.check_route(access),
             Action::RootOnly(message) => require(self.role == Role::RootAdmin, message),
-            Action::View(team) => {
-                require(self.team()?.is_none_or(|own| Some(own) == team), "this is not of the team that you lead")
-            }
+            Action::View(team) => require(
+                self.team()?.is_none_or(|own| Some(own) == team),
+                "As a team lead, you can only access your own team and its users and keys.",
+            ),
             Action::IssueKeyFor(owner) => self.check_owner(owner),
             Action::ChangeOwner(owner, ties) => self.check_owner(owner).and_then(|()| self.check_ties(ties)),
             Action::ChangeEmail(user, ties) => {
@@ -84,20 +85,21 @@ impl Who {
             }
             Action::RemoveUser(user) => require(
                 !is_lead || !user.admin_settings.has_suspension(),
-                "An admin suspended this user. Ask an admin to remove the user.",
+                "An admin suspended this user. Ask an admin to delete the user.",
             ),
             Action::GrantRole(role) => require(
                 self.role == Role::RootAdmin || self.role == Role::GatewayAdmin && !role.is_admin(),
-                "only a root_admin makes admins, and no lead gives roles",
+                "You cannot assign this role. Only a root_admin can assign admin roles, and team leads cannot assign \
+                 any roles.",
             ),
             Action::GrantScope(RouteGroup::Admin, owner) => {
                 let is_lesser_role = matches!(owner, Some(Role::TeamLead | Role::Auditor | Role::Finance));
                 let is_allowed = self.role == Role::RootAdmin || self.role == Role::GatewayAdmin && is_lesser_role;
-                require(is_allowed, "only a root_admin gives the scope admin")
+                require(is_allowed, "Only a root_admin can grant the scope `admin` to this key.")
             }
             Action::GrantScope(RouteGroup::Own, _) => require(
                 self.role.is_admin(),
-                "Only an admin can give the scope `own`, because it lets a key manage its user's other keys.",
+                "Only an admin can grant the scope `own`, because it lets a key manage its user's other keys.",
             ),
             Action::GrantScope(..) => Ok(()),
             Action::ChangeKey(key) => self.check_key(key),
@@ -120,7 +122,8 @@ impl Who {
             Action::RotateOwnKey(key, default_priority) => {
                 self.check_own_key(key)?;
                 let own = self.own_key()?;
-                let message = "That key has rights that the key you are using lacks. Sign in to rotate it.";
+                let message = "The key that you want to rotate has more permissions than the key you are using. Sign \
+                    in to rotate it.";
                 require(is_owner_or_same(own, key) || is_within(key, own, default_priority), message)
             }
             Action::ChooseTeam => require(
@@ -137,31 +140,40 @@ impl Who {
             Access::Public | Access::AnyKey => Ok(()),
             Access::OwnScope => require(
                 has_own_scope(),
-                "sign in first, in the console or with `gateway login`: this key cannot make others",
+                "This API key cannot manage other keys. Sign in to the console or run `gateway login` first.",
             ),
             Access::SignIn => require(
                 has_own_scope() && self.own_key()?.is_interactive_sign_in(),
-                "This needs a sign-in, not an API key. Sign in with your identity provider first.",
+                "This action requires an SSO session instead of an API key. Sign in with your identity provider first.",
             ),
             Access::Roles(roles) => {
-                require(self.role != Role::GatewayUser, "this key is no admin's, or lacks the scope admin")?;
+                require(
+                    self.role != Role::GatewayUser,
+                    "This API key does not have admin access. Use the admin key, or a key with the scope `admin` that \
+                     belongs to a user with an administrative role.",
+                )?;
                 let names: Vec<&str> = roles.iter().map(|role| role.as_str()).collect();
-                require(roles.contains(&self.role), &format!("this needs the role {}", names.join(" or ")))
+                require(roles.contains(&self.role), &format!("This action requires the {} role.", names.join(" or ")))
             }
         }
     }
 
-    /// Only a root admin changes an admin, and a lead changes only members of her team.
+    /// Checks that the caller can change a user or team. Only a root admin can change an admin, and a lead can change
+    /// only members of the lead's own team.
     fn check_owner(&self, owner: &Owner) -> Result<(), AdminError> {
         self.sees_owner(owner)?;
         let is_lead = self.role == Role::TeamLead;
-        require(!is_lead || owner.scope.kind != ScopeKind::Team, "what the team has together is set by an admin")?;
+        require(
+            !is_lead || owner.scope.kind != ScopeKind::Team,
+            "Only an admin can change a team's settings and limits.",
+        )?;
         let sees_everything = matches!(owner.role, Role::Auditor | Role::Finance);
-        require(!is_lead || !sees_everything, "who sees beyond the team is changed by an admin")?;
-        require(!owner.role.is_admin() || self.role == Role::RootAdmin, "only a root_admin changes an admin")
+        require(!is_lead || !sees_everything, "Only an admin can change a user who has the auditor or finance role.")?;
+        require(!owner.role.is_admin() || self.role == Role::RootAdmin, "Only a root_admin can change an admin user.")
     }
 
-    /// A change of a user affects all of the user's teams.
+    /// Checks that a lead changes only users who belong to no other team, because a change to a user affects all of the
+    /// user's teams.
     fn check_ties(&self, ties: &UserTies) -> Result<(), AdminError> {
         require(
             self.team()?.is_none_or(|own| ties.teams.iter().all(|team| *team == own)),
@@ -169,7 +181,8 @@ impl Who {
         )
     }
 
-    /// Only a root admin changes an admin's key. A lead changes no key that opens the admin routes.
+    /// Checks that the caller can change a key. Only a root admin can change an admin's key. A lead cannot change a key
+    /// that has access to the admin routes.
     fn check_key(&self, key: &Caller) -> Result<(), AdminError> {
         self.sees(key.team)?;
         let opens_admin_routes = key.scopes.allows(RouteGroup::Admin);
@@ -177,10 +190,13 @@ impl Who {
             Some(Role::TeamLead | Role::Auditor | Role::Finance) => opens_admin_routes && self.role == Role::TeamLead,
             role => opens_admin_routes || role.is_some_and(Role::is_admin),
         };
-        require(!needs_root || self.role == Role::RootAdmin, "only a root_admin changes an admin's key")
+        require(!needs_root || self.role == Role::RootAdmin, "Only a root_admin can change an admin's API key.")
     }
 
-    /// A sign-in manages all of its user's keys. Another key manages only keys of the same team that do not open the admin routes.
+    /// Checks that the caller can manage one of its user's keys.
+    ///
+    /// A sign-in can manage all of its user's keys. Any other key can manage only keys of the same team that have no
+    /// access to the admin routes.
     fn check_own_key(&self, key: &Key) -> Result<(), AdminError> {
         let own = self.own_key()?;
         let opens_admin_routes = key.caller.scopes.allows(RouteGroup::Admin);
@@ -190,7 +206,11 @@ impl Who {
             !opens_admin_routes && key.caller.team == own.caller.team
         };
         let is_own = key.caller.user == own.caller.user && !key.is_of_sign_in() && is_reachable;
-        is_own.then_some(()).ok_or_else(|| AdminError::NotFound("key of yours".to_owned()))
+        is_own.then_some(()).ok_or_else(|| {
+            AdminError::Unknown(
+                "You do not have an API key with this name or ID. Run `gateway me keys` to see your keys.".to_owned(),
+            )
+        })
     }
 
     /// Returns the stored key of the caller's credential.
@@ -204,8 +224,12 @@ impl Who {
             return Ok(None);
         }
         let team = self.caller.as_ref().and_then(|caller| caller.team);
-        team.map(Some)
-            .ok_or_else(|| AdminError::Forbidden("you lead the team that you are in, and are in none".to_owned()))
+        team.map(Some).ok_or_else(|| {
+            AdminError::Forbidden(
+                "You do not belong to a team, so you have no team to manage. Ask an admin to add you to one."
+                    .to_owned(),
+            )
+        })
     }
 
     /// Authorizes [`Action::RootOnly`].
@@ -223,11 +247,16 @@ impl Who {
         self.sees(if owner.scope.kind == ScopeKind::Team { Some(owner.scope.id) } else { owner.team })
     }
 
-    /// The request as one that is to be done once, when it carries an `Idempotency-Key`.
+    /// Returns the request's idempotency token, if the request has an `Idempotency-Key` header.
     pub(super) fn once(&self, headers: &http::HeaderMap, route: &str, body: &[u8]) -> Result<Option<Once>, AdminError> {
         let Some(key) = headers.get("idempotency-key") else { return Ok(None) };
         let key = key.to_str().ok().filter(|key| !key.is_empty() && key.len() <= ONCE_CHARS_MAX);
-        let key = key.ok_or_else(|| AdminError::invalid("Idempotency-Key", "must be 1 to 255 printable characters"))?;
+        let key = key.ok_or_else(|| {
+            AdminError::invalid(
+                "Idempotency-Key",
+                "The `Idempotency-Key` header must have between 1 and 255 printable characters.",
+            )
+        })?;
         let request = [route.as_bytes(), &[0], body].concat();
         Ok(Some(Once::new(&self.actor.to_string(), key, &request)))
     }

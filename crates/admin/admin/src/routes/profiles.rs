@@ -1,8 +1,8 @@
-//! `/api/v1/admin/profiles`: sets of limits that keys, users and teams have in common.
+//! `/api/v1/admin/profiles`: named sets of limits that keys, users and teams share.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -34,7 +34,7 @@ pub(super) async fn set(
     admin.identity.set_profile(&name, &limits, allowed_ips.as_ref(), &who.actor).await?;
     let profiles = admin.identity.profiles().await?;
     let found = profiles.iter().find(|profile| profile.name == name);
-    found.map(|profile| json(StatusCode::OK, &shown(profile))).ok_or_else(|| AdminError::NotFound("profile".to_owned()))
+    found.map(|profile| json(StatusCode::OK, &shown(profile))).ok_or_else(|| AdminError::not_found("profile", &name))
 }
 
 pub(super) async fn remove(
@@ -42,7 +42,7 @@ pub(super) async fn remove(
     who: Who,
     PathName(name): PathName,
 ) -> Result<Response, AdminError> {
-    admin.identity.remove_profile(&name, &who.actor).await?;
+    admin.identity.remove_profile(&name, &who.actor).await.map_err(AdminError::naming(&name))?;
     Ok(json(StatusCode::OK, &value!({ "name": name, "removed": true })))
 }
 

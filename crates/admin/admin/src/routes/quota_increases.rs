@@ -1,10 +1,10 @@
-//! `/api/v1/admin/quotas/{scope}/extra`: more for a while, which ends by itself.
+//! `/api/v1/admin/quotas/{scope}/extra`: temporary quota increases that expire automatically.
 
 use super::Admin;
 use super::fields::{Fields, PathName as Path};
 use super::period::moment;
+use super::principal::Who;
 use super::quotas::{find, shown};
-use super::who::Who;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -15,10 +15,10 @@ use jiff::{Timestamp, ToSpan};
 use ledger::model::QuotaKind;
 use serde_json::json as value;
 use store::calendar::Calendar;
+use store::format::{moment as moment_of, scope};
 use store::identity::{Limits, parse_quota, quota_name};
-use store::written::{moment as moment_of, scope};
 
-/// A year: more than that is no exception.
+/// The maximum duration of an increase: one year. A longer increase would not be an exception.
 const LONGEST_US: u64 = 366 * 86_400_000_000;
 
 pub(super) async fn give(
@@ -28,11 +28,15 @@ pub(super) async fn give(
     request: Request,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
-    let (quota, amount, until) = (fields.text("quota")?, fields.limit("amount")?, fields.text("until")?);
+    let quota = fields.text("quota")?;
+    let amount = fields.limit("amount")?;
+    let until = fields.text("until")?;
     let on_top = fields.flag("on_top")?;
     fields.done()?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
-    let amount = amount.ok_or_else(|| AdminError::invalid("amount", "is missing: how much more; 0 ends it now"))?;
+    let amount = amount.ok_or_else(|| {
+        AdminError::invalid("amount", "Specify how much to add to the quota, or 0 to end a temporary increase.")
+    })?;
     let quota = match quota {
         Some(quota) => parse_quota("quota", &quota)?,
         None => only_money(&scope, &tenant.limits)?,
@@ -41,10 +45,15 @@ pub(super) async fn give(
     let ends_at = match until {
         Some(until) => end(&until, &admin.quotas.calendar, now)?,
         None if amount == 0 => now,
-        None => return Err(AdminError::invalid("until", "is missing: a day, as monday or 2026-12-28, or a moment")),
+        None => {
+            return Err(AdminError::invalid(
+                "until",
+                "Specify when the increase expires, e.g. monday, 2026-12-28 or 2026-12-28T12:00.",
+            ));
+        }
     };
     if amount > 0 && !(now..now + LONGEST_US).contains(&ends_at) {
-        return Err(AdminError::invalid("until", "must be to come, within a year"));
+        return Err(AdminError::invalid("until", "The increase must expire in the future, and within one year."));
     }
     let before = if on_top { admin.identity.extras(tenant.scope).await? } else { Vec::new() };
     let before = before.iter().find(|extra| extra.quota == quota && extra.raised_to == tenant.limits.quota(quota));
@@ -54,7 +63,7 @@ pub(super) async fn give(
     Ok(json(StatusCode::OK, &shown(&admin, &find(&admin, &scope, None).await?).await))
 }
 
-/// All that somebody has on top of a quota for a while.
+/// Lists all temporary quota increases.
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {
     let all = admin.identity.all_extras().await?;
     let shown = all.iter().map(|extra| {
@@ -65,21 +74,27 @@ pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminEr
     Ok(json(StatusCode::OK, &value!({ "extras": shown.collect::<Vec<_>>() })))
 }
 
-/// The budget that somebody has, where there is one alone.
+/// Returns the tenant's budget, or an error unless the tenant has exactly one.
 fn only_money(scope: &str, limits: &Limits) -> Result<QuotaKind, AdminError> {
     let all: Vec<QuotaKind> =
         QuotaKind::ALL.into_iter().filter(|kind| kind.is_money() && limits.quota(*kind) > 0).collect();
     match all[..] {
         [one] => Ok(one),
-        [] => Err(AdminError::invalid("quota", format!("{scope} has no budget in dollars: name another quota"))),
+        [] => Err(AdminError::invalid(
+            "quota",
+            format!("\"{scope}\" has no budget to increase. Specify which quota to increase instead."),
+        )),
         _ => {
             let names = all.iter().map(|kind| quota_name(*kind)).collect::<Vec<_>>().join(", ");
-            Err(AdminError::invalid("quota", format!("{scope} has several budgets: name one of {names}")))
+            Err(AdminError::invalid(
+                "quota",
+                format!("\"{scope}\" has more than one budget. Specify which one to increase: {names}."),
+            ))
         }
     }
 }
 
-/// When a day begins, by its name or date, or a moment.
+/// Parses the expiry time of an increase. A day, given by name or date, means the start of that day.
 fn end(text: &str, calendar: &Calendar, now: u64) -> Result<u64, AdminError> {
     const DAYS: [(&str, Weekday); 7] = [
         ("monday", Weekday::Monday),
@@ -103,7 +118,7 @@ fn end(text: &str, calendar: &Calendar, now: u64) -> Result<u64, AdminError> {
         }
         None => moment(text.trim(), calendar).map(|bound| bound.wall_us),
     };
-    let problem = "must be a day, as monday or 2026-12-28, or a moment, as 2026-12-28T12:00";
+    let problem = "must be a day or a time, e.g. monday, 2026-12-28 or 2026-12-28T12:00";
     found.ok_or_else(|| AdminError::invalid("until", problem))
 }
 
@@ -112,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_until_monday_ends_as_monday_begins() {
+    fn extra_quota_until_monday_expires_when_monday_starts() {
         let berlin = Calendar::of("Europe/Berlin").unwrap();
         let at = |text: &str| moment(text, &berlin).unwrap().wall_us;
         let friday = at("2026-12-25T15:00");

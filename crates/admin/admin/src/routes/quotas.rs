@@ -1,28 +1,28 @@
-//! `/api/v1/admin/quotas`: allowances of tokens and money by day and month, what is used of them in the ledger, and
-//! corrections of that by hand.
+//! `/api/v1/admin/quotas`: daily and monthly token quotas and budgets, their usage in the ledger, and manual
+//! adjustments of that usage.
 //!
-//! A scope is written `key:NAME`, `user:NAME` or `team:NAME`; an id stands for a name everywhere.
+//! A scope is written as `key:NAME`, `user:NAME` or `team:NAME`. An ID can be used in place of any name.
 
 use super::Admin;
 use super::fields::{Fields, PathName as Path, version};
-use super::who::Who;
+use super::principal::Who;
 use super::{permissions, time_rules, unpriced};
 use crate::error::{AdminError, json};
-use crate::pace::spent_in_us;
-use crate::quotas::QuotaUse;
+use crate::limits::burn_rate::spent_in_us;
+use crate::limits::quotas::QuotaUse;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::wall_us;
 use http::StatusCode;
 use ledger::model::{QuotaKind, Scope, ScopeKind, TenantLimits};
 use serde_json::{Value, json as value};
+use store::format::{self, moment};
 use store::identity::{
     KeyChange, KeyRef, LIMIT_MAX, Limits, ModelQuotas, Once, OutsideChange, OwnerChange, OwnerRef, parse_id,
     parse_quota, quota_name,
 };
-use store::written::{self, moment};
 
-/// Scopes on one page.
+/// The number of scopes per page.
 const PAGE: usize = 500;
 
 /// A key, a user or a team with its limits.
@@ -32,17 +32,19 @@ pub(super) struct Tenant {
     pub(super) limits: Limits,
     pub(super) model_quotas: Vec<ModelQuotas>,
     pub(super) version: u64,
-    /// Whose it is.
+    /// The team that the tenant belongs to.
     pub(super) team: Option<[u8; 16]>,
 }
 
-/// Every scope of whose quotas the ledger knows some use; with `near` those that have used so many percent of one.
+/// Lists every scope with quota usage in the ledger. With `near`, lists only the scopes that have used at least that
+/// percentage of a quota.
 pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
-    let (after, near) = (fields.text("after")?, fields.whole("near", 100)?);
+    let after = fields.text("after")?;
+    let near = fields.whole("near", 100)?;
     fields.done()?;
     let after = after.map(|after| {
-        let unknown = || AdminError::invalid("after", "must be a scope of the page before");
+        let unknown = || AdminError::invalid("after", "must be a scope from the previous page");
         let (kind, id) = after.split_once(':').ok_or_else(unknown)?;
         Ok::<_, AdminError>(Scope { kind: kind_of(kind).ok_or_else(unknown)?, id: parse_id(id).ok_or_else(unknown)? })
     });
@@ -51,15 +53,15 @@ pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result
         Some(percent) => near_limits(&admin, after.transpose()?, percent),
     };
     let names = admin.identity.names(&page.iter().map(|(scope, _)| *scope).collect::<Vec<_>>()).await;
-    let next = if page.len() == PAGE { page.last().map(|(scope, _)| written::scope(*scope)) } else { None };
+    let next = if page.len() == PAGE { page.last().map(|(scope, _)| format::scope(*scope)) } else { None };
     let mut scopes = Vec::new();
     for (scope, uses) in &page {
         let mut quotas: Vec<Value> = uses.iter().map(shown_use).collect();
         if !scope.is_of_models() {
-            scopes.push(value!({ "scope": written::scope(*scope), "name": names.get(scope), "quotas": quotas }));
+            scopes.push(value!({ "scope": format::scope(*scope), "name": names.get(scope), "quotas": quotas }));
         } else if let Ok(Some(owner)) = admin.identity.owner_of_models(*scope).await {
             quotas.iter_mut().for_each(|quota| quota["models"] = owner.models.clone().into());
-            scopes.push(value!({ "scope": written::scope(owner.scope), "name": owner.name, "quotas": [], "model_quotas": quotas }));
+            scopes.push(value!({ "scope": format::scope(owner.scope), "name": owner.name, "quotas": [], "model_quotas": quotas }));
         }
     }
     Ok(json(StatusCode::OK, &value!({ "scopes": scopes, "next": next })))
@@ -96,15 +98,20 @@ pub(super) async fn set(
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
-    let (limits, models) = (fields.limits()?, fields.texts("models")?);
-    let (version, keep) = (version(&mut fields, &head.headers)?, fields.flag("keep")?);
+    let limits = fields.limits()?;
+    let models = fields.texts("models")?;
+    let version = version(&mut fields, &head.headers)?;
+    let keep = fields.flag("keep")?;
     fields.done()?;
     time_rules::check_keep(&who, keep)?;
     if !limits.is_of_quotas() {
-        return Err(AdminError::invalid("body", "may set quotas only; other limits are the key's, user's or team's"));
+        return Err(AdminError::invalid(
+            "body",
+            "This endpoint only sets quotas and budgets. To change other limits, update the key, user or team.",
+        ));
     }
     if !models.is_empty() {
-        admin.needs_upgrade("quotas for some models")?;
+        admin.needs_upgrade("per-model quotas")?;
         if version.is_some_and(|version| version != tenant.version) {
             return Err(store::identity::StoreError::Stale { now: tenant.version }.into());
         }
@@ -132,7 +139,7 @@ pub(super) async fn set(
     Ok(json(StatusCode::OK, &shown))
 }
 
-/// Adds to what was used of a quota in the present window, or takes from it.
+/// Increases or decreases a quota's usage in the current window.
 pub(super) async fn adjust(
     State(admin): State<Admin>,
     who: Who,
@@ -141,14 +148,18 @@ pub(super) async fn adjust(
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let (mut fields, bytes) = Fields::with_bytes(body).await?;
-    let (quota, delta) = (fields.text("quota")?, fields.signed("delta")?);
+    let quota = fields.text("quota")?;
+    let delta = fields.signed("delta")?;
     fields.done()?;
-    let quota = quota.ok_or_else(|| AdminError::invalid("quota", "is missing"))?;
+    let quota = quota.ok_or_else(|| AdminError::invalid("quota", "is required"))?;
     let kind = parse_quota("quota", &quota)?;
-    let delta = delta.ok_or_else(|| AdminError::invalid("delta", "is missing"))?;
+    let delta = delta.ok_or_else(|| AdminError::invalid("delta", "is required"))?;
     let tenant = find(&admin, &scope, Some(&who)).await?;
     if tenant.limits.quota(kind) == 0 {
-        return Err(AdminError::invalid("quota", format!("{scope} has no {quota}: set one first")));
+        return Err(AdminError::invalid(
+            "quota",
+            format!("\"{scope}\" has no `{quota}` quota to adjust. Set one with `gateway quota set` first."),
+        ));
     }
     let limits = tenant.limits.tenant(tenant.scope, tenant.version);
     let is_done = match who.once(&head.headers, &format!("adjust {scope}"), &bytes)? {
@@ -156,8 +167,9 @@ pub(super) async fn adjust(
         Some(once) => adjust_once(&admin, &who, &once, limits, kind, delta).await?,
     };
     if is_done {
-        let (action, detail) = ("quota.adjust".to_owned(), value!({ "quota": quota, "delta": delta }));
-        let target_name = written::scope(tenant.scope);
+        let action = "quota.adjust".to_owned();
+        let detail = value!({ "quota": quota, "delta": delta });
+        let target_name = format::scope(tenant.scope);
         admin
             .identity
             .note(OutsideChange { actor: who.actor, action, target_kind: "quota", target_name, detail })
@@ -166,8 +178,10 @@ pub(super) async fn adjust(
     Ok(json(StatusCode::OK, &shown(&admin, &tenant).await))
 }
 
-/// Claims the request's key before the ledger changes and confirms it after that: a repetition in between is refused,
-/// since nobody can say whether the first one came through. False: it was done before.
+/// Adjusts a quota at most once per idempotency key. Returns `false` if the adjustment was already made.
+///
+/// The key is claimed before the ledger changes and confirmed afterward. A retry in between is rejected, because it is
+/// unknown whether the first request succeeded.
 pub(super) async fn adjust_once(
     admin: &Admin,
     who: &Who,
@@ -189,19 +203,21 @@ pub(super) async fn adjust_once(
         Ok(()) => {}
     }
     if let Err(error) = admin.identity.confirm(once).await {
-        tracing::warn!(%error, "an adjustment was made, and its Idempotency-Key could not be confirmed");
+        tracing::warn!(%error, "adjusted a quota, but failed to confirm the request's Idempotency-Key");
     }
     Ok(true)
 }
 
-/// Finds whom a scope names; with `changer` only where they may change it.
+/// Looks up the tenant that a scope refers to. If `changer` is given, also checks that this caller can change the
+/// tenant.
 pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&Who>) -> Result<Tenant, AdminError> {
-    let unknown = || AdminError::invalid("scope", "must be key:NAME, user:NAME or team:NAME");
+    let unknown =
+        || AdminError::invalid("scope", "Specify an API key, user or team as `key:NAME`, `user:NAME` or `team:NAME`.");
     let (kind, name) = scope.split_once(':').ok_or_else(unknown)?;
     let kind = kind_of(kind).ok_or_else(unknown)?;
     let (id, name, limits, model_quotas, version, team) = match kind {
         ScopeKind::Key => {
-            let key = admin.identity.key(&KeyRef::parse(name)?).await?;
+            let key = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::naming(name))?;
             if let Some(who) = changer {
                 permissions::change_key(admin, who, &key).await?;
             }
@@ -215,7 +231,7 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&Who>) -> R
             )
         }
         ScopeKind::User | ScopeKind::Team => {
-            let owner = admin.identity.owner(kind, &OwnerRef::parse(name)).await?;
+            let owner = admin.identity.owner(kind, &OwnerRef::parse(name)).await.map_err(AdminError::naming(name))?;
             if let Some(who) = changer {
                 permissions::change_owner(admin, who, &owner).await?;
             }
@@ -228,7 +244,7 @@ pub(super) async fn find(admin: &Admin, scope: &str, changer: Option<&Who>) -> R
 }
 
 pub(super) async fn shown(admin: &Admin, tenant: &Tenant) -> Value {
-    // Without the database nobody knows what of a limit is for a while.
+    // Without the database, it is unknown which part of a limit is a temporary increase.
     let extras = admin.identity.extras(tenant.scope).await.unwrap_or_default();
     let ledger = tenant.limits.tenant(tenant.scope, tenant.version);
     let with_extra = |used: &QuotaUse| {
@@ -240,19 +256,19 @@ pub(super) async fn shown(admin: &Admin, tenant: &Tenant) -> Value {
     };
     let quotas: Vec<Value> = uses(admin, &ledger).iter().map(with_extra).collect();
     value!({
-        "scope": written::scope(tenant.scope), "name": tenant.name, "version": tenant.version, "quotas": quotas,
+        "scope": format::scope(tenant.scope), "name": tenant.name, "version": tenant.version, "quotas": quotas,
         "model_quotas": of_models(admin, &ledger, &tenant.model_quotas),
     })
 }
 
-/// What is used of somebody's quotas for some models.
+/// Returns the usage of a tenant's per-model quotas.
 pub(super) fn of_models(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Vec<Value> {
     let uses =
         groups.iter().flat_map(|group| uses(admin, &group.tenant(owner)).into_iter().map(move |used| (used, group)));
     uses.map(|(used, group)| shown_of(&used, Some(group))).collect()
 }
 
-/// Of all quotas of somebody, the one of which the largest part is taken.
+/// Returns the tenant's quota with the highest utilization.
 pub(super) fn fullest(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas]) -> Option<Value> {
     let own = uses(admin, owner).into_iter().map(|used| (used, None));
     let of_models = groups
@@ -263,7 +279,8 @@ pub(super) fn fullest(admin: &Admin, owner: &TenantLimits, groups: &[ModelQuotas
     own.chain(of_models).max_by_key(|(used, _)| part(used)).map(|(used, group)| shown_of(&used, group))
 }
 
-/// What the ledger does not know has not been used; a changed limit is on its way there.
+/// Returns the usage of a tenant's quotas. A quota that the ledger does not track is unused. The limits come from
+/// `tenant`, because a change may not have reached the ledger yet.
 fn uses(admin: &Admin, tenant: &TenantLimits) -> Vec<QuotaUse> {
     let known = admin.quotas.of(tenant.scope);
     let uses = tenant.quotas.iter().map(|(kind, limit)| {
@@ -293,5 +310,5 @@ pub(super) fn shown_use(used: &QuotaUse) -> Value {
 }
 
 fn kind_of(name: &str) -> Option<ScopeKind> {
-    [ScopeKind::Key, ScopeKind::User, ScopeKind::Team].into_iter().find(|&kind| written::kind(kind) == name)
+    [ScopeKind::Key, ScopeKind::User, ScopeKind::Team].into_iter().find(|&kind| format::kind(kind) == name)
 }

@@ -1,4 +1,5 @@
-//! Moments and times as people say them who ask about what has just happened: `yesterday at 14:10`, `2h ago`, the last seven days.
+//! Parses times and time ranges in the informal forms used for recent events, such as `yesterday at 14:10`, `2h ago` or
+//! the last seven days.
 
 use super::fields::Fields;
 use super::{Admin, period};
@@ -13,20 +14,24 @@ use store::calendar::Calendar;
 const DAY_S: u64 = 86_400;
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
-/// Where times are that name no zone: where quotas begin anew.
+/// Returns the time zone for times that do not specify one. This is the zone in which quotas reset.
 pub(super) fn zone(admin: &Admin) -> TimeZone {
     TimeZone::get(&admin.app.pools.configured().served.quotas.time_zone).unwrap_or(TimeZone::UTC)
 }
 
-/// A moment, if it is given.
+/// Reads an optional point in time.
 pub(super) fn moment(admin: &Admin, fields: &mut Fields, field: &str) -> Result<Option<u64>, AdminError> {
     let Some(text) = fields.text(field)? else { return Ok(None) };
-    let wrong =
-        || AdminError::invalid(field, "must be like 14:10, `yesterday at 14:10`, `2h ago` or 2026-12-24T14:10:00Z");
+    let wrong = || {
+        AdminError::invalid(
+            field,
+            "must be a time, e.g. `14:10`, `yesterday at 14:10`, `2h ago` or `2026-12-24T14:10:00Z`",
+        )
+    };
     read(&text, &zone(admin), &admin.quotas.calendar, wall_us()).map(Some).ok_or_else(wrong)
 }
 
-/// A moment that lies ahead, if it is given: a weekday or a time of day is the first one from `after_us` on.
+/// Reads an optional future time. A weekday or a time of day means its first occurrence after `after_us`.
 pub(super) fn coming(
     admin: &Admin,
     fields: &mut Fields,
@@ -34,15 +39,20 @@ pub(super) fn coming(
     after_us: u64,
 ) -> Result<Option<u64>, AdminError> {
     let Some(text) = fields.text(field)? else { return Ok(None) };
-    let wrong =
-        || AdminError::invalid(field, "must be like 22:00, `tuesday 22:00`, `tomorrow 6am` or 2026-12-29T22:00:00Z");
+    let wrong = || {
+        AdminError::invalid(
+            field,
+            "must be a time, e.g. `22:00`, `tuesday 22:00`, `tomorrow 6am` or `2026-12-29T22:00:00Z`",
+        )
+    };
     read_coming(&text, &zone(admin), &admin.quotas.calendar, (wall_us(), after_us)).map(Some).ok_or_else(wrong)
 }
 
 fn read_coming(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after_us): (u64, u64)) -> Option<u64> {
     let shown =
         |us: u64| Some(Timestamp::from_microsecond(i64::try_from(us).ok()?).ok()?.to_zoned(zone.clone()).datetime());
-    let (today, after) = (shown(now_us)?.date(), shown(after_us)?);
+    let today = shown(now_us)?.date();
+    let after = shown(after_us)?;
     let said = text.trim().to_lowercase();
     let words: Vec<&str> = said.split([' ', ',']).filter(|word| !["", "at", "on"].contains(word)).collect();
     let first = *words.first()?;
@@ -61,26 +71,40 @@ fn read_coming(text: &str, zone: &TimeZone, calendar: &Calendar, (now_us, after_
     calendar.wall_us(at)
 }
 
-/// The time that is asked about: the last so many seconds, or from when until when; else so many days, or none.
+/// Reads a time range, given as the last `last_s` seconds or as `from` and `to`. The default is the last `days` days.
+/// If `days` is `None`, the range is required.
 pub(super) fn time(admin: &Admin, fields: &mut Fields, days: Option<u64>) -> Result<Range<u64>, AdminError> {
     if !admin.app.decisions.are_wanted() {
-        let problem = "is 0, so that nothing is recorded: set it to 14 in the nodes' files".to_owned();
+        let problem = "Request history is turned off, because `usage.decisions_days` is 0. To turn it on, set it to \
+            14 in the configuration file of every node."
+            .to_owned();
         return Err(AdminError::Conflict { field: "usage.decisions_days".to_owned(), problem });
     }
-    admin.needs_upgrade("records of decisions")?;
+    admin.needs_upgrade("request history")?;
     let last_s = fields.whole("last_s", 3_660 * DAY_S)?;
-    let (from, to) = (moment(admin, fields, "from")?, moment(admin, fields, "to")?);
+    let from = moment(admin, fields, "from")?;
+    let to = moment(admin, fields, "to")?;
     let to = to.unwrap_or(u64::MAX).min(wall_us());
     let from = match (from, last_s, days) {
-        (Some(_), Some(_), _) => return Err(AdminError::invalid("from", "and the last so long: name one of them")),
+        (Some(_), Some(_), _) => {
+            return Err(AdminError::invalid(
+                "from",
+                "Specify either a start time (`from`) or a duration (`last_s`), but not both.",
+            ));
+        }
         (Some(from), ..) => from,
         (_, Some(last_s), _) => to.saturating_sub(last_s * 1_000_000),
         (_, _, Some(days)) => to.saturating_sub(days * DAY_S * 1_000_000),
-        _ => return Err(AdminError::invalid("from", "is missing: say since when, or the last so long")),
+        _ => {
+            return Err(AdminError::invalid(
+                "from",
+                "Specify the period with a start time (`--from` in the CLI) or a duration (`--last`).",
+            ));
+        }
     };
     Some(from..to)
         .filter(|time| !time.is_empty())
-        .ok_or_else(|| AdminError::invalid("from", "must be in the past, and before to"))
+        .ok_or_else(|| AdminError::invalid("from", "The start time must be in the past, and before the end time."))
 }
 
 fn read(text: &str, zone: &TimeZone, calendar: &Calendar, now_us: u64) -> Option<u64> {
@@ -98,7 +122,7 @@ fn read(text: &str, zone: &TimeZone, calendar: &Calendar, now_us: u64) -> Option
     let rest: String = words.skip(usize::from(day.is_some())).collect();
     let shown = match (day, if rest.is_empty() { day.map(|_| Time::midnight()) } else { time_of_day(&rest) }) {
         (Some(day), Some(time)) => day.to_datetime(time),
-        // A time without a day is the last one that has been.
+        // A time without a day means its most recent occurrence.
         (None, Some(time)) if time.duration_since(now.time()) > SignedDuration::from_mins(1) => {
             now.date().yesterday().ok()?.to_datetime(time)
         }
@@ -120,7 +144,7 @@ fn day(word: &str, today: Date) -> Option<Date> {
     }
 }
 
-/// `14:10`, `14:10:03`, `2:10pm`, `2pm`.
+/// Parses a time of day, such as `14:10`, `14:10:03`, `2:10pm` or `2pm`.
 fn time_of_day(text: &str) -> Option<Time> {
     let half = [("am", 0), ("pm", 12)].into_iter().find_map(|(word, hours)| Some((text.strip_suffix(word)?, hours)));
     let numbers =
@@ -140,9 +164,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_that_lies_ahead_is_the_first_one_that_fits() {
+    fn a_future_time_resolves_to_the_next_match() {
         let us = |text: &str| u64::try_from(text.parse::<Timestamp>().unwrap().as_microsecond()).unwrap();
-        let (saturday, tuesday) = (us("2026-12-26T12:00:00Z"), us("2026-12-29T22:00:00Z"));
+        let saturday = us("2026-12-26T12:00:00Z");
+        let tuesday = us("2026-12-29T22:00:00Z");
         for (text, after_us, expected) in [
             ("Tuesday 22:00", saturday, Some("2026-12-29T22:00:00Z")),
             ("sat at 9am", saturday, Some("2027-01-02T09:00:00Z")),
@@ -161,12 +186,13 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_is_read_as_people_say_it() {
+    fn informal_times_are_parsed() {
         let us = |time: &str| {
             u64::try_from(format!("2026-12-{time}Z").parse::<Timestamp>().unwrap().as_microsecond()).unwrap()
         };
-        let (zone, calendar) = (TimeZone::get("Europe/Berlin").unwrap(), Calendar::of("Europe/Berlin").unwrap());
-        // A Friday, at ten in Berlin.
+        let zone = TimeZone::get("Europe/Berlin").unwrap();
+        let calendar = Calendar::of("Europe/Berlin").unwrap();
+        // The current time is 10:00 on a Friday in Berlin.
         let now = us("25T09:00:00");
         for (text, expected) in [
             ("yesterday at 14:10", Some("24T13:10:00")),

@@ -1,9 +1,9 @@
-//! `/api/v1/admin/replicas` and `/api/v1/admin/guarantees`: the replicas of models as the ledger has them, and which parts of a model belong
-//! to teams.
+//! `/api/v1/admin/replicas` and `/api/v1/admin/guarantees`: the model replicas in the ledger, and the shares of a model
+//! that are reserved for teams.
 
 use super::fields::{Fields, PathName};
 use super::quotas::find;
-use super::{Admin, when};
+use super::{Admin, relative_time};
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -14,7 +14,7 @@ use ledger::model::Scope;
 use ledger::state::{GUARANTEES_MAX, ReplicaSet};
 use serde_json::{Value, json as value};
 use std::sync::Arc;
-use store::written::{self, moment};
+use store::format::{self, moment};
 
 const QUARTER_US: u64 = 900_000_000;
 
@@ -33,59 +33,68 @@ pub(super) async fn show(State(admin): State<Admin>, PathName(model): PathName) 
     Ok(json(StatusCode::OK, &shown(&admin, &label(&admin, &model)?).await))
 }
 
-/// Gives a team a share, or with times a booking; 0 percent ends either.
+/// Gives a team a share of a model, or a booking if times are given. A percentage of 0 cancels the share or booking.
 pub(super) async fn guarantee(
     State(admin): State<Admin>,
     PathName(model): PathName,
     request: Request,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
-    let (team, percent) = (fields.text("team")?, fields.whole("percent", 100)?);
+    let team = fields.text("team")?;
+    let percent = fields.whole("percent", 100)?;
     let now_us = wall_us();
-    let from = when::coming(&admin, &mut fields, "from", now_us)?;
-    let until = when::coming(&admin, &mut fields, "until", from.unwrap_or(now_us))?;
+    let from = relative_time::coming(&admin, &mut fields, "from", now_us)?;
+    let until = relative_time::coming(&admin, &mut fields, "until", from.unwrap_or(now_us))?;
     fields.done()?;
-    let team = team.ok_or_else(|| AdminError::invalid("team", "is missing"))?;
-    let percent = percent.ok_or_else(|| AdminError::invalid("percent", "is missing: 1 to 100, or 0 to end it"))?;
+    let team = team.ok_or_else(|| AdminError::invalid("team", "is required"))?;
+    let percent = percent.ok_or_else(|| {
+        AdminError::invalid("percent", "Specify a percentage from 1 to 100, or 0 to cancel the share or booking.")
+    })?;
     let pool = label(&admin, &model)?;
-    admin.needs_upgrade("guarantees")?;
+    admin.needs_upgrade("capacity shares and bookings")?;
     let (from_quarter, until_quarter) = match (from, until) {
         (None, None) => (0, u64::MAX),
         (Some(from), _) if percent == 0 => (from / QUARTER_US, u64::MAX),
         (_, Some(until)) if until > from.unwrap_or(0).max(now_us) => {
             (from.unwrap_or(now_us) / QUARTER_US, until.div_ceil(QUARTER_US))
         }
-        _ => return Err(AdminError::invalid("until", "must be a time after `from` that is yet to come")),
+        _ => return Err(AdminError::invalid("until", "The booking must end in the future, and after it starts.")),
     };
     let team = self::team(&admin, &pool, &team).await?;
     let wanted = Guarantee { team, percent: u8::try_from(percent).unwrap_or(100), from_quarter, until_quarter };
     match admin.capacity.propose(Op::Replicas { pool: pool.clone(), change: ReplicaChange::Guarantee(wanted) }).await? {
         Some(Outcome::Done) => Ok(json(StatusCode::OK, &shown(&admin, &pool).await)),
         Some(Outcome::Short) => Err(not_kept(&admin, &pool, &wanted)),
-        _ => Err(AdminError::NotFound("share or booking".to_owned())),
+        _ => Err(AdminError::Unknown(format!(
+            "The team has no matching share or booking for model \"{pool}\". Run `gateway model replica list` to see \
+             all shares and bookings."
+        ))),
     }
 }
 
-/// The pool of a model that has replicas.
+/// Returns the pool label of a model that has replicas.
 fn label(admin: &Admin, model: &str) -> Result<Arc<str>, AdminError> {
-    let found = admin.app.pools.find(model).ok_or_else(|| AdminError::NotFound(format!("model `{model}`")))?;
+    let found = admin.app.pools.find(model).ok_or_else(|| AdminError::not_found("model", model))?;
     let none = || {
-        AdminError::Unknown(format!("`{model}` has no replicas: `replicas.find` in its table says how they are found"))
+        AdminError::Unknown(format!(
+            "Model \"{model}\" has no replicas. To enable replica discovery, set `replicas.find` in the model's \
+             configuration."
+        ))
     };
     found.pool.replicas.as_ref().map(|_| found.pool.label.clone()).ok_or_else(none)
 }
 
-/// A team by its name or id. One that was removed is known by the id in its guarantee.
+/// Looks up a team by name or ID. A deleted team is found by the ID in its guarantee.
 async fn team(admin: &Admin, pool: &str, name: &str) -> Result<Scope, AdminError> {
     let scope = format!("team:{}", name.strip_prefix("team:").unwrap_or(name));
     let (set, _) = read(admin, pool, |set| set.guarantees.clone());
-    match set.into_iter().flatten().find(|known| written::scope(known.team) == scope) {
+    match set.into_iter().flatten().find(|known| format::scope(known.team) == scope) {
         Some(known) => Ok(known.team),
         None => Ok(find(admin, &scope, None).await?.scope),
     }
 }
 
-/// Reads the replicas of a pool; gives the ledger's quarter of an hour, too.
+/// Reads a pool's replicas. Also returns the ledger's current quarter hour.
 fn read<T>(admin: &Admin, pool: &str, read: impl FnOnce(&ReplicaSet) -> T) -> (Option<T>, u64) {
     admin.capacity.leader().with_state(|state| (state.replicas_of(pool).map(read), state.windows().quarter))
 }
@@ -95,10 +104,13 @@ fn not_kept(admin: &Admin, pool: &str, wanted: &Guarantee) -> AdminError {
     let (free, quarter) = read(admin, pool, |set| set.free_for(wanted, now)).0.unwrap_or_default();
     let problem = match free < u64::from(wanted.percent) {
         true => format!(
-            "cannot be kept: at {} only {free} % of {pool} are not guaranteed yet; `gateway replica list` shows to whom the rest is",
-            moment(quarter * QUARTER_US)
+            "Only {free}% of model \"{pool}\" is still unreserved at {}. Run `gateway model replica list` to see the \
+             existing shares and bookings.",
+            base::format::time(quarter * QUARTER_US)
         ),
-        false => format!("a model has {GUARANTEES_MAX} shares and bookings at the most"),
+        false => format!(
+            "Model \"{pool}\" already has the maximum of {GUARANTEES_MAX} shares and bookings. Cancel one first."
+        ),
     };
     AdminError::Conflict { field: "percent".to_owned(), problem }
 }
@@ -131,8 +143,10 @@ async fn shown(admin: &Admin, pool: &str) -> Value {
         (model, set.guarantees.iter().map(|one| (*one, set.running_of(one.team))).collect::<Vec<_>>())
     });
     let (mut model, all) = known.unwrap_or_else(|| {
-        let problem =
-            admin.needs_upgrade("replicas").err().map_or("nobody has looked yet".to_owned(), |error| error.to_string());
+        let problem = admin
+            .needs_upgrade("replicas")
+            .err()
+            .map_or("replica discovery has not run yet".to_owned(), |error| error.to_string());
         (
             value!({ "model": pool, "ready": 0, "wanted": 0, "waiting": 0, "problem": problem, "replicas": [] }),
             Vec::new(),
@@ -140,7 +154,7 @@ async fn shown(admin: &Admin, pool: &str) -> Value {
     });
     let mut guarantees = Vec::new();
     for (one, running) in all.into_iter().filter(|(one, _)| one.until_quarter > quarter) {
-        let scope = written::scope(one.team);
+        let scope = format::scope(one.team);
         let time = |quarter: u64| (one.from_quarter > 0).then(|| moment(quarter.saturating_mul(QUARTER_US)));
         guarantees.push(value!({
             "team": find(admin, &scope, None).await.map_or_else(|_| scope.clone(), |team| team.name),

@@ -8,7 +8,7 @@ use store::identity::{LIMITS, Role};
 /// The prefix of the admin routes.
 pub(super) const ROOT: &str = "/api/v1/admin";
 
-/// What a field or a parameter takes.
+/// The type of a body field or query parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
@@ -37,7 +37,7 @@ pub(super) enum Access {
     Roles(Vec<Role>),
 }
 
-/// A route.
+/// A route with its inputs, access rule, audit rule and handler.
 pub(super) struct Route {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
@@ -45,24 +45,24 @@ pub(super) struct Route {
     pub(super) role: Role,
     /// The rule of a route outside the admin API, whose path is absolute.
     user_access: Option<Access>,
-    /// Who may beside admins of that role.
+    /// The roles that can use the route in addition to admins with `role`.
     also: &'static [Role],
     pub(super) query: Fields,
     pub(super) body: Fields,
     pub(super) noted: AuditRule,
-    /// Whether its body holds a secret, which is not to be noted.
+    /// Whether the body contains a secret and must be omitted from the audit log.
     is_secret: bool,
     pub(super) handler: MethodRouter<Admin>,
 }
 
-/// Where a change is noted.
+/// The way in which a route's changes are audited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AuditRule {
-    /// In the transaction of the change.
+    /// The change writes its own audit entry in its transaction.
     ByItself,
-    /// Nowhere, since it changes nothing.
+    /// The route is not audited, because it changes nothing.
     Never,
-    /// When it is done, under this name; without one, under its method and path.
+    /// An audit entry is written after the change, under this action name or else under the route's method and path.
     After(Option<&'static str>),
 }
 
@@ -114,22 +114,22 @@ impl Route {
         Self { role: Role::RootAdmin, ..self }
     }
 
-    /// Leads may, within their team.
+    /// Allows team leads to use the route within their own team.
     pub(super) fn lead(self) -> Self {
         Self { also: &[Role::TeamLead], ..self }
     }
 
-    /// It is about money, and not about anybody's people or keys.
+    /// Allows the finance role to use the route, which is about spend and not about managing users or keys.
     pub(super) fn money(self) -> Self {
         Self { also: &[Role::Finance], ..self }
     }
 
-    /// Both, a lead within the team.
+    /// Allows both the finance role and, within their own team, team leads to use the route.
     pub(super) fn lead_and_money(self) -> Self {
         Self { also: &[Role::TeamLead, Role::Finance], ..self }
     }
 
-    /// Everybody who may.
+    /// Returns all roles that can use the route.
     pub(super) fn may(&self) -> Vec<Role> {
         let looks = self.method == "get" && self.role == Role::GatewayAdmin;
         let may = |role: &Role| match role {
@@ -141,22 +141,22 @@ impl Route {
         Role::ALL.into_iter().filter(may).collect()
     }
 
-    /// The change notes itself.
+    /// Marks the route as writing its own audit entry.
     pub(super) fn noted(self) -> Self {
         Self { noted: AuditRule::ByItself, ..self }
     }
 
-    /// Nothing is changed.
+    /// Marks the route as read-only, so that it is not audited.
     pub(super) fn looks(self) -> Self {
         Self { noted: AuditRule::Never, ..self }
     }
 
-    /// The change is noted under this name.
+    /// Sets the action name under which the route's changes are audited.
     pub(super) fn note(self, action: &'static str) -> Self {
         Self { noted: AuditRule::After(Some(action)), ..self }
     }
 
-    /// Nothing is noted of what it is sent.
+    /// Omits the request body from the audit log.
     pub(super) fn secret(self) -> Self {
         Self { is_secret: true, ..self }
     }
@@ -169,7 +169,7 @@ impl Route {
         Self { body: body.to_vec(), ..self }
     }
 
-    /// What is to be noted of it.
+    /// Returns the audit description for the route, or `None` if the router does not audit it.
     pub(super) fn act(&self, admin: &Admin) -> Option<Act> {
         let AuditRule::After(action) = self.noted else { return None };
         let action = action.map_or_else(|| format!("{} {}", self.method, self.path), str::to_owned);

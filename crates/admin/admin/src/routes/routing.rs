@@ -1,11 +1,11 @@
-//! `/api/v1/admin/circuits` and `/api/v1/admin/routes`: which targets are called, and where a model's requests go. What is
-//! shown comes from `circuits.rs` and `routes.rs`.
+//! `/api/v1/admin/circuits` and `/api/v1/admin/routes`: the availability of targets, and the routing of a model's
+//! requests. The data comes from `circuits.rs` and `routes.rs`.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json};
-use crate::{circuits, routes};
+use crate::{targets::circuits, targets::route_view};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -16,7 +16,7 @@ pub(super) async fn list(State(admin): State<Admin>) -> Response {
 
 pub(super) async fn show(State(admin): State<Admin>, PathName(target): PathName) -> Result<Response, AdminError> {
     let found = circuits::all(&admin.app).into_iter().find(|circuit| circuit.target == target);
-    Ok(json(StatusCode::OK, &found.ok_or_else(|| AdminError::NotFound("target".to_owned()))?))
+    Ok(json(StatusCode::OK, &found.ok_or_else(|| AdminError::not_found("target", &target))?))
 }
 
 pub(super) async fn set(
@@ -31,13 +31,13 @@ pub(super) async fn set(
     let open = match state.as_deref() {
         Some("open") => true,
         Some("closed") => false,
-        _ => return Err(AdminError::invalid("state", "must be open or closed")),
+        _ => return Err(AdminError::invalid("state", "must be `open` or `closed`")),
     };
     let view = circuits::set_of(&admin.app, &target, open, &who.actor.to_string()).await?;
-    tracing::info!(circuit = %target, open, by = %who.actor, "a circuit was set by hand");
+    tracing::info!(circuit = %target, open, by = %who.actor, "an operator changed the state of a circuit breaker");
     Ok(json(StatusCode::OK, &view))
 }
 
 pub(super) async fn explain(State(admin): State<Admin>, PathName(model): PathName) -> Response {
-    json(StatusCode::OK, &routes::explain(&admin.app, &model))
+    json(StatusCode::OK, &route_view::explain(&admin.app, &model))
 }

@@ -1,10 +1,10 @@
-//! `/api/v1/admin/sessions`: runs of agents, what they have used of their budgets, and their ends.
+//! `/api/v1/admin/sessions`: lists agent sessions with their budget usage, and stops or extends them.
 //!
-//! A session goes by its id, or by its name beside `key`.
+//! A session is identified by its ID, or by its name together with `key`.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -14,23 +14,26 @@ use ledger::model::{QuotaKind, QuotaWindow, Scope, ScopeKind};
 use ledger::state::SessionView;
 use serde_json::{Value, json as value};
 use std::collections::HashMap;
+use store::format::moment;
 use store::identity::{KeyRef, parse_id};
-use store::written::moment;
 
-/// Sessions on one page.
+/// The number of sessions per page.
 const PAGE: usize = 500;
 
 const DAY_US: u64 = 86_400_000_000;
 
 pub(super) async fn list(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
-    let (key, after) = (fields.text("key")?, fields.text("after")?);
+    let key = fields.text("key")?;
+    let after = fields.text("after")?;
     fields.done()?;
     let key = match key {
-        Some(key) => Some(admin.identity.key(&KeyRef::parse(&key)?).await?.caller.key_id),
+        Some(key) => {
+            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::naming(&key))?.caller.key_id)
+        }
         None => None,
     };
-    let unknown = || AdminError::invalid("after", "must be the id of a session");
+    let unknown = || AdminError::invalid("after", "must be a session ID");
     let after = after.map(|after| parse_id(&after).map(scope).ok_or_else(unknown)).transpose()?;
     let page = admin.sessions.list(key, after, PAGE);
     let next = if page.len() == PAGE { page.last().map(|session| hex::encode(session.scope.id)) } else { None };
@@ -45,7 +48,7 @@ pub(super) async fn show(
     request: Request,
 ) -> Result<Response, AdminError> {
     let scope = find(&admin, &which, request.uri()).await?;
-    admin.sessions.of(scope).ok_or_else(unknown)?;
+    admin.sessions.of(scope).ok_or_else(|| AdminError::not_found("session", &which))?;
     answer(&admin, scope).await
 }
 
@@ -68,7 +71,8 @@ pub(super) async fn extend(
 ) -> Result<Response, AdminError> {
     let (head, body) = request.into_parts();
     let mut fields = Fields::of_body(body).await?;
-    let (tokens, cost) = (fields.limit("tokens")?, fields.limit("budget_nano_usd")?);
+    let tokens = fields.limit("tokens")?;
+    let cost = fields.limit("budget_nano_usd")?;
     fields.done()?;
     let scope = find(&admin, &which, &head.uri).await?;
     if let Some(session) = admin.sessions.of(scope) {
@@ -78,39 +82,46 @@ pub(super) async fn extend(
     answer(&admin, scope).await
 }
 
-/// Refuses what would leave a session as it is.
+/// Rejects an extension that would have no effect on the session.
 fn helps(session: &SessionView, tokens: Option<u64>, cost: Option<u64>) -> Result<(), AdminError> {
     for (field, kind, more) in
         [("tokens", QuotaWindow::Total.tokens(), tokens), ("budget_nano_usd", QuotaWindow::Total.money(), cost)]
     {
         if more.is_some() && session.quotas.iter().all(|quota| quota.kind != kind) {
-            return Err(AdminError::invalid(field, "is not limited in this session"));
+            return Err(AdminError::invalid(
+                field,
+                "cannot be increased, because this session does not have that limit",
+            ));
         }
     }
     if session.spent && tokens.or(cost).is_none() {
         return Err(AdminError::invalid(
             "budget_nano_usd",
-            "is needed, or `tokens`: the session has spent what it had",
+            "This session has exhausted its budget. To resume it, specify an additional budget (`budget_nano_usd`) or \
+             more `tokens`.",
         ));
     }
     Ok(())
 }
 
-/// The session of a name, among those of the key that the address names, or among all; or of an id.
+/// Finds a session by ID or name. If the query has a `key`, only that key's sessions are searched by name.
 async fn find(admin: &Admin, which: &str, uri: &Uri) -> Result<Scope, AdminError> {
     let mut fields = Fields::of_query(uri)?;
     let key = fields.text("key")?;
     fields.done()?;
-    // Agents name their runs as ids look, too.
+    // Agents also give their sessions names that look like IDs.
     let of_id = parse_id(which).map(scope);
     if let Some(scope) = of_id.filter(|scope| admin.sessions.of(*scope).is_some()) {
         return Ok(scope);
     }
     let key = match key {
-        Some(key) => Some(admin.identity.key(&KeyRef::parse(&key)?).await?.caller.key_id),
+        Some(key) => {
+            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::naming(&key))?.caller.key_id)
+        }
         None => None,
     };
-    let (mut after, mut found) = (None, Vec::new());
+    let mut after = None;
+    let mut found = Vec::new();
     loop {
         let page = admin.sessions.list(key, after, PAGE);
         found.extend(page.iter().filter(|session| shown_name(session) == which).map(|session| session.scope));
@@ -120,15 +131,18 @@ async fn find(admin: &Admin, which: &str, uri: &Uri) -> Result<Scope, AdminError
         }
     }
     match found[..] {
-        [] => of_id.ok_or_else(unknown),
+        [] => of_id.ok_or_else(|| AdminError::not_found("session", which)),
         [scope] => Ok(scope),
-        _ => Err(AdminError::invalid("key", "is needed: several keys have a session of that name")),
+        _ => Err(AdminError::invalid(
+            "key",
+            format!("More than one API key has a session named \"{which}\". Specify the key with `--key`."),
+        )),
     }
 }
 
 async fn answer(admin: &Admin, scope: Scope) -> Result<Response, AdminError> {
     let Some(session) = admin.sessions.of(scope) else {
-        // The name of one that was dropped may be used again, and nothing else is known of it.
+        // The name of a dropped session can be reused, and nothing else is known about that session.
         return Ok(json(StatusCode::OK, &value!({ "id": hex::encode(scope.id), "state": "free" })));
     };
     let names = names(admin, std::slice::from_ref(&session)).await;
@@ -140,10 +154,6 @@ async fn names(admin: &Admin, sessions: &[SessionView]) -> HashMap<Scope, String
     keys.sort_unstable();
     keys.dedup();
     admin.identity.names(&keys).await.into_iter().collect()
-}
-
-fn unknown() -> AdminError {
-    AdminError::NotFound("session".to_owned())
 }
 
 fn key_of(session: &SessionView) -> Scope {

@@ -1,20 +1,20 @@
-//! `/api/v1/sign-in`: where people sign in, and what an issuer's code becomes: a key that ends with the sign-in. Whoever sends a code that the
-//! issuer gave needs nothing else.
+//! `/api/v1/sign-in`: lists the identity providers, and exchanges an authorization code for a key that expires with the
+//! sign-in. A code from the identity provider is the only credential required.
 
 use super::Admin;
 use super::authentication::bearer;
 use super::fields::Fields;
 use crate::error::{AdminError, json};
+use crate::oidc::NotSignedIn;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::agreed_us;
-use engine::issuers::NotSignedIn;
 use http::StatusCode;
 use jobs::{Job, Schedule};
 use serde_json::json as value;
 use std::time::Duration;
+use store::format::moment;
 use store::identity::{ConsoleSession, KeyHash, OutsideChange, RouteGroup, SignInSecret, Verdicts};
-use store::written::moment;
 
 const DAY_US: u64 = 86_400_000_000;
 /// The pause before a sign-out retries the database.
@@ -27,12 +27,15 @@ pub(super) async fn begun(State(admin): State<Admin>) -> Response {
 pub(super) async fn signed_in(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(request.into_body()).await?;
     let mut text = |name: &str| -> Result<String, AdminError> {
-        fields.text(name)?.ok_or_else(|| AdminError::invalid(name, "is missing"))
+        fields.text(name)?.ok_or_else(|| AdminError::invalid(name, "is required"))
     };
-    let (issuer, code, verifier) = (text("issuer")?, text("code")?, text("verifier")?);
-    let (redirect_uri, nonce) = (text("redirect_uri")?, text("nonce")?);
+    let issuer = text("issuer")?;
+    let code = text("code")?;
+    let verifier = text("verifier")?;
+    let redirect_uri = text("redirect_uri")?;
+    let nonce = text("nonce")?;
     fields.done()?;
-    admin.needs_upgrade("sign-ins")?;
+    admin.needs_upgrade("SSO")?;
     let done = admin.issuers.signed_in(&issuer, &code, &verifier, &redirect_uri, &nonce).await;
     let done = done.map_err(|error| match error {
         NotSignedIn::Unknown(_) => AdminError::invalid("issuer", error.to_string()),
@@ -65,8 +68,13 @@ pub(super) async fn sign_out(State(admin): State<Admin>, request: Request) -> Re
         }
         admin.keys.sign_out(&[session.hash], session.expires_at).await?;
     }
-    let not_a_sign_in =
-        || AdminError::invalid("Authorization", "is not a sign-in. To revoke an API key, use `gateway key revoke`");
+    let not_a_sign_in = || {
+        AdminError::invalid(
+            "Authorization",
+            "The credential in the `Authorization` header is not an SSO session. To revoke an API key, use `gateway \
+             key revoke`.",
+        )
+    };
     let programs = match revoke_sign_in(&admin, hash).await {
         Ok(true) => "revoked",
         Ok(false) if session.is_some() => "none",

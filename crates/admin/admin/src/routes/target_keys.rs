@@ -1,10 +1,10 @@
-//! `/api/v1/admin/target-keys`: keys of providers that are replaced while their targets serve. No answer holds one.
+//! `/api/v1/admin/target-keys`: replaces provider API keys while their targets are serving. No response contains a key.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::who::Who;
+use super::principal::Who;
 use crate::error::{AdminError, json};
-use crate::target_key_view::TargetKeyChange;
+use crate::targets::key_view::TargetKeyChange;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
@@ -22,9 +22,13 @@ pub(super) async fn set(
     body: Body,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_body(body).await?;
-    let (key, only, untested) = (fields.text("key")?, fields.flag("only")?, fields.flag("untested")?);
+    let key = fields.text("key")?;
+    let only = fields.flag("only")?;
+    let untested = fields.flag("untested")?;
     fields.done()?;
-    let key = key.filter(|key| !key.is_empty()).ok_or_else(|| AdminError::invalid("key", "must be set"))?;
+    let key = key
+        .filter(|key| !key.is_empty())
+        .ok_or_else(|| AdminError::invalid("key", "Specify the new provider API key in `key`."))?;
     change(&admin, &who, TargetKeyChange { target, key: Some(key), only, untested, by: who.actor.to_string() }).await
 }
 
@@ -35,7 +39,8 @@ pub(super) async fn unset(
     uri: Uri,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(&uri)?;
-    let (only, untested) = (fields.flag("only")?, fields.flag("untested")?);
+    let only = fields.flag("only")?;
+    let untested = fields.flag("untested")?;
     fields.done()?;
     change(&admin, &who, TargetKeyChange { target, key: None, only, untested, by: who.actor.to_string() }).await
 }

@@ -1,4 +1,4 @@
-//! The admin routes, called as HTTP calls them.
+//! Tests that call the admin routes with HTTP requests.
 
 use super::*;
 use axum::Router;
@@ -25,7 +25,7 @@ mod time_rules;
 
 const KEY: &str = "adm_the-admin-key";
 
-/// A node that is its group alone, put together as `gatewayd` does it.
+/// A single-node cluster, assembled in the same way as in `gatewayd`.
 struct Fixture {
     dir: tempfile::TempDir,
     router: Router,
@@ -40,7 +40,9 @@ fn config() -> Config {
     for model in ["m", "org/model-*"] {
         pools.insert(model.to_owned(), Pool { dialect: Dialect::Loopback, ..Pool::default() });
     }
-    let (name, base_url, api_key) = ("east".to_owned(), "http://127.0.0.1:1/v1".to_owned(), Secret::new("sk-first"));
+    let name = "east".to_owned();
+    let base_url = "http://127.0.0.1:1/v1".to_owned();
+    let api_key = Secret::new("sk-first");
     let targets = vec![Target { name, base_url, api_key, ..Target::default() }];
     pools.insert("gpt-4".to_owned(), Pool { targets, ..Pool::default() });
     config
@@ -48,7 +50,8 @@ fn config() -> Config {
 
 impl Fixture {
     async fn new() -> Self {
-        let (dir, config) = (tempfile::tempdir().unwrap(), config());
+        let dir = tempfile::tempdir().unwrap();
+        let config = config();
         let identity = Identity::open(&format!("sqlite:{}/i.db", dir.path().display())).await.unwrap();
         let settings = Settings { jobs: identity.jobs().clone(), ..Settings::new(dir.path(), 1) };
         let group = Group::start(settings, Replica::new()).await.unwrap();
@@ -56,8 +59,8 @@ impl Fixture {
         let options = Options::of(&config);
         let options = Options { node: NodeId(1), life: 1, data_dir: dir.path().to_owned(), ..options };
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await.unwrap();
-        let (capacity, prices) =
-            (Arc::new(Capacity::new(ledger)), Arc::new(PriceBook::configured(config.prices.clone())));
+        let capacity = Arc::new(Capacity::new(ledger));
+        let prices = Arc::new(PriceBook::configured(config.prices.clone()));
         let parts = Parts {
             marketplace: Marketplace::off(),
             node: NodeId(1),
@@ -70,7 +73,7 @@ impl Fixture {
             answers: Answers::off(),
             prices: prices.clone(),
             metrics: Arc::new(Metrics::new(10).unwrap()),
-            doubles: engine::doubles::Doubles::default(),
+            doubles: engine::duplicate_instances::Doubles::default(),
             webhook: None,
         };
         let app = App::new(&config, parts).unwrap();
@@ -144,7 +147,7 @@ impl Fixture {
 }
 
 #[tokio::test]
-async fn nothing_is_answered_without_the_admin_key() {
+async fn every_request_requires_the_admin_key() {
     let fixture = Fixture::new().await;
     let (_, made) = fixture.call("POST", "/keys", json!({ "name": "app" })).await;
     let api_key = format!("Bearer {}", made["key"].as_str().unwrap());
@@ -166,7 +169,7 @@ async fn nothing_is_answered_without_the_admin_key() {
             ("PATCH", "/keys"),
         ] {
             let (status, text) = fixture.raw(method, path, key, "{").await;
-            // A key that is known, and no admin's, is told so.
+            // A valid key without admin access gets 403 instead of 401.
             let known = key == Some(&*api_key);
             assert_eq!(status, if known { 403 } else { 401 }, "{method} {path} with {key:?}");
             let code = if known { r#""code":"forbidden""# } else { r#""code":"unauthorized""# };
@@ -178,7 +181,7 @@ async fn nothing_is_answered_without_the_admin_key() {
 }
 
 #[tokio::test]
-async fn a_key_is_made_shown_listed_and_revoked_and_its_secret_is_shown_once() {
+async fn a_key_is_created_read_listed_and_revoked_and_its_secret_is_shown_once() {
     let fixture = Fixture::new().await;
     let asked = json!({ "name": "app 1", "tier": "partner", "priority_ceiling": 1, "rps": 10, "burst_requests": 20,
         "tpm": 600, "concurrency": 3, "tokens_per_day": 1_000, "models": ["gpt-*"], "expires_in_s": 3_600 });
@@ -207,7 +210,7 @@ async fn a_key_is_made_shown_listed_and_revoked_and_its_secret_is_shown_once() {
 }
 
 #[tokio::test]
-async fn a_keys_priority_beats_its_tiers_and_that_beats_the_configurations() {
+async fn key_priority_overrides_tier_priority_which_overrides_the_config() {
     let fixture = Fixture::new().await;
     let cases = [
         (json!({}), 6),
@@ -225,7 +228,7 @@ async fn a_keys_priority_beats_its_tiers_and_that_beats_the_configurations() {
 }
 
 #[tokio::test]
-async fn a_wrong_field_is_named() {
+async fn an_invalid_field_is_identified() {
     let fixture = Fixture::new().await;
     for (body, field) in [
         (json!({}), "name"),
@@ -254,7 +257,8 @@ async fn a_wrong_field_is_named() {
     ] {
         let (status, answer) = fixture.call("POST", "/keys", body.clone()).await;
         assert_eq!((status, &answer["error"]["field"]), (400, &json!(field)), "{body}");
-        assert!(answer["error"]["message"].as_str().unwrap().starts_with(field));
+        let message = answer["error"]["message"].as_str().unwrap();
+        assert!(!message.starts_with(char::is_lowercase) && message.ends_with('.'), "not a sentence: {message}");
     }
     let key = format!("Bearer {KEY}");
     assert_eq!(fixture.raw("POST", "/keys", Some(&key), "{\"name\":").await.0, 400);
@@ -276,7 +280,7 @@ async fn a_wrong_field_is_named() {
 }
 
 #[tokio::test]
-async fn what_is_taken_or_not_there_is_said() {
+async fn conflicts_and_missing_objects_are_reported() {
     let fixture = Fixture::new().await;
     fixture.call("POST", "/keys", json!({ "name": "app" })).await;
     let (status, taken) = fixture.call("POST", "/keys", json!({ "name": "app" })).await;
@@ -295,7 +299,7 @@ async fn what_is_taken_or_not_there_is_said() {
 }
 
 #[tokio::test]
-async fn pools_are_set_in_part_and_the_cluster_is_shown() {
+async fn pools_are_partially_updated_and_the_cluster_is_shown() {
     let fixture = Fixture::new().await;
     let (status, pool) = fixture.call("PUT", "/pools/org%2Fmodel-*", json!({ "tokens_per_sec": 100 })).await;
     assert_eq!((status, &pool["model"], &pool["limits"]["burst_tokens"]), (200, &json!("org/model-*"), &json!(400)));
@@ -325,14 +329,14 @@ async fn pools_are_set_in_part_and_the_cluster_is_shown() {
     assert_eq!(fixture.call("PUT", "/pools/unknown", json!({ "rps": 1 })).await.0, 404);
     assert_eq!(fixture.get("/pools?stale=maybe").await.0, 400);
     assert_eq!(fixture.get("/cluster").await.1["leader_id"], json!(1));
-    // Without a majority only what this node knows is shown.
+    // Without a majority, only this node's own copy can be read.
     fixture.group.shutdown().await;
     assert_eq!(fixture.get("/pools/m").await.0, 503);
     assert_eq!(fixture.get("/pools/m?stale=true").await.1["version"], set["version"]);
 }
 
 #[tokio::test]
-async fn usage_comes_in_pages_or_as_one_stream() {
+async fn usage_is_paginated_or_streamed() {
     let fixture = Fixture::new().await;
     fixture.used(5).await;
     let (_, page) = fixture.get("/usage?limit=3").await;
@@ -356,7 +360,7 @@ async fn usage_comes_in_pages_or_as_one_stream() {
 }
 
 #[tokio::test]
-async fn what_the_firewall_found_is_shown_by_rule_and_mode() {
+async fn firewall_findings_are_shown_by_rule_and_mode() {
     let fixture = Fixture::new().await;
     let hour = 1_790_000_000_000_000u64 / 3_600_000_000;
     for (hour, rule, mode, count) in [
@@ -369,7 +373,7 @@ async fn what_the_firewall_found_is_shown_by_rule_and_mode() {
         let add = add.bind(hour).bind(rule).bind(mode).bind(count);
         fixture.identity.database().run(add).await.unwrap();
     }
-    // 14:13 on that day.
+    // The timestamp is 14:13 on that day.
     let (status, shown) = fixture.get("/firewall/stats?since=2026-09-21T14:30:00Z&until=2026-09-21T15:01:00Z").await;
     let count = |requests: u64, found: u64| json!({ "requests": requests, "found": found });
     let expected = json!({
@@ -387,7 +391,7 @@ async fn what_the_firewall_found_is_shown_by_rule_and_mode() {
 }
 
 #[tokio::test]
-async fn the_routes_stand_beside_others_and_keep_their_own_envelope() {
+async fn admin_routes_coexist_with_others_and_keep_their_envelope() {
     let fixture = Fixture::new().await;
     assert_eq!(fixture.get("/pools/%FF").await.1["error"]["field"], json!("path"));
     assert_eq!(fixture.get("/nothing").await.0, 404);
@@ -397,4 +401,30 @@ async fn the_routes_stand_beside_others_and_keep_their_own_envelope() {
     let body = axum::body::to_bytes(outside.into_body(), usize::MAX).await.unwrap();
     let body: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!(body["error"]["type"], "invalid_request_error", "clients have the envelope of their own API");
+}
+
+#[tokio::test]
+async fn a_wrong_key_is_reported_as_invalid_and_a_missing_key_as_required() {
+    let fixture = Fixture::new().await;
+    let (status, wrong) = fixture.raw("GET", "/keys", Some("Bearer wrong"), "").await;
+    assert!(status == 401 && wrong.contains("The admin key or API key is invalid"), "{wrong}");
+    let (status, missing) = fixture.raw("GET", "/keys", None, "").await;
+    assert!(status == 401 && missing.contains("Authentication is required."), "{missing}");
+}
+
+#[tokio::test]
+async fn a_missing_object_is_named_with_its_list_command() {
+    let fixture = Fixture::new().await;
+    let (_, body) = fixture.get("/teams/serch").await;
+    assert_eq!(body["error"]["message"], "Team \"serch\" was not found. Run `gateway team list` to see all teams.");
+}
+
+#[test]
+fn a_failed_model_test_has_no_doubled_punctuation() {
+    let message = super::models::test_failure("east", "status 404; is the URL right?");
+    assert_eq!(
+        message,
+        "The test request to target \"east\" failed: status 404; is the URL right? No changes were saved. To skip the \
+         test, use `--untested`."
+    );
 }

@@ -1,10 +1,10 @@
-//! `/api/v1/admin/time-rules`: what holds at certain hours. The rules are the ledger's.
+//! `/api/v1/admin/time-rules`: schedules, which set limits for certain hours. Schedules are stored in the ledger.
 
 use super::Admin;
 use super::fields::{Fields, PathName};
-use super::who::{Action, Who};
+use super::principal::{Action, Who};
 use crate::error::{AdminError, json};
-use crate::time_rule_views::{HeldLimits, TimeRuleEdit};
+use crate::limits::time_rule_views::{HeldLimits, TimeRuleEdit};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -17,7 +17,7 @@ pub(super) async fn list(State(admin): State<Admin>) -> Response {
 
 pub(super) async fn show(State(admin): State<Admin>, PathName(rule): PathName) -> Result<Response, AdminError> {
     let found = admin.time_rules.list().into_iter().find(|view| view.name == rule);
-    Ok(json(StatusCode::OK, &found.ok_or_else(|| AdminError::NotFound("rule by time".to_owned()))?))
+    Ok(json(StatusCode::OK, &found.ok_or_else(|| AdminError::not_found("schedule", &rule))?))
 }
 
 pub(super) async fn set(
@@ -28,11 +28,11 @@ pub(super) async fn set(
 ) -> Result<Response, AdminError> {
     let edit = edit(Fields::of_body(request.into_body()).await?)?;
     let view = admin.time_rules.set(&rule, edit, &who.actor.to_string()).await?;
-    tracing::info!(rule = view.name, by = %who.actor, "a rule by time was set");
+    tracing::info!(rule = view.name, by = %who.actor, "saved a schedule");
     Ok(json(StatusCode::OK, &view))
 }
 
-/// What a request says of a rule.
+/// Reads a change to a schedule from a request.
 pub(super) fn edit(mut fields: Fields) -> Result<TimeRuleEdit, AdminError> {
     let edit = TimeRuleEdit {
         days: if fields.has("days") { Some(fields.texts("days")?) } else { None },
@@ -55,7 +55,7 @@ pub(super) async fn remove(
     who: Who,
 ) -> Result<Response, AdminError> {
     let view = admin.time_rules.remove(&rule, &who.actor.to_string()).await?;
-    tracing::info!(rule = view.name, by = %who.actor, "a rule by time was removed");
+    tracing::info!(rule = view.name, by = %who.actor, "deleted a schedule");
     Ok(json(StatusCode::OK, &view))
 }
 
@@ -64,7 +64,8 @@ pub(super) fn check_keep(who: &Who, keep: bool) -> Result<(), AdminError> {
     if keep { who.authorize(Action::OverrideSchedule) } else { Ok(()) }
 }
 
-/// Limits were set by hand: rules by time that are in force leave them, until the next edge or for as long as they are kept.
+/// Stops active schedules from overwriting limits that were set manually. This lasts until the next schedule
+/// transition, or indefinitely with `keep`.
 pub(super) async fn hold(
     admin: &Admin,
     scope: Scope,

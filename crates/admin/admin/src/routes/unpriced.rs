@@ -1,15 +1,15 @@
 //! Warns when a key with a budget can reach a model without a price. Such requests cost $0, so the budget does not limit them.
 
 use super::{Admin, builtin_prices};
-use engine::known_findings::Finding;
+use engine::active_findings::Finding;
 use engine::price_lookup::first_price;
 use ledger::model::Scope;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use store::db::sql::sql;
+use store::format::{moment, word};
 use store::identity::{Caller, ModelPatterns};
-use store::written::{moment, word};
 
 /// The number of models or keys that a message lists.
 const LISTED_MAX: usize = 10;
@@ -29,7 +29,7 @@ pub(super) struct LastSearch(Arc<Mutex<Option<(SearchInput, Exposure)>>>);
 type SearchInput = (Unpriced, Option<u64>, u64);
 
 impl Unpriced {
-    /// `behind_patterns` are the names of further models without a price.
+    /// Collects the models without a price. `behind_patterns` contains the names of additional such models.
     fn new(admin: &Admin, behind_patterns: Vec<String>) -> Self {
         let all = admin.prices.without_price().into_iter().chain(behind_patterns);
         let mut models: BTreeMap<_, _> = all.map(|model| (model.clone(), BTreeSet::from([model]))).collect();
@@ -67,7 +67,8 @@ fn listed<T: AsRef<str>>(names: &[T]) -> String {
 
 fn remedy(model: &str) -> String {
     format!(
-        "Set a price with `gateway price set {} --input-usd-per-million X --output-usd-per-million Y`, or with `--free`",
+        "Set a price with `gateway model price set {} --input-price USD --output-price USD`, or mark the model as \
+         free with `--free`",
         word(model)
     )
 }
@@ -149,8 +150,10 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
         found.push(finding(
             "builtin_prices_available",
             format!("Built-in list prices are available for models that have no price: {}", listed(&covered)),
-            "reports and budgets, which count these models as $0".to_owned(),
-            "Review them with `gateway price builtin`, then run `gateway price builtin enable` or `disable`".to_owned(),
+            "Reports and budgets count requests to these models as $0".to_owned(),
+            "Review the prices with `gateway model price builtin`, then run `gateway model price builtin enable` or \
+             `gateway model price builtin disable`"
+                .to_owned(),
         ));
     }
     let (keys, models) = exposed_anywhere(admin).await;
@@ -159,7 +162,7 @@ pub(super) async fn findings(admin: &Admin) -> Vec<Finding> {
         found.push(finding(
             "budget_without_price",
             format!("Keys with a budget can use models that have no price: {}", listed(&models)),
-            format!("the budgets of {}, which count these requests as $0", listed(&names)),
+            format!("These requests count as $0 toward the budgets of these keys: {}", listed(&names)),
             remedy(first),
         ));
     }

@@ -1,10 +1,10 @@
-//! `/api/v1/admin/usage`: usage rows in pages, or all of them as one stream of CSV or JSON.
+//! `/api/v1/admin/usage`: usage records, in pages or as a single CSV or JSON stream.
 
 use super::Admin;
 use super::fields::Fields;
 use super::period::period;
+use super::principal::Who;
 use super::usage_report::{self as report, COLUMNS, no_report, quoted, sum_cells};
-use super::who::Who;
 use crate::error::{AdminError, json};
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -16,12 +16,12 @@ use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json as value};
 use std::fmt::Write as _;
 use store::db::Database;
+use store::format::{moment, scope as scope_written};
 use store::identity::{Identity, KeyRef, Size, StoreError, quota_name};
 use store::usage::{
     By, Difference, Gap, LatestQuery, Only, PAGE_MAX, Period, UsagePlace, UsageQuery, UsageRow, UsageSum, calls_of,
     compare, gaps, latest_usage, usage_page, usage_place, usage_report, usage_sums,
 };
-use store::written::{moment, scope as scope_written};
 
 const PAGE_DEFAULT: u32 = 100;
 const CSV: &str = "text/csv; charset=utf-8";
@@ -43,11 +43,15 @@ pub(super) async fn rows(State(admin): State<Admin>, request: Request) -> Result
     let after = fields.text("after")?;
     let limit = fields.whole("limit", PAGE_MAX.into())?;
     let format = format(&mut fields)?;
-    let (latest, key, model) = (fields.flag("latest")?, fields.text("key")?, fields.text("model")?);
+    let latest = fields.flag("latest")?;
+    let key = fields.text("key")?;
+    let model = fields.text("model")?;
     fields.done()?;
     if latest && format.is_none() {
         let key_id = match key {
-            Some(key) => Some(admin.identity.key(&KeyRef::parse(&key)?).await?.caller.key_id),
+            Some(key) => {
+                Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::naming(&key))?.caller.key_id)
+            }
             None => None,
         };
         let limit = limit.and_then(|limit| u32::try_from(limit).ok()).unwrap_or(PAGE_DEFAULT).max(1);
@@ -56,12 +60,15 @@ pub(super) async fn rows(State(admin): State<Admin>, request: Request) -> Result
     if latest || key.is_some() || model.is_some() {
         return Err(AdminError::invalid(
             "latest",
-            "gives pages, and key and model narrow these: latest=true without format",
+            "The `key` and `model` filters require `latest=true`, which cannot be combined with `format`.",
         ));
     }
     if let Some(format) = format {
         if limit.is_some() || after.is_some() {
-            return Err(AdminError::invalid("format", "gives all rows: not together with limit or after"));
+            return Err(AdminError::invalid(
+                "format",
+                "cannot be combined with `limit` or `after`, because an export includes all records",
+            ));
         }
         query.limit = PAGE_MAX;
         return export(admin.identity, query, format).await;
@@ -83,7 +90,7 @@ pub(super) async fn rows(State(admin): State<Admin>, request: Request) -> Result
     Ok(json(StatusCode::OK, &serde_json::json!({ "usage": rows, "next": next })))
 }
 
-/// A page of the latest rows, each with the name of its key.
+/// Returns a page of the latest usage records, each with the name of its key.
 async fn latest_rows(admin: &Admin, mut query: LatestQuery, after: Option<String>) -> Result<Response, AdminError> {
     let page = admin.identity.report(Size::Page, move |database| async move {
         if let Some(after) = after {
@@ -97,16 +104,19 @@ async fn latest_rows(admin: &Admin, mut query: LatestQuery, after: Option<String
 }
 
 async fn place_of(database: &Database, id: &str) -> Result<UsagePlace, StoreError> {
-    let unknown = || StoreError::Invalid { field: "after", problem: "must be the id of a usage row".to_owned() };
+    let unknown =
+        || StoreError::Invalid { field: "after", problem: "`after` must be the ID of a usage record.".to_owned() };
     usage_place(database, id).await?.ok_or_else(unknown)
 }
 
-/// `/api/v1/admin/usage/{request}`: every call that was made for a request, by the id in its answer.
+/// `/api/v1/admin/usage/{request}`: returns every attempt for a request, identified by the request ID in its response.
 pub(super) async fn calls(State(admin): State<Admin>, Path(id): Path<String>) -> Result<Response, AdminError> {
+    let missing =
+        format!("No usage records were found for request {id}. Run `gateway usage list` to see recent requests.");
     let found = admin.identity.report(Size::Page, move |database| async move { Ok(calls_of(&database, &id).await?) });
     let rows = found.await?;
     if rows.is_empty() {
-        return Err(AdminError::NotFound("call of that request".to_owned()));
+        return Err(AdminError::Unknown(missing));
     }
     Ok(json(StatusCode::OK, &value!({ "calls": with_keys(&admin, &rows).await })))
 }
@@ -125,7 +135,7 @@ async fn with_keys(admin: &Admin, rows: &[UsageRow]) -> Vec<Value> {
     shown.collect()
 }
 
-/// `/api/v1/admin/usage/summary`: what was used, by one of [`By::ALL`].
+/// `/api/v1/admin/usage/summary`: returns usage totals, grouped by dimensions from [`By::ALL`].
 pub(super) async fn summary(State(admin): State<Admin>, who: Who, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_query(request.uri())?;
     let calendar = admin.quotas.calendar.clone();
@@ -142,10 +152,10 @@ pub(super) async fn summary(State(admin): State<Admin>, who: Who, request: Reque
     }
     fields.done()?;
     if is_focus {
-        return Ok(([(CONTENT_TYPE, CSV)], super::focus::export(&admin, only, period).await?).into_response());
+        return Ok(([(CONTENT_TYPE, CSV)], super::focus_export::export(&admin, only, period).await?).into_response());
     }
     let names = By::ALL.map(By::as_str).join(", ");
-    let wrong = || AdminError::invalid("by", format!("must be one of {names}, or several with commas"));
+    let wrong = || AdminError::invalid("by", format!("must be one of {names}, or a comma-separated list of them"));
     let by: Option<Vec<By>> =
         asked.as_deref().map(|by| by.split(',').map(|by| By::parse(by.trim())).collect()).unwrap_or_default();
     let by = by.ok_or_else(wrong)?;
@@ -153,10 +163,13 @@ pub(super) async fn summary(State(admin): State<Admin>, who: Who, request: Reque
         return summary_by(&admin, *by, period, format).await;
     }
     if by.contains(&By::Session) {
-        return Err(AdminError::invalid("by", "sessions stand alone: neither with others, nor of a part of all calls"));
+        return Err(AdminError::invalid(
+            "by",
+            "A report by session cannot be combined with other groupings or with filters.",
+        ));
     }
     if (1..by.len()).any(|place| by[..place].contains(&by[place])) {
-        return Err(AdminError::invalid("by", "names one of them twice"));
+        return Err(AdminError::invalid("by", "must not list the same grouping twice"));
     }
     let things = by.clone();
     let rows = admin.identity.report(Size::Sum, move |database| async move {
@@ -196,8 +209,9 @@ async fn summary_by(admin: &Admin, by: By, period: Period, format: Option<Format
     }
 }
 
-/// `/api/v1/admin/usage/verify`: rows held against the ledger, with every difference and every gap by its name. While
-/// requests run or rows are on their way there are differences that pass.
+/// `/api/v1/admin/usage/verify`: compares usage records with the ledger, and lists every difference and gap.
+///
+/// Temporary differences are expected while requests are running or records are in transit.
 pub(super) async fn verify(State(admin): State<Admin>) -> Result<Response, AdminError> {
     let quotas = admin.quotas.clone();
     let found = admin.identity.report(Size::Sum, move |database| async move {
@@ -214,7 +228,8 @@ pub(super) async fn verify(State(admin): State<Admin>) -> Result<Response, Admin
     };
     let differences: Vec<Value> = compared.differences.iter().map(shown_difference).collect();
     let shown = |gap: &Gap| {
-        let (from, to) = (moment(gap.from_wall_us), moment(gap.to_wall_us));
+        let from = moment(gap.from_wall_us);
+        let to = moment(gap.to_wall_us);
         value!({ "node": gap.node, "from": from, "to": to })
     };
     let gaps: Vec<Value> = gaps.iter().map(shown).collect();
@@ -234,7 +249,8 @@ fn shown_difference(difference: &Difference) -> Value {
 fn csv_sums(by: By, sums: &[UsageSum]) -> String {
     let mut text = format!("{},name,{COLUMNS}\n", by.as_str());
     for sum in sums {
-        let (of, name) = (quoted(&sum.of), quoted(sum.name.as_deref().unwrap_or("")));
+        let of = quoted(&sum.of);
+        let name = quoted(sum.name.as_deref().unwrap_or(""));
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{of},{name},{}", sum_cells(sum));
     }
@@ -250,12 +266,14 @@ fn format_of(name: Option<&str>) -> Result<Option<Format>, AdminError> {
         None => Ok(None),
         Some("csv") => Ok(Some(Format::Csv)),
         Some("json") => Ok(Some(Format::Json)),
-        Some(_) => Err(AdminError::invalid("format", "must be csv or json")),
+        Some(_) => Err(AdminError::invalid("format", "must be `csv` or `json`")),
     }
 }
 
-/// All rows. The first page is there before the answer begins, so that a refusal is one. When the database breaks off in the middle, so
-/// does the answer: it never looks whole when it is not.
+/// Streams all usage records.
+///
+/// The first page is read before the response starts, so that a rejection is returned as an error response. If the
+/// database fails later, the response is interrupted, so an incomplete export never looks complete.
 async fn export(identity: Identity, mut query: UsageQuery, format: Format) -> Result<Response, AdminError> {
     let content_type = match format {
         Format::Csv => CSV,
@@ -282,7 +300,7 @@ async fn page(identity: &Identity, size: Size, query: &UsageQuery) -> Result<Vec
     identity.report(size, move |database| async move { Ok(usage_page(&database, &query).await?) }).await
 }
 
-/// Has the query go on behind these rows; says whether they are the last.
+/// Advances the query past these records, and returns whether they are the last page.
 fn go_on(query: &mut UsageQuery, rows: &[UsageRow]) -> bool {
     query.after = rows.last().map(Into::into).or(query.after.take());
     rows.len() < query.limit as usize

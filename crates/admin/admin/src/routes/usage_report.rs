@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use store::identity::{KeyRef, OwnerRef, StoreError};
 use store::usage::{By, Only, REPORT_ROWS_MAX, ReportRow, SummaryError, UsageSum};
 
-/// Reads which calls are meant.
+/// Reads the filters that select the requests to report.
 pub(super) async fn only(admin: &Admin, fields: &mut Fields) -> Result<Only, AdminError> {
     let mut only = Only {
         model: fields.text("model")?,
@@ -18,13 +18,30 @@ pub(super) async fn only(admin: &Admin, fields: &mut Fields) -> Result<Only, Adm
         ..Only::default()
     };
     if let Some(key) = fields.text("key")? {
-        only.key = Some(admin.identity.key(&KeyRef::parse(&key)?).await?.caller.key_id);
+        only.key =
+            Some(admin.identity.key(&KeyRef::parse(&key)?).await.map_err(AdminError::naming(&key))?.caller.key_id);
     }
     if let Some(user) = fields.text("user")? {
-        only.user = Some(admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&user)).await?.scope.id);
+        only.user = Some(
+            admin
+                .identity
+                .owner(ScopeKind::User, &OwnerRef::parse(&user))
+                .await
+                .map_err(AdminError::naming(&user))?
+                .scope
+                .id,
+        );
     }
     if let Some(team) = fields.text("team")? {
-        only.team = Some(admin.identity.owner(ScopeKind::Team, &OwnerRef::parse(&team)).await?.scope.id);
+        only.team = Some(
+            admin
+                .identity
+                .owner(ScopeKind::Team, &OwnerRef::parse(&team))
+                .await
+                .map_err(AdminError::naming(&team))?
+                .scope
+                .id,
+        );
     }
     Ok(only)
 }
@@ -33,12 +50,12 @@ fn has_id(by: By) -> bool {
     matches!(by, By::Key | By::User | By::Team)
 }
 
-/// What people read of one thing: its name where it has one.
+/// Returns the display value for a group: its name if it has one.
 fn shown(by: By, of: &str, name: Option<&String>) -> String {
     if has_id(by) { name.cloned().unwrap_or_else(|| of.to_owned()) } else { of.to_owned() }
 }
 
-/// Each thing by its own name, with ids beside names.
+/// Converts report rows to JSON, with one field for each dimension and an ID field next to each name.
 pub(super) fn as_json(by: &[By], rows: &[ReportRow]) -> Vec<Value> {
     let row = |row: &ReportRow| {
         let mut all = Map::new();
@@ -72,7 +89,7 @@ pub(super) fn as_csv(by: &[By], rows: &[ReportRow]) -> String {
 
 pub(super) async fn as_workbook(by: &[By], rows: &[ReportRow]) -> Result<Vec<u8>, AdminError> {
     let text = as_csv(by, rows);
-    let made = tokio::task::spawn_blocking(move || crate::workbook::of_csv(text.as_bytes())).await;
+    let made = tokio::task::spawn_blocking(move || crate::reports::workbook::of_csv(text.as_bytes())).await;
     made.unwrap_or_else(|error| Err(error.to_string())).map_err(|why| AdminError::invalid("format", why))
 }
 
@@ -99,7 +116,7 @@ pub(super) fn no_report(error: SummaryError) -> StoreError {
     }
 }
 
-/// A name as CSV has it; a first character that spreadsheets run as a formula is defused.
+/// Quotes a name for CSV. A leading character that a spreadsheet would treat as a formula is escaped.
 pub(super) fn quoted(name: &str) -> String {
     let formula = if name.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
     if formula.is_empty() && !name.contains([',', '"', '\n', '\r']) {

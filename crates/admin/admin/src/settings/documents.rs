@@ -1,13 +1,16 @@
-//! Documents that all nodes hold beside the ledger's log, which must not have what is in them. A change goes to the disks of a majority
-//! first, and then the ledger names it: so one change follows another, no loss of one node loses the document, and a node knows when it
-//! lacks the newest.
+//! Documents that are replicated to all nodes outside the ledger's log, because the log must not contain their
+//! contents.
+//!
+//! A change is first written to the disks of a majority. The ledger then records a reference to the new document. As a
+//! result, changes are ordered, the document survives the loss of any one node, and a node can detect that it lacks the
+//! latest version.
 
-mod nodes;
+mod peer_messages;
 mod store;
 
-pub(crate) use nodes::NodeStanding;
-pub(super) use nodes::is_of;
-pub(super) use store::{Written, hash};
+pub(crate) use peer_messages::NodeStanding;
+pub(crate) use peer_messages::is_of;
+pub(crate) use store::{Written, hash};
 
 use crate::error::AdminError;
 use futures_util::StreamExt;
@@ -15,7 +18,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use ledger::entry::{Op, Outcome};
 use ledger::state::State;
-use nodes::Answer;
+use peer_messages::Answer;
 use raft::group::Role;
 use raft::{Leader, Replica, SettingsMessage, Unproposed, Version, Versions};
 use std::fmt;
@@ -25,10 +28,10 @@ use std::time::Duration;
 use store::{Hash, Store};
 use tokio::sync::oneshot;
 
-/// The longest document: nodes send it each other in one message.
+/// The maximum size of a document. Nodes send a document in a single message.
 const BYTES_MAX: usize = 8 << 20;
 
-/// How soon a node asks again for a document that it lacks, and how often it looks in other cases.
+/// The delay before a node requests a missing document again. In all other cases, the node checks every `LOOK_EVERY`.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
@@ -37,7 +40,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The slowest expected transfer of a document, which extends the timeout.
 const BYTES_PER_MS: usize = 1_000;
 
-/// How long another node may take to give a document.
+/// The maximum time that another node can take to send a document.
 const GIVE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The maximum time that startup waits for a document that other nodes have. A new connection and the exchange take four round trips, 600 ms
@@ -49,67 +52,67 @@ const START_WITHIN: Duration = Duration::from_secs(1);
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(1);
 const IN_FORCE_AGAIN: Duration = Duration::from_millis(20);
 
-/// A document as the ledger names it.
+/// The ledger's reference to a document.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Named {
-    /// Grows by one with each change; 0: there never was one.
+    /// The version number, which each change increments by one. Zero means that there has never been a document.
     pub number: u64,
-    /// SHA-256 of it.
+    /// The SHA-256 hash of the document.
     pub hash: Hash,
-    /// A node that lacks it must not go on by the one before.
+    /// Whether a node that lacks the document must stop using the previous version.
     pub acts: bool,
 }
 
-/// A kind of documents, and what goes by them on this node.
+/// A type of document, and the component that applies such documents on this node.
 pub(crate) trait Kind: Send + Sync + 'static {
-    /// The file in the data directory.
+    /// The name of the file in the data directory.
     const FILE: &'static str;
     /// The name of the job that keeps this node's copy up to date.
     const JOB: &'static str;
-    /// How their names begin between nodes. Keys of targets have names in JSON.
+    /// The prefix of these documents' names in peer messages. Provider API keys use JSON names instead.
     const PREFIX: &'static str;
-    /// What is in them.
+    /// A description of the documents' contents, for messages.
     const WHAT: &'static str;
-    /// What a node does that cannot read its file, until another one gives it the document.
+    /// A description of how a node with an unreadable file behaves until it receives the document from another node.
     const WITHOUT: &'static str;
-    /// The command that shows what holds.
+    /// The CLI command that shows the settings in effect.
     const SHOWN_BY: &'static str;
 
-    /// What the ledger names.
+    /// Returns the ledger's reference to the current document.
     fn named(state: &State) -> Named;
-    /// The number of it, which is watched.
+    /// Returns the document's version number, which is watched for changes.
     fn number(versions: &Versions) -> u64;
-    /// Has the ledger name another one.
+    /// Returns the operation that makes the ledger refer to another document.
     fn op(named: Named, by: &str) -> Op;
-    /// Whether this build knows all that a body uses.
+    /// Returns whether this build supports every feature that `body` uses.
     fn is_known(body: &str) -> bool;
-    /// The number of what is in force on this node, if anything is.
+    /// Returns the version number of the document in effect on this node, if any.
     fn in_force(&self) -> Option<u64>;
-    /// Puts a body in force; says whether it could.
+    /// Applies a document body and returns whether that succeeded.
     fn put(&self, body: &str) -> bool;
-    /// The ledger names one that this node lacks, or has it again.
+    /// Records whether this node lacks the document that the ledger refers to.
     fn set_behind(&self, is_behind: bool);
 }
 
-/// The next document, as a change makes it.
+/// The new document that a change produces.
 pub(crate) struct Next {
-    /// Its text.
+    /// The text of the document.
     pub body: String,
-    /// As in [`Named`].
+    /// Whether a node that lacks the document must stop using the previous version, as in [`Named`].
     pub acts: bool,
 }
 
-/// What a change begins with.
+/// The state from which a change starts.
 pub(crate) struct Present {
-    /// The number that the next document has.
+    /// The version number of the next document.
     pub number: u64,
-    /// The present document; none before the first one, and where `is_lost`.
+    /// The current document. This is `None` before the first document exists, and if `is_lost` is set.
     pub body: Option<String>,
-    /// The ledger names one, and no node that answers has it.
+    /// Whether the ledger refers to a document that no reachable node has.
     pub is_lost: bool,
 }
 
-/// The documents of one kind. Clones share them.
+/// The replicated documents of one type. Clones share the same state.
 pub(crate) struct Documents<K>(Arc<Shared<K>>);
 
 impl<K> Clone for Documents<K> {
@@ -121,22 +124,22 @@ impl<K> Clone for Documents<K> {
 pub(crate) struct Shared<K> {
     kind: K,
     leader: Leader,
-    /// Held while the file is written, so on threads that may wait only.
+    /// The documents on disk. The lock is held while the file is written, so only threads that may block can take it.
     store: Mutex<Store>,
-    /// One change at a time begins here.
+    /// A lock that serializes the changes started on this node.
     changing: tokio::sync::Mutex<()>,
 }
 
-/// What a node has of the document that the ledger names.
+/// A node's status with respect to the document that the ledger refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
-    /// It holds here.
+    /// The document is in effect on this node.
     Holds,
-    /// The node does not have it.
+    /// The node does not have the document.
     Lacks,
-    /// Its own copy of the ledger is not as far as its disk.
+    /// The document on the node's disk is newer than the node's copy of the ledger.
     Ahead,
-    /// Its build cannot use it.
+    /// The node's build cannot use the document.
     Unusable,
 }
 
@@ -147,26 +150,26 @@ impl<K> fmt::Debug for Documents<K> {
 }
 
 impl<K: Kind> Documents<K> {
-    /// Puts the document in force that this node has on its disk.
-    pub(super) async fn open(kind: K, leader: Leader, data_dir: &Path) -> Self {
+    /// Opens the store and applies the document on this node's disk.
+    pub(crate) async fn open(kind: K, leader: Leader, data_dir: &Path) -> Self {
         let store = Store::open(data_dir.join(K::FILE), K::WHAT, K::WITHOUT);
         let documents = Self(Arc::new(Shared { kind, leader, store: Mutex::new(store), changing: Default::default() }));
         documents.with_store(|shared, store| store.held().present().is_some_and(|written| shared.put(written))).await;
         documents
     }
 
-    /// What goes by the documents on this node.
-    pub(super) fn kind(&self) -> &K {
+    /// Returns the component that applies the documents on this node.
+    pub(crate) fn kind(&self) -> &K {
         &self.0.kind
     }
 
-    /// The way to the ledger.
-    pub(super) fn leader(&self) -> &Leader {
+    /// Returns the handle to the ledger.
+    pub(crate) fn leader(&self) -> &Leader {
         &self.0.leader
     }
 
-    /// Goes by what the ledger names until the node ends.
-    pub(super) async fn keep_up(&self) {
+    /// Starts the job that applies the document that the ledger refers to. The job runs until the node shuts down.
+    pub(crate) async fn keep_up(&self) {
         let (settled, first) = oneshot::channel();
         let job = jobs::Job::new(K::JOB).reported_elsewhere();
         self.0.leader.group().jobs().supervise(job, (self.clone(), Some(settled)), |(documents, settled), reporter| {
@@ -192,30 +195,34 @@ impl<K: Kind> Documents<K> {
             match standing {
                 Standing::Holds => reporter.success(),
                 Standing::Ahead => reporter.skip(),
-                Standing::Lacks | Standing::Unusable => reporter.failure(&"this node lacks the current version"),
+                Standing::Lacks | Standing::Unusable => {
+                    reporter.failure(&"this node does not have the latest version of the settings")
+                }
             }
             if let Some(settled) = settled.take_if(|_| standing != Standing::Lacks) {
-                // Nobody may wait any more.
+                // Startup may have stopped waiting.
                 let _ = settled.send(());
             }
             let wait = if standing == Standing::Lacks { ASK_AGAIN } else { LOOK_EVERY };
             let changed = changes.wait_for(|versions| K::number(versions) != number);
-            // Without changes to wait for the group has ended, and the node with it.
+            // A closed channel means that Raft has stopped, and the node is shutting down.
             if tokio::time::timeout(wait, changed).await.is_ok_and(|changed| changed.is_err()) {
                 return;
             }
         }
     }
 
-    /// Puts in force what the ledger names; where this node does not have it, others are asked for it at once.
+    /// Applies the document that the ledger refers to. If this node lacks the document, immediately requests it from
+    /// the other nodes.
     async fn settle(&self) -> Standing {
         let standing = self.look().await;
         if standing != Standing::Lacks {
             return standing;
         }
         let wanted = self.0.named().hash;
-        let message = SettingsMessage { known: vec![nodes::wanted(K::PREFIX, &wanted)], ..SettingsMessage::default() };
-        // Whoever has them first gives them: another one may be cut off.
+        let message =
+            SettingsMessage { known: vec![peer_messages::wanted(K::PREFIX, &wanted)], ..SettingsMessage::default() };
+        // Use the first response that contains the document, because another node may be unreachable.
         let mut answers = self.ask(&message, GIVE_WITHIN);
         while let Some((node, answer)) = answers.next().await {
             let given = answer.map(|answer| answer.given).unwrap_or_default();
@@ -225,7 +232,12 @@ impl<K: Kind> Documents<K> {
             match self.with_store(move |_, store| take::<K>(store, given)).await {
                 Some(Ok(())) => return self.look().await,
                 cause => {
-                    tracing::error!(node, ?cause, what = K::WHAT, "a document of the group cannot be taken up");
+                    tracing::error!(
+                        node,
+                        ?cause,
+                        what = K::WHAT,
+                        "failed to store settings received from another node"
+                    );
                     return Standing::Unusable;
                 }
             }
@@ -237,7 +249,7 @@ impl<K: Kind> Documents<K> {
         self.with_store(Shared::<K>::look).await.unwrap_or(Standing::Unusable)
     }
 
-    /// Sends to all other members, and gives what each has then, in the order in which they answer.
+    /// Sends a message to all other members, and yields each member's resulting documents in order of response.
     fn ask(&self, message: &SettingsMessage, within: Duration) -> FuturesUnordered<BoxFuture<'_, Answer>> {
         let group = self.0.leader.group();
         let own = group.identity().node_id;
@@ -249,13 +261,15 @@ impl<K: Kind> Documents<K> {
         others.map(ask).collect()
     }
 
-    /// What each node has, this one first.
+    /// Returns the documents that each node has, including this node, sorted by node ID.
     async fn nodes(&self, hash: Hash) -> Vec<Answer> {
         let own = self.0.leader.group().identity().node_id;
-        let known = self.with_store(|_, store| nodes::known(K::PREFIX, store.held())).await.unwrap_or_default();
-        // Whoever has them is not to send them, whatever this node has.
-        let known_here =
-            raft::KnownSetting { version: Version { number: u64::MAX, node: 0 }, ..nodes::wanted(K::PREFIX, &hash) };
+        let known = self.with_store(|_, store| peer_messages::known(K::PREFIX, store.held())).await.unwrap_or_default();
+        // Claim the highest version so that no peer sends the document, even if this node lacks it.
+        let known_here = raft::KnownSetting {
+            version: Version { number: u64::MAX, node: 0 },
+            ..peer_messages::wanted(K::PREFIX, &hash)
+        };
         let mut all = vec![(own, Ok(SettingsMessage { known, ..SettingsMessage::default() }))];
         let message = SettingsMessage { known: vec![known_here], ..SettingsMessage::default() };
         all.extend(self.ask(&message, ANSWER_WITHIN).collect::<Vec<_>>().await);
@@ -263,13 +277,14 @@ impl<K: Kind> Documents<K> {
         all
     }
 
-    /// The document that holds here, if one does.
-    pub(super) async fn present(&self) -> Option<String> {
+    /// Returns the document in effect on this node, if any.
+    pub(crate) async fn present(&self) -> Option<String> {
         self.with_store(|_, store| store.held().present().map(|written| written.body.clone())).await?
     }
 
-    /// Who goes by the document that the ledger names; nobody as long as there was none.
-    pub(super) async fn standing(&self) -> (Named, Vec<NodeStanding>) {
+    /// Returns the ledger's reference to the document, and whether each node has applied it. The list of nodes is empty
+    /// if there has never been a document.
+    pub(crate) async fn standing(&self) -> (Named, Vec<NodeStanding>) {
         let named = self.0.named();
         let nodes = match named.number {
             0 => Vec::new(),
@@ -277,19 +292,20 @@ impl<K: Kind> Documents<K> {
                 .nodes(named.hash)
                 .await
                 .iter()
-                .map(|answer| nodes::standing(K::PREFIX, answer, &named.hash))
+                .map(|answer| peer_messages::standing(K::PREFIX, answer, &named.hash))
                 .collect(),
         };
         (named, nodes)
     }
 
-    /// Takes up what the group has by now; says whether this node has it then.
-    pub(super) async fn catch_up(&self) -> bool {
+    /// Catches up with the cluster, and returns whether the latest document is then in effect on this node.
+    pub(crate) async fn catch_up(&self) -> bool {
         self.0.leader.catches_up().await && self.settle().await == Standing::Holds
     }
 
-    /// Makes the next document on all nodes, if `edit` gives one; says whether it did. `may` looks at the ledger first.
-    pub(super) async fn change(
+    /// Replicates the document that `edit` returns, if any, to all nodes. Returns whether there was a new document.
+    /// `may` checks the ledger's state first.
+    pub(crate) async fn change(
         &self,
         version: Option<u64>,
         by: &str,
@@ -306,11 +322,12 @@ impl<K: Kind> Documents<K> {
         }
         let standing = self.settle().await;
         if standing == Standing::Unusable {
-            let problem = "this node's build cannot use those of the group: upgrade it, or ask another node";
+            let problem = "This node's version does not support the cluster's current settings. Upgrade the node, or \
+                send the request to another node.";
             return Err(AdminError::Conflict { field: "version".to_owned(), problem: problem.to_owned() });
         }
         let number = named.number + 1;
-        // It may take a moment.
+        // The edit can be slow, so it runs on a blocking thread.
         let edited = self.with_store(move |_, store| {
             let body = store.held().present().map(|written| written.body.clone());
             let is_lost = standing == Standing::Lacks;
@@ -318,14 +335,14 @@ impl<K: Kind> Documents<K> {
         });
         let Some(Next { body, acts }) = edited.await.ok_or(AdminError::Internal)?? else { return Ok(false) };
         if body.len() > BYTES_MAX {
-            let problem = format!("{} may have {} MB together", K::WHAT, BYTES_MAX >> 20);
+            let problem = format!("The {} cannot exceed {} MB in total.", K::WHAT, BYTES_MAX >> 20);
             return Err(AdminError::invalid("body", problem));
         }
         let written = Written { version: Version { number, node: self.0.leader.group().identity().node_id }, body };
         let hash = written.hash();
         let outcome = self.decide(written, Named { number, hash, acts }, by).await;
         if let Err(error) = outcome {
-            // Of one whose outcome is unknown this node may be asked yet.
+            // If the outcome is unknown, other nodes may still request the document from this node.
             if !matches!(error, AdminError::Indeterminate(_)) {
                 self.with_store(move |_, store| store.forget(&hash)).await;
             }
@@ -336,12 +353,12 @@ impl<K: Kind> Documents<K> {
         Ok(true)
     }
 
-    /// Has a majority keep a document, and then the ledger name it.
+    /// Stores a document on a majority of the voters, and then records the reference in the ledger.
     async fn decide(&self, written: Written, named: Named, by: &str) -> Result<(), AdminError> {
-        let given = nodes::setting(K::PREFIX, &named.hash, &written);
+        let given = peer_messages::setting(K::PREFIX, &named.hash, &written);
         let kept = self.with_store(move |_, store| store.add(written)).await;
         kept.ok_or(AdminError::Internal)?.map_err(|cause| {
-            tracing::error!(%cause, what = K::WHAT, "a document of the group cannot be written");
+            tracing::error!(%cause, what = K::WHAT, "failed to write the cluster's settings to disk");
             AdminError::Internal
         })?;
         let within = ANSWER_WITHIN + Duration::from_millis((given.body.len() / BYTES_PER_MS) as u64);
@@ -352,12 +369,15 @@ impl<K: Kind> Documents<K> {
         let voters: Vec<u64> =
             group.members().into_iter().filter(|member| member.role == Role::Voter).map(|member| member.id).collect();
         let has_it = |id: &u64| {
-            *id == own || others.iter().any(|(other, answer)| other == id && nodes::has(K::PREFIX, answer, &named.hash))
+            *id == own
+                || others
+                    .iter()
+                    .any(|(other, answer)| other == id && peer_messages::has(K::PREFIX, answer, &named.hash))
         };
         if voters.iter().filter(|id| has_it(id)).count() * 2 <= voters.len() {
             for (node, answer) in &others {
                 if let Err(why) = answer {
-                    tracing::warn!(node, why, what = K::WHAT, "a node did not take up a document of the group");
+                    tracing::warn!(node, why, what = K::WHAT, "a node did not accept the new settings");
                 }
             }
             return Err(AdminError::Unavailable("a majority of the nodes".to_owned()));
@@ -368,48 +388,49 @@ impl<K: Kind> Documents<K> {
             Ok(_) if self.0.named().hash == named.hash => Ok(()),
             Ok(_) => Err(stale::<K>()),
             Err(Unproposed::Indeterminate) => {
-                Err(AdminError::Indeterminate(format!("look at `{}` before you try again", K::SHOWN_BY)))
+                Err(AdminError::Indeterminate(format!("Run `{}` before you try again.", K::SHOWN_BY)))
             }
             Err(_) => Err(AdminError::Unavailable("the ledger".to_owned())),
         }
     }
 
-    /// Waits until every node goes by the newest that answers, for a moment at the most.
+    /// Waits until every reachable node has applied the latest document, for at most `IN_FORCE_WITHIN`.
     async fn in_force(&self) {
         let until = async {
             while self.standing().await.1.iter().any(|node| node.answers && !node.has_it) {
                 tokio::time::sleep(IN_FORCE_AGAIN).await;
             }
         };
-        // Whoever asks is told which nodes do not go by it yet.
+        // On timeout, the admin API response lists the nodes that have not applied the document yet.
         let _ = tokio::time::timeout(IN_FORCE_WITHIN, until).await;
     }
 
-    /// Answers another node about them.
-    pub(super) fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
+    /// Handles a peer message about these documents.
+    pub(crate) fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
             let answer = self.with_store(move |_, store| {
                 take::<K>(store, message.given)?;
                 let held = store.held();
                 Ok(SettingsMessage {
-                    given: nodes::given(K::PREFIX, held, &message.known),
-                    known: nodes::known(K::PREFIX, held),
+                    given: peer_messages::given(K::PREFIX, held, &message.known),
+                    known: peer_messages::known(K::PREFIX, held),
                 })
             });
-            answer.await.unwrap_or_else(|| Err("it cannot look at its documents".to_owned()))
+            answer.await.unwrap_or_else(|| Err("the node failed to read its stored settings".to_owned()))
         })
     }
 }
 
 impl<K: Kind> Shared<K> {
-    /// What the ledger names, as far as this node has applied it.
+    /// Returns the reference to the current document in this node's copy of the ledger.
     fn named(&self) -> Named {
         self.leader.with_state(K::named)
     }
 
-    /// Puts in force what the ledger names, if it is here.
+    /// Applies the document that the ledger refers to, if it is in this node's store.
     fn look(&self, store: &mut Store) -> Standing {
-        let (named, held) = (self.named(), store.held());
+        let named = self.named();
+        let held = store.held();
         if named.number == 0 {
             return Standing::Holds;
         }
@@ -429,7 +450,8 @@ impl<K: Kind> Shared<K> {
             return Standing::Unusable;
         }
         if let Err(cause) = store.put_in_force(named.hash) {
-            tracing::error!(%cause, what = K::WHAT, "a document of the group holds, and cannot be written: after a restart this node asks for it");
+            tracing::error!(%cause, what = K::WHAT, "applied the cluster's settings but failed to write them to disk; \
+                this node will fetch them again after a restart");
         }
         Standing::Holds
     }
@@ -437,7 +459,7 @@ impl<K: Kind> Shared<K> {
     fn put(&self, written: &Written) -> bool {
         let is_in_force = self.kind.put(&written.body);
         if is_in_force {
-            tracing::info!(number = written.version.number, "{} are in force", K::WHAT);
+            tracing::info!(number = written.version.number, "applied the {}", K::WHAT);
         }
         is_in_force
     }
@@ -445,8 +467,8 @@ impl<K: Kind> Shared<K> {
 
 fn take<K: Kind>(store: &mut Store, given: Vec<raft::Setting>) -> Result<(), String> {
     for setting in given {
-        let written = nodes::read::<K>(setting)?;
-        store.add(written).map_err(|error| format!("it cannot write {} down: {error}", K::WHAT))?;
+        let written = peer_messages::read::<K>(setting)?;
+        store.add(written).map_err(|error| format!("the node failed to write the {} to disk: {error}", K::WHAT))?;
     }
     Ok(())
 }
@@ -454,7 +476,7 @@ fn take<K: Kind>(store: &mut Store, given: Vec<raft::Setting>) -> Result<(), Str
 fn stale<K: Kind>() -> AdminError {
     let what = K::WHAT;
     AdminError::Stale(format!(
-        "somebody else has changed {what} meanwhile: look at them (`{}`), and try again",
+        "The {what} were changed by another request. Review them with `{}` and try again.",
         K::SHOWN_BY
     ))
 }

@@ -1,12 +1,13 @@
-//! Models that are added while the nodes serve, the same on all of them: a document that the ledger names. A node that lacks the newest goes on
-//! with the one before.
+//! Models that are added at runtime, replicated to all nodes as a document that the ledger refers to. A node that lacks
+//! the latest document continues to use the previous version.
 
-use crate::documents::{Documents, Kind, Named, Next, NodeStanding, Present};
 use crate::error::{AdminError, may_have};
-use crate::model_history::{Change, History};
-use crate::model_limits::{EditPlan, FileLimits, LimitWriter, NamedKeys, cluster_entries};
-use crate::seed_table::SeedTable;
-use crate::target_keys::TargetKeys;
+use crate::limits::declared_limits::SeedTable;
+use crate::limits::model_limits::{EditPlan, FileLimits, LimitWriter, NamedKeys, cluster_entries};
+use crate::settings::documents::{Documents, Kind, Named, Next, NodeStanding, Present};
+use crate::settings::model_history::{Change, History};
+use crate::settings::model_validation::check;
+use crate::targets::key_rotation::TargetKeys;
 use base::clock;
 use engine::App;
 use engine::admission::start::{mode_op, seeds};
@@ -25,13 +26,13 @@ use store::price_book::PriceBook;
 use store::private_file;
 use tokio::time::Instant;
 
-/// How often a change is made anew when others change the models meanwhile.
+/// The maximum number of attempts at a change when the models are being changed concurrently.
 const CHANGES_MAX: usize = 10;
 
-/// Whoever asks for a model that is not there has the group asked at most so often.
+/// The minimum interval between the cluster queries that requests for an unknown model trigger.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// What a change makes of the added models. It may be made several times.
+/// A function that edits the added models. It may be called several times.
 pub(crate) type Edit = Arc<dyn Fn(&mut AddedModels, &Configured) -> Result<(), AdminError> + Send + Sync>;
 
 /// An edit, and the limits that it specifies.
@@ -46,7 +47,7 @@ impl From<Edit> for ModelEdit {
     }
 }
 
-/// The models as nodes have them from each other. Keys of providers are in it.
+/// The replicated document of added models. It contains provider API keys.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Document {
     number: u64,
@@ -59,7 +60,7 @@ fn read(body: &str) -> Option<Document> {
     serde_json::from_str(body).ok()
 }
 
-/// What was added, as it stands on a node's disk: for what a start needs before the node takes part in its group.
+/// Reads the added models from a node's disk, for the startup steps that run before the node joins the cluster.
 pub fn added_models(data_dir: &Path) -> AddedModels {
     #[derive(Deserialize)]
     struct File {
@@ -73,13 +74,13 @@ pub fn added_models(data_dir: &Path) -> AddedModels {
     let file = private_file::read::<File>(&data_dir.join(Models::FILE)).ok().flatten();
     let found = file.and_then(|file| {
         let in_force = file.in_force?;
-        let is_it = |row: &Row| crate::documents::hash(&row.body) == in_force;
+        let is_it = |row: &Row| crate::settings::documents::hash(&row.body) == in_force;
         read(&file.documents.into_iter().find(is_it)?.body)
     });
     found.unwrap_or_default().added
 }
 
-/// What serves models on this node.
+/// The component that applies the model document on this node.
 pub(crate) struct Models {
     app: Arc<App>,
     seeds: SeedTable,
@@ -89,7 +90,7 @@ pub(crate) struct Models {
 }
 
 impl Models {
-    /// Has everything on this node go by other models.
+    /// Changes the served models and updates every component on this node that depends on them.
     fn change(&self, change: impl FnOnce(&mut Config, &mut AddedModels)) {
         let configured = self.app.pools.change(change, |served, pools| {
             self.target_keys.prepare(pools);
@@ -104,8 +105,8 @@ impl Kind for Models {
     const FILE: &'static str = "models.json";
     const JOB: &'static str = "model-sync";
     const PREFIX: &'static str = "models/";
-    const WHAT: &'static str = "the models that were added";
-    const WITHOUT: &'static str = "this node serves those of its file";
+    const WHAT: &'static str = "model settings";
+    const WITHOUT: &'static str = "it serves only the models in its configuration file";
     const SHOWN_BY: &'static str = "gateway model list";
 
     fn named(state: &State) -> Named {
@@ -131,7 +132,9 @@ impl Kind for Models {
 
     fn put(&self, body: &str) -> bool {
         let Some(document) = read(body) else {
-            tracing::error!("this build does not know all that the added models use: upgrade this node");
+            tracing::error!(
+                "the cluster's model settings use features that this version does not support; upgrade this node"
+            );
             return false;
         };
         let all = document.history.all().iter().flat_map(|change| [&change.before, &change.after]);
@@ -144,7 +147,7 @@ impl Kind for Models {
     fn set_behind(&self, _: bool) {}
 }
 
-/// The added models of all nodes. Clones share them.
+/// The added models, replicated across all nodes. Clones share the same state.
 #[derive(Clone, Debug)]
 pub(crate) struct ModelDocuments {
     documents: Documents<Models>,
@@ -154,8 +157,8 @@ pub(crate) struct ModelDocuments {
 }
 
 impl ModelDocuments {
-    /// Serves the models that were added before, as far as this node has them on its disk.
-    pub(super) async fn open(
+    /// Opens the store and serves the previously added models that are on this node's disk.
+    pub(crate) async fn open(
         app: Arc<App>,
         leader: Leader,
         (seeds, share_percent): (SeedTable, u8),
@@ -170,23 +173,23 @@ impl ModelDocuments {
         Self { documents, asked: Arc::default(), limits, file_limits }
     }
 
-    /// Returns the access to the limits in the ledger.
+    /// Returns the handle that reads and writes limits in the ledger.
     pub(crate) fn limits(&self) -> &LimitWriter {
         &self.limits
     }
 
     /// Applies the limits that were edited in the node's file since it was last read.
-    pub(super) async fn follow_file_limits(&self) {
+    pub(crate) async fn follow_file_limits(&self) {
         self.file_limits.follow().await;
     }
 
-    /// What nodes have of each other.
-    pub(super) fn documents(&self) -> &Documents<Models> {
+    /// Returns the underlying replicated documents.
+    pub(crate) fn documents(&self) -> &Documents<Models> {
         &self.documents
     }
 
-    /// Takes up what the group has by now. Many may ask at once: the group is asked for all of them together.
-    pub(super) async fn catch_up(&self) {
+    /// Catches up with the cluster's models. Concurrent callers share a single query to the cluster.
+    pub(crate) async fn catch_up(&self) {
         let mut asked = self.asked.lock().await;
         if asked.is_some_and(|at| at.elapsed() < ASK_AGAIN) {
             return;
@@ -195,8 +198,9 @@ impl ModelDocuments {
         *asked = Some(Instant::now());
     }
 
-    /// Takes over the models and aliases of the node's file, which has changed, makes the pools that the ledger lacks, and applies edited limits.
-    pub(super) async fn set_file(&self, file: Config) {
+    /// Loads the models and aliases from the node's changed configuration file. Also creates the pools that the ledger
+    /// lacks, and applies edited limits.
+    pub(crate) async fn set_file(&self, file: Config) {
         let documents = self.documents.clone();
         let changed = tokio::task::spawn_blocking(move || {
             documents.kind().change(|known, _| {
@@ -211,25 +215,26 @@ impl ModelDocuments {
         }
     }
 
-    /// The version of the models, and who goes by them.
+    /// Returns the version of the models, and whether each node has applied it.
     pub(crate) async fn standing(&self) -> (u64, Vec<NodeStanding>) {
         let (named, nodes) = self.documents.standing().await;
         (named.number, nodes)
     }
 
-    /// Refuses what a node would refuse in its file.
+    /// Rejects added models that a node would reject in its configuration file.
     pub(crate) fn check(&self, after: &AddedModels) -> Result<(), AdminError> {
         let configured = self.documents.kind().app.pools.configured();
         check(&configured.file, &configured.added, after)
     }
 
-    /// What was changed, the latest last.
+    /// Returns the history of changes, oldest first.
     pub(crate) async fn history(&self) -> Vec<Change> {
         let body = self.documents.present().await;
         body.and_then(|body| read(&body)).unwrap_or_default().history.all().to_vec()
     }
 
-    /// Changes the added models on all nodes; gives their version. Of two changes at once the second is made anew, unless it is for a `version`.
+    /// Changes the added models on all nodes and returns the new version. A change that loses to a concurrent change is
+    /// retried, unless `version` is given.
     pub(crate) async fn change(&self, edit: ModelEdit, version: Option<u64>, by: &str) -> Result<u64, AdminError> {
         let ModelEdit { edit, named } = edit;
         let mut tries = 0;
@@ -262,17 +267,20 @@ impl ModelDocuments {
     ) -> Result<EditPlan, AdminError> {
         let limits = self.limits.clone();
         let (send_plan, plan) = tokio::sync::oneshot::channel();
-        let (app, who) = (self.documents.kind().app.clone(), by.to_owned());
+        let app = self.documents.kind().app.clone();
+        let who = by.to_owned();
         let next = move |Present { number, body, is_lost }: Present| {
             if is_lost {
-                let problem = "no node that answers has those of the group: start the others";
+                let problem = "None of the reachable nodes has the cluster's model settings. Start the nodes that are \
+                    down.";
                 return Err(AdminError::Conflict { field: "models".to_owned(), problem: problem.to_owned() });
             }
             let mut document = match body {
                 Some(body) => read(&body).ok_or(AdminError::Internal)?,
                 None => Document::default(),
             };
-            let (before, configured) = (document.added.clone(), app.pools.configured());
+            let before = document.added.clone();
+            let configured = app.pools.configured();
             let known = Configured { added: before.clone(), ..(*configured).clone() };
             edit(&mut document.added, &known)?;
             let plan = EditPlan::new(&limits, &configured.file, &before, &document.added, &named);
@@ -288,11 +296,18 @@ impl ModelDocuments {
             let body = serde_json::to_string(&document).map_err(|_| AdminError::Internal)?;
             Ok(Some(Next { body, acts: false }))
         };
-        self.documents.change(version, by, |state| may_have("added models", 3, state), next).await?;
+        self.documents
+            .change(
+                version,
+                by,
+                |state| may_have("models that are created with the CLI or the admin API", 3, state),
+                next,
+            )
+            .await?;
         plan.await.map_err(|_| AdminError::Internal)
     }
 
-    /// Makes the pools of the ledger that models need, before anybody is served by them.
+    /// Creates the ledger pools that the models need, before the models serve any request.
     async fn make_pools(&self, served: &Config) {
         let leader = self.documents.leader();
         let stamp = leader.stamp();
@@ -305,27 +320,11 @@ impl ModelDocuments {
                 }
             }
         }
-        // Requests for a pool that the ledger lacks wait for it: the next change, or the next start, makes it.
+        // If this fails, requests for the missing pool wait until the next change or the next startup creates it.
         if !missing.is_empty()
             && let Err(error) = leader.propose(missing).await
         {
-            tracing::warn!(?error, "the ledger did not take the limits of new models");
+            tracing::warn!(?error, "failed to register the limits of new models with the cluster");
         }
-    }
-}
-
-/// Refuses what a node would refuse in its file. What was wrong before is no fault of this change.
-fn check(file: &Config, before: &AddedModels, after: &AddedModels) -> Result<(), AdminError> {
-    let problems = |added: &AddedModels| {
-        let (served, mut problems) = file.with(added);
-        problems.extend(served.validate());
-        // An alias of nothing is let pass in a file, which may be in the middle of a change.
-        problems.extend(served.advice().into_iter().filter(|advice| advice.key.starts_with("aliases.")));
-        problems
-    };
-    let known = problems(before);
-    match problems(after).into_iter().find(|problem| !known.contains(problem)) {
-        None => Ok(()),
-        Some(problem) => Err(AdminError::invalid(&problem.key, problem.message)),
     }
 }

@@ -1,15 +1,17 @@
-//! What an operator changes of the added models, and why it may not be: a name that the nodes' files have is changed there, or taken over by word.
+//! An operator's edits to the added models, and the rules that restrict them. A name that is defined in the nodes'
+//! files must be changed there or overridden explicitly.
 
 use crate::error::AdminError;
-use crate::model_documents::Edit;
-use crate::model_limits::{LIMITS, NamedKeys, named_keys};
-use crate::redacted_settings::{missing_error, restore_model};
+use crate::limits::model_limits::{LIMITS, NamedKeys, named_keys};
+use crate::settings::model_documents::Edit;
+use crate::settings::redacted_settings::{missing_error, restore_model};
 use engine::routing::Configured;
 use serde_json::{Map, Value};
 use std::sync::Arc;
 use store::config::{AddedAlias, AddedModel, AddedModels, Pool, Secret};
 
-/// What of a model's table belongs to its one upstream, and goes with it when it becomes one of several.
+/// The model settings that belong to the model's single upstream. They move into a target when the model gets several
+/// targets.
 const OF_UPSTREAM: [&str; 16] = [
     "auth",
     "region",
@@ -29,18 +31,18 @@ const OF_UPSTREAM: [&str; 16] = [
     "cached_input_percent",
 ];
 
-/// A change of one model.
+/// A change to one model.
 #[derive(Clone, Default)]
 pub(crate) struct ModelChange {
-    /// It must not be there yet, or it must be; either where nobody says so.
+    /// Whether the model must be new (`true`) or must already exist (`false`). `None` allows both.
     pub is_new: Option<bool>,
-    /// It counts though the files have the name.
+    /// Whether the model overrides a model of the same name in the configuration files.
     pub over_file: bool,
-    /// Keys of a table of `provider.local`, with what they become; null: as if it had never been set.
+    /// The new values for keys of a `provider.local` table. A null value unsets the key.
     pub set: Map<String, Value>,
-    /// The same of one of its targets, by its `name`, which is made where there is none.
+    /// The new values for the target identified by `name`, in the same form as `set`. A missing target is created.
     pub target: Option<Map<String, Value>>,
-    /// A target that goes.
+    /// The name of a target to remove.
     pub without_target: Option<String>,
 }
 
@@ -62,7 +64,7 @@ fn other_units(change: &Map<String, Value>) -> impl Iterator<Item = &'static str
     changed.flat_map(|limit| limit.value_keys).copied().filter(|key| !change.contains_key(*key))
 }
 
-/// Sets a model.
+/// Returns the edit that creates or updates a model.
 pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError> {
     keys_are_fit(&change.set)?;
     let targets = change.set.get("targets").and_then(Value::as_array).into_iter().flatten();
@@ -75,12 +77,13 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
         let takes_over = change.over_file || added.models.get(&name).is_some_and(|model| model.over_file);
         if in_file && !takes_over {
             return Err(conflict(
+                "Model",
                 &name,
-                "in the nodes' files: change it there, or let the cluster's entry count (`--over-file`)",
+                "is defined in a configuration file. Edit the file, or use `--over-file` to override it",
             ));
         }
         if change.is_new == Some(true) && is_added {
-            return Err(conflict(&name, "there already: `gateway model set` changes it"));
+            return Err(conflict("Model", &name, "already exists. Use `gateway model update` to change it"));
         }
         if change.is_new == Some(false) && !is_added && !in_file {
             return Err(unknown(&name, configured));
@@ -108,7 +111,10 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
                 let before = targets.len();
                 targets.retain(|target| target["name"] != **gone);
                 if targets.len() == before {
-                    return Err(AdminError::NotFound(format!("target `{gone}` of `{name}`")));
+                    return Err(AdminError::Unknown(format!(
+                        "Model \"{name}\" has no target named \"{gone}\". Run `gateway model target list` to see all \
+                         targets."
+                    )));
                 }
             }
             model.fields.insert("targets".to_owned(), targets.into());
@@ -118,26 +124,29 @@ pub(crate) fn set(name: String, change: ModelChange) -> Result<Edit, AdminError>
     }))
 }
 
-/// Takes a model out that was added; what the files say of its name counts again.
+/// Returns the edit that removes an added model. Any definition of the same name in the files applies again.
 pub(crate) fn remove(name: String) -> Edit {
     Arc::new(move |added, configured| match added.models.remove(&name) {
         Some(_) => Ok(()),
-        None if configured.file.provider.local.pools.contains_key(&name) => {
-            Err(conflict(&name, "in the nodes' files: take it out there"))
-        }
+        None if configured.file.provider.local.pools.contains_key(&name) => Err(conflict(
+            "Model",
+            &name,
+            "is defined in a configuration file. To delete it, remove it from the file on every node",
+        )),
         None => Err(unknown(&name, configured)),
     })
 }
 
-/// Has an alias stand for a model.
+/// Returns the edit that points an alias at a model.
 pub(crate) fn set_alias(name: String, model: String, over_file: bool) -> Edit {
     Arc::new(move |added, configured| {
         let in_file = configured.file.aliases.contains_key(&name);
         let takes_over = over_file || added.aliases.get(&name).is_some_and(|alias| alias.over_file);
         if in_file && !takes_over {
             return Err(conflict(
+                "Alias",
                 &name,
-                "in the nodes' files: change it there, or let the cluster's entry count (`--over-file`)",
+                "is defined in a configuration file. Edit the file, or use `--over-file` to override it",
             ));
         }
         added.aliases.insert(name.clone(), AddedAlias { over_file: in_file, model: model.clone() });
@@ -145,18 +154,21 @@ pub(crate) fn set_alias(name: String, model: String, over_file: bool) -> Edit {
     })
 }
 
-/// Takes an alias out that was added.
+/// Returns the edit that removes an added alias.
 pub(crate) fn remove_alias(name: String) -> Edit {
     Arc::new(move |added, configured| match added.aliases.remove(&name) {
         Some(_) => Ok(()),
-        None if configured.file.aliases.contains_key(&name) => {
-            Err(conflict(&name, "in the nodes' files: take it out there"))
-        }
-        None => Err(AdminError::NotFound(format!("alias `{name}`"))),
+        None if configured.file.aliases.contains_key(&name) => Err(conflict(
+            "Alias",
+            &name,
+            "is defined in a configuration file. To delete it, remove it from the file on every node",
+        )),
+        None => Err(AdminError::not_found("alias", &name)),
     })
 }
 
-/// Puts all added models in the place of the present ones. A key that is not told stays that of the entry of the name.
+/// Returns the edit that replaces all added models. An omitted API key is kept from the existing entry of the same
+/// name.
 pub(crate) fn replace(all: AddedModels) -> Result<Edit, AdminError> {
     for model in all.models.values() {
         let targets = model.fields.get("targets").and_then(Value::as_array).into_iter().flatten();
@@ -194,7 +206,7 @@ fn restore_urls(
     restore_model(name, &mut model.fields, &earlier)
 }
 
-/// What is left out of an export is no change.
+/// Keeps the previous API key if `table` omits it and the base URL is unchanged, because exports omit API keys.
 fn keep_key(table: &mut Map<String, Value>, before: &Map<String, Value>) {
     if let (None, Some(key)) = (table.get("api_key"), before.get("api_key"))
         && table.get("base_url") == before.get("base_url")
@@ -203,17 +215,19 @@ fn keep_key(table: &mut Map<String, Value>, before: &Map<String, Value>) {
     }
 }
 
-/// An admin may give a key, or choose one that a node's own file names, and neither read a file nor a variable of the node.
+/// Rejects an API key that refers to a node's file or environment variable, which an admin must not read. An admin may
+/// provide the key itself, or choose a secret from the node's configuration file.
 fn keys_are_fit(table: &Map<String, Value>) -> Result<(), AdminError> {
     let Some(key) = table.get("api_key").and_then(Value::as_str) else { return Ok(()) };
     if !Secret::is_of_machine(key) {
         return Ok(());
     }
-    let problem = "must be the key itself, or `secret:NAME` with a name that `[secrets]` of the nodes' files has";
+    let problem = "The provider API key must be the key itself, or `secret:NAME` for an entry in the `[secrets]` \
+        section of the configuration file. You cannot refer to a file or an environment variable here.";
     Err(AdminError::invalid("api_key", problem))
 }
 
-/// The targets of a model, the one that it is itself among them.
+/// Returns a model's targets. A model without a target list is converted into its own only target.
 fn targets_of(name: &str, model: &mut AddedModel, configured: &Configured) -> Vec<Value> {
     if let Some(Value::Array(targets)) = model.fields.get("targets") {
         return targets.clone();
@@ -229,7 +243,7 @@ fn targets_of(name: &str, model: &mut AddedModel, configured: &Configured) -> Ve
             }
             targets
         }
-        // Nothing but its name: there is no upstream to keep.
+        // The model has no upstream settings, so there is no target to keep.
         None if itself.len() == 1 => Vec::new(),
         None => vec![itself.into()],
     }
@@ -250,14 +264,13 @@ fn merge(targets: &mut Vec<Value>, change: &Map<String, Value>) {
     }
 }
 
-fn conflict(name: &str, problem: &str) -> AdminError {
-    AdminError::Conflict { field: "name".to_owned(), problem: format!("`{name}` is {problem}") }
+fn conflict(kind: &str, name: &str, problem: &str) -> AdminError {
+    AdminError::Conflict { field: "name".to_owned(), problem: format!("{kind} \"{name}\" {problem}.") }
 }
 
 fn unknown(name: &str, configured: &Configured) -> AdminError {
     let names = configured.served.provider.local.pools.keys().map(String::as_str);
-    let nearest = store::nearest(name, names).map(|near| format!("; the nearest is `{near}`")).unwrap_or_default();
-    AdminError::NotFound(format!("model `{name}`{nearest}"))
+    AdminError::Unknown(crate::error::unknown_model_message(name, store::nearest(name, names)))
 }
 
 #[cfg(test)]
@@ -282,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_made_once_and_one_of_the_files_is_taken_over_by_word() {
+    fn a_name_is_created_once_and_overriding_a_file_model_must_be_explicit() {
         let mut added = AddedModels::default();
         let new = |over_file| ModelChange {
             is_new: Some(true),
@@ -292,9 +305,9 @@ mod tests {
         };
         done(&mut added, &set("new".into(), new(false)).unwrap()).unwrap();
         let again = done(&mut added, &set("new".into(), new(false)).unwrap()).unwrap_err();
-        assert_eq!(again, "name: `new` is there already: `gateway model set` changes it");
+        assert_eq!(again, "Model \"new\" already exists. Use `gateway model update` to change it.");
         let in_file = done(&mut added, &set("gpt-4".into(), new(false)).unwrap()).unwrap_err();
-        assert!(in_file.contains("`gpt-4` is in the nodes' files"), "{in_file}");
+        assert!(in_file.contains("Model \"gpt-4\" is defined in a configuration file."), "{in_file}");
         done(&mut added, &set("gpt-4".into(), new(true)).unwrap()).unwrap();
         assert!(added.models["gpt-4"].over_file && !added.models["new"].over_file);
         let absent = done(
@@ -302,13 +315,13 @@ mod tests {
             &set("gpt-5".into(), ModelChange { is_new: Some(false), ..ModelChange::default() }).unwrap(),
         )
         .unwrap_err();
-        assert_eq!(absent, "model `gpt-5`; the nearest is `gpt-4` not found");
+        assert_eq!(absent, "Model \"gpt-5\" was not found. Did you mean \"gpt-4\"?");
         done(&mut added, &remove("gpt-4".into())).unwrap();
-        assert!(done(&mut added, &remove("gpt-4".into())).unwrap_err().contains("take it out there"));
+        assert!(done(&mut added, &remove("gpt-4".into())).unwrap_err().contains("remove it from the file"));
     }
 
     #[test]
-    fn the_one_upstream_becomes_one_of_several_with_its_key() {
+    fn a_single_upstream_keeps_its_key_when_it_becomes_one_of_several() {
         let mut added = AddedModels::default();
         let first = ModelChange {
             is_new: Some(true),
@@ -325,9 +338,13 @@ mod tests {
         assert_eq!(Value::Object(added.models["m"].fields.clone()), expected);
         let gone = ModelChange { without_target: Some("m".into()), ..ModelChange::default() };
         done(&mut added, &set("m".into(), gone.clone()).unwrap()).unwrap();
-        assert!(done(&mut added, &set("m".into(), gone).unwrap()).unwrap_err().contains("target `m` of `m`"));
+        assert!(
+            done(&mut added, &set("m".into(), gone).unwrap())
+                .unwrap_err()
+                .contains("Model \"m\" has no target named \"m\".")
+        );
 
-        // That of a file keeps its key where it is.
+        // A model from the file keeps its API key on its original target.
         let beside = ModelChange { over_file: true, ..target(json!({ "name": "east", "base_url": "http://east/v1" })) };
         done(&mut added, &set("gpt-4".into(), beside).unwrap()).unwrap();
         let (served, problems) = configured().file.with(&added);
@@ -336,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_reads_a_file_or_a_variable_of_a_node_by_a_request() {
+    fn a_request_cannot_read_a_nodes_files_or_variables() {
         for key in ["env:PATH", "file:/etc/passwd"] {
             let change = |value| ModelChange { is_new: Some(true), set: table(value), ..ModelChange::default() };
             assert!(set("m".into(), change(json!({ "api_key": key }))).is_err());

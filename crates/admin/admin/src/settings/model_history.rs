@@ -1,31 +1,32 @@
-//! What became of the added models: each change with what it replaced, so that it can be undone. It is a part of their document, and so the same
-//! on all nodes, and in backups.
+//! The change history of the added models. Each change records what it replaced, so that it can be undone.
+//!
+//! The history is part of the model document, so it is the same on all nodes and is included in backups.
 
 use serde::{Deserialize, Serialize};
 use store::config::AddedModels;
 
-/// Changes that are remembered.
+/// The maximum number of changes that are kept.
 const CHANGES_MAX: usize = 100;
 
-/// What they may take of the document together.
+/// The maximum total size of the changes in the document.
 const BYTES_MAX: usize = 1 << 20;
 
-/// One change.
+/// One change to the added models.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Change {
-    /// The version that it made.
+    /// The version that the change created.
     pub number: u64,
-    /// Microseconds of the wall clock.
+    /// The wall-clock time of the change, in microseconds.
     pub at_us: u64,
-    /// Who made it.
+    /// The actor who made the change.
     pub by: String,
-    /// What it touched, as it was; what was not there is absent.
+    /// The affected entries before the change. Entries that did not exist are absent.
     pub before: AddedModels,
-    /// The same, as it became.
+    /// The affected entries after the change.
     pub after: AddedModels,
 }
 
-/// The latest changes, the last one last.
+/// The most recent changes, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct History(Vec<Change>);
@@ -40,12 +41,12 @@ impl Change {
 }
 
 impl History {
-    /// All that are remembered.
+    /// Returns all retained changes.
     pub(crate) fn all(&self) -> &[Change] {
         &self.0
     }
 
-    /// Notes what differs.
+    /// Records the differences between `before` and `after` as a change.
     pub(crate) fn note(&mut self, number: u64, at_us: u64, by: &str, before: &AddedModels, after: &AddedModels) {
         let change = Change {
             number,
@@ -66,7 +67,8 @@ impl History {
     }
 }
 
-/// The models as they were at a version, by what was changed since; none where that is not remembered.
+/// Reconstructs the models at `version` by undoing later changes. Returns `None` if the history does not go back that
+/// far.
 pub(crate) fn at(history: &[Change], now: &AddedModels, version: u64) -> Option<AddedModels> {
     let since: Vec<&Change> = history.iter().filter(|change| change.number > version).collect();
     let is_whole = since.first().is_none_or(|first| first.number == version + 1);
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn each_version_that_is_remembered_can_be_had_again() {
+    fn every_retained_version_can_be_restored() {
         let versions =
             [with(&[]), with(&[("a", 1)]), with(&[("a", 2), ("b", 1)]), with(&[("b", 1)]), with(&[("a", 1)])];
         let mut history = History::default();
@@ -110,8 +112,9 @@ mod tests {
     }
 
     #[test]
-    fn so_many_changes_are_remembered() {
-        let (mut history, mut last) = (History::default(), with(&[]));
+    fn the_history_length_is_bounded() {
+        let mut history = History::default();
+        let mut last = with(&[]);
         for number in 1..=150 {
             let next = with(&[("a", number)]);
             history.note(number, number, "ann", &last, &next);

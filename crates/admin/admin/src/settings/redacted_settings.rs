@@ -28,7 +28,7 @@ pub(crate) fn restore<'a>(
 /// Builds the error for settings whose secrets this cluster does not have. Each entry describes one setting.
 pub(crate) fn missing_error(field: &str, missing: &[String]) -> AdminError {
     let problem = format!(
-        "{}. This cluster has no stored secret for a URL that is otherwise identical. Replace each `{}` with the real value",
+        "{}. The cluster has no stored secret for a matching URL. Replace each `{}` with the real value.",
         missing.join("; "),
         redact::PLACEHOLDER
     );
@@ -39,12 +39,12 @@ pub(crate) fn missing_error(field: &str, missing: &[String]) -> AdminError {
 /// Returns a description of each setting that could not be restored.
 pub(crate) fn restore_model(model: &str, fields: &mut Table, stored: &[&Table]) -> Vec<String> {
     let mut missing = Vec::new();
-    restore_table(&format!("model `{model}`"), fields, stored, &mut missing);
+    restore_table(&format!("model \"{model}\""), fields, stored, &mut missing);
     let targets = fields.get_mut("targets").and_then(Value::as_array_mut).into_iter().flatten();
     for target in targets.filter_map(Value::as_object_mut) {
         let name = target.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
         let same: Vec<&Table> = stored.iter().filter_map(|stored| target_named(model, stored, &name)).collect();
-        restore_table(&format!("target `{name}` of model `{model}`"), target, &same, &mut missing);
+        restore_table(&format!("target \"{name}\" of model \"{model}\""), target, &same, &mut missing);
     }
     missing
 }
@@ -68,7 +68,7 @@ fn restore_value(owner: &str, name: &str, value: &mut Value, stored: &[&Value], 
     match value {
         Value::String(given) => match restore(name, given, stored.iter().filter_map(|value| value.as_str())) {
             Ok(restored) => *given = restored,
-            Err(secrets) => missing.push(format!("`{name}` of {owner} is missing {secrets}")),
+            Err(secrets) => missing.push(format!("The `{name}` of {owner} is missing {secrets}")),
         },
         Value::Array(items) => {
             for (at, item) in items.iter_mut().enumerate() {
@@ -108,6 +108,6 @@ mod tests {
         let stored = table(json!({ "base_url": "http://a/v1?key=1" }));
         let mut given = table(json!({ "base_url": "http://b/v1?key=***" }));
         let missing = restore_model("m", &mut given, &[&stored]);
-        assert_eq!(missing, ["`base_url` of model `m` is missing the value of the query parameter `key`"]);
+        assert_eq!(missing, ["The `base_url` of model \"m\" is missing the value of the query parameter `key`"]);
     }
 }

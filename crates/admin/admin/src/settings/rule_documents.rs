@@ -1,7 +1,8 @@
-//! The firewall's rules, the same on all nodes: a document that the ledger names. A node that lacks the newest refuses what they may cover.
+//! Guardrail rules, replicated to all nodes as a document that the ledger refers to. A node that lacks the latest
+//! document rejects the requests that the rules may cover.
 
-use crate::documents::{Documents, Kind, Named, Next, NodeStanding, Present};
 use crate::error::{AdminError, may_have};
+use crate::settings::documents::{Documents, Kind, Named, Next, NodeStanding, Present};
 use engine::App;
 use engine::screening::Document;
 use firewall::rules::{BadRule, RuleSet};
@@ -14,31 +15,31 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// What a change makes of the rules.
+/// A function that computes the new rules.
 pub(crate) type Edit = Box<dyn FnOnce(&KnownRules) -> Result<RuleSet, AdminError> + Send>;
 
-/// What a change begins with.
+/// The rules from which a change starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KnownRules {
-    /// The rules; none where no node that answers has them.
+    /// The current rules, or `None` if no reachable node has them.
     pub rules: Option<RuleSet>,
-    /// What they were before the last change, where that is kept.
+    /// The rules before the last change, if they were kept.
     pub before: Option<RuleSet>,
 }
 
-/// Rules of before are kept as long as the document stays below this size.
+/// The maximum document size at which the previous rules are still kept.
 const WITH_BEFORE_BYTES_MAX: usize = 4 << 20;
 
-/// The name by which a node asks another for the examples of what its rules found.
+/// The name of the peer request for examples of a node's guardrail matches.
 pub(crate) const EXAMPLES: &str = "firewall-examples";
 
-/// A change of the rules.
+/// A change to the guardrail rules.
 pub(crate) struct RuleChange {
-    /// What becomes of them. It may take a moment.
+    /// The function that computes the new rules. It can be slow.
     pub edit: Edit,
-    /// The version that it is meant for.
+    /// The version that the change expects the current rules to have.
     pub version: Option<u64>,
-    /// Who makes it.
+    /// The actor who makes the change.
     pub by: String,
 }
 
@@ -48,39 +49,39 @@ impl fmt::Debug for RuleChange {
     }
 }
 
-/// Whether a node goes by the rules.
+/// The status of the guardrail rules on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct FirewallNode {
-    /// The node.
+    /// The node's ID.
     pub id: u64,
-    /// Whether it does.
+    /// Whether the node has applied the rules.
     pub has_rules: bool,
-    /// Why not.
+    /// The reason why the node has not applied the rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
 
-/// The rules of a moment.
+/// A snapshot of the guardrail rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FirewallState {
-    /// Grows by one with each change.
+    /// The version, which each change increments by one.
     pub version: u64,
-    /// The rules, as this node has them.
+    /// This node's copy of the rules.
     pub rules: RuleSet,
-    /// Every member of the group; none as long as there were no rules.
+    /// The status of every cluster member; empty if there have never been any rules.
     pub nodes: Vec<FirewallNode>,
 }
 
-/// What goes by the rules on this node.
+/// The component that applies the guardrail rules on this node.
 pub(crate) struct Rules(Arc<App>);
 
 impl Kind for Rules {
     const FILE: &'static str = "firewall.json";
     const JOB: &'static str = "guardrail-sync";
     const PREFIX: &'static str = "firewall/";
-    const WHAT: &'static str = "the rules of the firewall";
-    const WITHOUT: &'static str = "requests that they may cover are refused";
-    const SHOWN_BY: &'static str = "gateway firewall list";
+    const WHAT: &'static str = "guardrail settings";
+    const WITHOUT: &'static str = "it rejects requests that guardrails may apply to";
+    const SHOWN_BY: &'static str = "gateway guardrail list";
 
     fn named(state: &State) -> Named {
         let FirewallRules { number, hash, acts } = state.firewall();
@@ -105,12 +106,14 @@ impl Kind for Rules {
 
     fn put(&self, body: &str) -> bool {
         let Some(document) = read(body) else {
-            tracing::error!("this build does not know all that the rules of the firewall use: upgrade this node");
+            tracing::error!(
+                "the cluster's guardrail settings use features that this version does not support; upgrade this node"
+            );
             return false;
         };
         let put = self.0.firewall.put(document);
         if let Err(BadRule { rule, problem }) = &put {
-            tracing::error!(rule, problem, "the rules of the firewall cannot be used on this node");
+            tracing::error!(rule, problem, "failed to apply the guardrail settings on this node");
         }
         put.is_ok()
     }
@@ -120,27 +123,27 @@ impl Kind for Rules {
     }
 }
 
-/// A document; nothing where another build has written what this one does not know.
+/// Parses a document. Returns `None` if another build wrote content that this build does not support.
 fn read(body: &str) -> Option<Document> {
     serde_json::from_str(body).ok()
 }
 
-/// The rules of all nodes. Clones share them.
+/// The guardrail rules, replicated across all nodes. Clones share the same state.
 #[derive(Clone, Debug)]
 pub(crate) struct RuleDocuments(Documents<Rules>);
 
 impl RuleDocuments {
-    /// Puts the rules in force that this node has on its disk.
-    pub(super) async fn open(app: Arc<App>, leader: Leader, data_dir: &Path) -> Self {
+    /// Opens the store and applies the rules on this node's disk.
+    pub(crate) async fn open(app: Arc<App>, leader: Leader, data_dir: &Path) -> Self {
         Self(Documents::open(Rules(app), leader, data_dir).await)
     }
 
-    /// What nodes have of each other.
-    pub(super) fn documents(&self) -> &Documents<Rules> {
+    /// Returns the underlying replicated documents.
+    pub(crate) fn documents(&self) -> &Documents<Rules> {
         &self.0
     }
 
-    /// The rules, and who goes by them.
+    /// Returns the rules, and whether each node has applied them.
     pub(crate) async fn state(&self) -> FirewallState {
         let (named, nodes) = self.0.standing().await;
         let rules = self.0.kind().0.firewall.now().document.as_ref().map(|document| document.rules.clone());
@@ -168,7 +171,7 @@ impl RuleDocuments {
             if known.rules.as_ref() == Some(&rules) {
                 return Ok(None);
             }
-            rules.check().map_err(|BadRule { rule, problem }| AdminError::invalid(&rule, problem))?;
+            rules.check().map_err(AdminError::from)?;
             let acts = rules.rules.values().any(|rule| rule.strictest().acts());
             let secret = before.map_or_else(new_secret, |document| Ok(document.secret))?;
             let mut next = Document { number, secret, rules, before: known.rules };
@@ -179,7 +182,7 @@ impl RuleDocuments {
             }
             Ok(Some(Next { body, acts }))
         };
-        self.0.change(version, &by, |state| may_have("rules", 2, state), edit).await?;
+        self.0.change(version, &by, |state| may_have("guardrails", 2, state), edit).await?;
         Ok(self.state().await)
     }
 }
@@ -191,7 +194,7 @@ fn written(document: &Document) -> String {
 fn new_secret() -> Result<[u8; 32], AdminError> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|cause| {
-        tracing::error!(%cause, "the system gives no random numbers");
+        tracing::error!(%cause, "the operating system failed to provide random numbers");
         AdminError::Internal
     })?;
     Ok(secret)
@@ -201,7 +204,7 @@ fn new_secret() -> Result<[u8; 32], AdminError> {
 pub(crate) mod tests {
     use super::*;
 
-    /// A document as nodes have it.
+    /// Returns a serialized document in the form that nodes store.
     pub(crate) fn document(number: u64) -> String {
         written(&Document { number, secret: [1; 32], rules: RuleSet::default(), before: None })
     }

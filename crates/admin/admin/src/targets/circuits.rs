@@ -1,4 +1,4 @@
-//! Circuits as operators and metrics see them, and opening and closing by hand.
+//! Circuit breaker status for operators and metrics, and manual opening and closing of circuit breakers.
 
 use crate::error::AdminError;
 use engine::{App, Circuits};
@@ -10,37 +10,37 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A target's circuit.
+/// The status of a target's circuit breaker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CircuitView {
-    /// The target.
+    /// The name of the target.
     pub target: String,
-    /// `closed`, `open` or `half_open`.
+    /// The state: `closed`, `open` or `half_open`.
     pub state: String,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     pub failures: u32,
-    /// An operator opened it.
+    /// Whether an operator opened the circuit breaker.
     pub by_hand: bool,
-    /// For how long it has been open.
+    /// The time for which the circuit breaker has been open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_ms: Option<u64>,
-    /// When a probe may go out, if none is.
+    /// The time until a probe may be sent; absent while a probe is in flight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe_in_ms: Option<u64>,
-    /// The node whose probe is out.
+    /// The node whose probe is in flight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probe_node: Option<u64>,
 }
 
-/// The circuit of every target.
+/// Returns the circuit breaker status of every target.
 pub(crate) fn all(app: &App) -> Vec<CircuitView> {
     target_names(app).iter().map(|target| of(&app.routing_policy.circuits, target)).collect()
 }
 
-/// Opens the circuit of a target until it is closed by hand, or closes it.
+/// Opens or closes a target's circuit breaker. Once opened this way, it stays open until it is closed manually.
 pub(crate) async fn set_of(app: &App, target: &str, open: bool, by: &str) -> Result<CircuitView, AdminError> {
     if !target_names(app).contains(target) {
-        return Err(AdminError::NotFound("target".to_owned()));
+        return Err(AdminError::not_found("target", target));
     }
     set(&app.routing_policy.circuits, target, open, by).await?;
     Ok(of(&app.routing_policy.circuits, target))
@@ -50,7 +50,7 @@ fn target_names(app: &App) -> BTreeSet<Arc<str>> {
     app.pools.all().iter().flat_map(|pool| &pool.targets).map(|target| target.name.clone()).collect()
 }
 
-/// The circuit of a target, as this node's copy of the ledger has it.
+/// Returns the status of a target's circuit breaker in this node's copy of the ledger.
 pub(crate) fn of(circuits: &Circuits, target: &str) -> CircuitView {
     let Some(leader) = circuits.leader() else { return view(target, None, Stamp(0)) };
     let now = leader.stamp();
@@ -64,13 +64,13 @@ pub(crate) async fn set(circuits: &Circuits, target: &str, open: bool, by: &str)
     match leader.propose(vec![op]).await {
         Ok(_) => Ok(()),
         Err(Unproposed::NotLeader { .. } | Unproposed::Stopped(_)) => Err(unavailable()),
-        Err(Unproposed::Indeterminate) => {
-            Err(AdminError::Indeterminate("look at the circuit before you try again".to_owned()))
-        }
+        Err(Unproposed::Indeterminate) => Err(AdminError::Indeterminate(
+            "Check the circuit breaker with `gateway model circuit list` before you try again.".to_owned(),
+        )),
     }
 }
 
-/// A circuit as operators see it.
+/// Builds the operator's view of a circuit breaker.
 pub(crate) fn view(target: &str, circuit: Option<&Circuit>, now: Stamp) -> CircuitView {
     let closed = CircuitView { target: target.to_owned(), state: "closed".to_owned(), ..CircuitView::default() };
     let Some(circuit) = circuit else { return closed };

@@ -1,11 +1,14 @@
-//! Keys of targets that operators replace while they serve: tried first, then in force on all nodes at once, over the port of the nodes.
-//! Neither the ledger's log nor the database ever has one. The key before serves for an hour where the provider refuses the new one.
+//! Runtime rotation of provider API keys.
+//!
+//! A new key is tested first, and then sent over the peer port so that it takes effect on all nodes immediately. Keys
+//! are never written to the ledger's log or the database. For one hour, the previous key is used if the provider
+//! rejects the new key.
 
-use crate::circuits;
 use crate::error::AdminError;
-use crate::target_key_sites::{HttpTarget, KeySetter, known, setting, sites_of};
-use crate::target_key_store::{Entry, Store, TargetName};
-use crate::target_key_view::{TargetKeyChange, TargetKeyView, TargetKeysChanged, view};
+use crate::targets::circuits;
+use crate::targets::key_setter::{HttpTarget, KeySetter, known, setting, sites_of};
+use crate::targets::key_store::{Entry, Store, TargetName};
+use crate::targets::key_view::{TargetKeyChange, TargetKeyView, TargetKeysChanged, view};
 use engine::App;
 use engine::marketplace::Account;
 use engine::routing::Pool;
@@ -20,7 +23,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How often a node compares what it has with the others.
+/// The interval at which a node compares its keys with the other nodes' keys.
 const COMPARE_EVERY: Duration = Duration::from_secs(5);
 
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
@@ -34,10 +37,10 @@ const START_WITHIN: Duration = Duration::from_secs(1);
 /// at the largest supported distance (150 ms).
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 
-/// The file in the data directory.
+/// The name of the key file in the data directory.
 pub(crate) const FILE: &str = "target-keys.json";
 
-/// The keys of all targets. Clones share them.
+/// The provider API keys of all targets. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct TargetKeys(Arc<KeySetter>);
 
@@ -48,22 +51,22 @@ impl fmt::Debug for TargetKeys {
 }
 
 impl TargetKeys {
-    /// Puts the keys in force that were set before on this node.
-    pub(super) async fn open(app: Arc<App>, group: Participant, data_dir: &Path) -> Self {
+    /// Opens the store and applies the keys that were previously set on this node.
+    pub(crate) async fn open(app: Arc<App>, group: Participant, data_dir: &Path) -> Self {
         let store = Store::open(data_dir.join(FILE));
         let keys = Self(Arc::new(KeySetter { app, group, store: Mutex::new(store) }));
         keys.with_store(|shared, store| shared.begin(store, shared.sites().collect())).await;
         keys
     }
 
-    /// Has targets called with their keys of now, before they serve. Waits for the disk.
-    pub(super) fn prepare(&self, pools: &[Arc<Pool>]) {
+    /// Applies the current API keys to targets before they start serving. Blocks on disk I/O.
+    pub(crate) fn prepare(&self, pools: &[Arc<Pool>]) {
         let mut store = self.0.store.lock().unwrap_or_else(PoisonError::into_inner);
         self.0.begin(&mut store, sites_of(pools));
     }
 
-    /// Keeps them as the other nodes have them until this one ends.
-    pub(super) async fn keep_up(&self) {
+    /// Starts the job that synchronizes the keys with the other nodes until this node shuts down.
+    pub(crate) async fn keep_up(&self) {
         let (compared, first) = oneshot::channel();
         // An unreachable node has its own finding.
         let job = jobs::Job::new("provider-key-sync").reported_elsewhere();
@@ -72,11 +75,11 @@ impl TargetKeys {
         self.0.app.jobs().schedule(job, schedule, (self.clone(), Some(compared)), |(keys, compared)| {
             Box::pin(keys.compare(compared))
         });
-        // A key that was replaced while this node was down may be good no more.
+        // Wait for the first comparison, because a key that was replaced while this node was down may be invalid.
         let _ = tokio::time::timeout(START_WITHIN, first).await;
     }
 
-    /// Works on the store where a wait for the disk holds up nobody.
+    /// Runs `work` on the store in a blocking thread, so that disk I/O does not stall other tasks.
     async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&KeySetter, &mut Store) -> T + Send + 'static,
@@ -97,7 +100,8 @@ impl TargetKeys {
         Ok(responses.into_iter().try_for_each(|(_, response)| response.map(drop))?)
     }
 
-    /// Gives settings to all other members, takes up what they have, and says what each had then.
+    /// Sends settings to all other members and applies the settings that they return. Returns the versions that each
+    /// member then has.
     async fn ask_others(&self, given: Vec<Setting>) -> Vec<(u64, Result<Vec<KnownSetting>, String>)> {
         let group = &self.0.group;
         let own = group.identity().node_id;
@@ -117,7 +121,8 @@ impl TargetKeys {
                 if !given.is_empty() {
                     let taken = self.with_store(move |shared, store| shared.take(store, given)).await;
                     if let Some(Err(cause)) = taken {
-                        tracing::error!(%cause, "the keys of targets cannot be written; this node calls with the ones before");
+                        tracing::error!(%cause, "failed to write provider API keys to disk; this node continues to \
+                            use the previous keys");
                     }
                 }
                 (id, Ok(known))
@@ -126,7 +131,7 @@ impl TargetKeys {
         join_all(asked).await
     }
 
-    /// Those that were set by command, and the nodes that have them.
+    /// Lists the keys that were set by a command, with the nodes that have them.
     pub(crate) async fn list(&self) -> Vec<TargetKeyView> {
         let message = self.ask_others(Vec::new()).await;
         self.views(message).await.into_values().collect()
@@ -146,7 +151,7 @@ impl TargetKeys {
             None => credentials.configured.clone(),
         };
         let tried = match untested {
-            true => KeyTrial::Unknown("nobody asked the provider"),
+            true => KeyTrial::Unknown("the test was skipped on request"),
             false => {
                 before_test.await;
                 self.0.app.client.try_key(sites[0].target.dialect, base, credential.as_ref()).await
@@ -156,22 +161,30 @@ impl TargetKeys {
             KeyTrial::Good => None,
             KeyTrial::Unknown(why) => Some(why.to_owned()),
             KeyTrial::Refused(status) => {
-                let problem = format!("the provider refuses it with status {status}; nothing was changed");
+                let problem = format!(
+                    "The provider rejected the API key for target \"{target}\" with status {status}. No changes were \
+                     saved."
+                );
                 return Err(AdminError::invalid("key", problem));
             }
             KeyTrial::Unanswered(why) => {
-                let problem = format!("cannot be tested: {why}. Nothing was changed; `untested` sets it all the same");
+                let problem = format!(
+                    "The API key for target \"{target}\" could not be tested: {} No changes were saved. To skip the \
+                     test, use `--untested`.",
+                    crate::format::terminated(&why)
+                );
                 return Err(AdminError::invalid("key", problem));
             }
         };
         let changed: Vec<TargetName> = sites.iter().map(|site| site.of.clone()).collect();
-        let (names, who) = (sites.clone(), by.clone());
+        let names = sites.clone();
+        let who = by.clone();
         let given = self.with_store(move |shared, store| shared.write(store, &names, key.as_deref(), &who)).await;
         let given = given.ok_or(AdminError::Internal)?.map_err(|cause| {
-            tracing::error!(%cause, "the keys of targets cannot be written");
+            tracing::error!(%cause, "failed to write provider API keys to disk");
             AdminError::Internal
         })?;
-        tracing::info!(target_key = %target, targets = sites.len(), %by, "the key of a target was replaced");
+        tracing::info!(target_key = %target, targets = sites.len(), %by, "replaced the provider API key of a target");
         let message = self.ask_others(given).await;
         if untested_because.is_none() {
             self.close_circuits(&sites, &by).await;
@@ -182,18 +195,18 @@ impl TargetKeys {
         Ok(TargetKeysChanged { tested: untested_because.is_none(), untested_because, target_keys })
     }
 
-    /// Keeps the marketplace's account on all nodes.
+    /// Stores the marketplace account on all nodes.
     pub(crate) async fn keep_account(&self, account: Account, by: String) -> Result<(), AdminError> {
         let given = self.with_store(move |shared, store| shared.write_account(store, &account, &by)).await;
         let given = given.ok_or(AdminError::Internal)?.map_err(|cause| {
-            tracing::error!(%cause, "the account of the marketplace cannot be written");
+            tracing::error!(%cause, "failed to write the marketplace account to disk");
             AdminError::Internal
         })?;
         self.ask_others(given).await;
         Ok(())
     }
 
-    /// Closes the circuits that failures have opened: the provider answers, and takes the key.
+    /// Closes the circuit breakers that failures opened, because the provider now responds and accepts the key.
     async fn close_circuits(&self, sites: &[HttpTarget], by: &str) {
         let known = &self.0.app.routing_policy.circuits;
         for name in sites.iter().map(|site| &site.target.name).collect::<std::collections::BTreeSet<_>>() {
@@ -204,13 +217,14 @@ impl TargetKeys {
             match tokio::time::timeout(CLOSE_WITHIN, circuits::set(known, name, false, by)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) | Err(_) => {
-                    tracing::warn!(circuit = %name, "the circuit stays open until a probe goes well")
+                    tracing::warn!(circuit = %name, "failed to close the circuit breaker; it stays open until a test \
+                        request succeeds")
                 }
             }
         }
     }
 
-    /// What is shown of each change that still says something, given what the others have.
+    /// Builds the view of each change that still has an effect, given the other nodes' versions.
     async fn views(
         &self,
         others: Vec<(u64, Result<Vec<KnownSetting>, String>)>,
@@ -241,7 +255,7 @@ impl raft::Settings for TargetKeys {
                     |setting: &Setting| theirs.get(&setting.name).is_none_or(|version| *version < setting.version);
                 Ok(SettingsMessage { given: settings.filter(is_newer).collect(), known: known(store) })
             });
-            answer.await.unwrap_or_else(|| Err("it cannot look at its keys".to_owned()))
+            answer.await.unwrap_or_else(|| Err("the node failed to read its stored provider API keys".to_owned()))
         })
     }
 }

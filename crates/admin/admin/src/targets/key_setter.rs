@@ -1,7 +1,7 @@
-//! The targets of this node, and the keys with which they are called: changes are written down first, and then in force.
+//! This node's targets and their provider API keys. A change is written to disk before it takes effect.
 
 use crate::error::AdminError;
-use crate::target_key_store::{Change, Entry, KeyFingerprint, PreviousKey, Store, TargetName};
+use crate::targets::key_store::{Change, Entry, KeyFingerprint, PreviousKey, Store, TargetName};
 use base::clock;
 use engine::App;
 use engine::marketplace::Account;
@@ -13,34 +13,34 @@ use reqwest::Url;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-/// How long the key before serves.
+/// The time for which the previous API key remains available as a fallback.
 const BEFORE_US: u64 = 3_600_000_000;
 
-/// What the keys of targets are made of.
-pub(super) struct KeySetter {
-    pub(super) app: Arc<App>,
-    pub(super) group: Participant,
-    /// Held while the file is written, so on threads that may wait only.
-    pub(super) store: Mutex<Store>,
+/// The shared state for setting provider API keys.
+pub(crate) struct KeySetter {
+    pub(crate) app: Arc<App>,
+    pub(crate) group: Participant,
+    /// The keys on disk. The lock is held while the file is written, so only threads that may block can take it.
+    pub(crate) store: Mutex<Store>,
 }
 
 /// A target that is called over HTTP.
 #[derive(Clone)]
-pub(super) struct HttpTarget {
-    pub(super) of: TargetName,
-    pub(super) target: Arc<Target>,
+pub(crate) struct HttpTarget {
+    pub(crate) of: TargetName,
+    pub(crate) target: Arc<Target>,
 }
 
 impl HttpTarget {
-    pub(super) fn http(&self) -> Option<(&Url, &Credentials)> {
+    pub(crate) fn http(&self) -> Option<(&Url, &Credentials)> {
         match &self.target.place {
             Place::Http { base, credentials } => Some((base, credentials.as_ref())),
             Place::Loopback | Place::Marketplace => None,
         }
     }
 
-    /// Whether both are called with one key, of one account at one provider.
-    pub(super) fn shares_key_with(&self, other: &Self) -> bool {
+    /// Returns whether both targets use the same API key, for the same account at the same provider.
+    pub(crate) fn shares_key_with(&self, other: &Self) -> bool {
         let (Some((base, own)), Some((others_base, others))) = (self.http(), other.http()) else { return false };
         self.target.dialect == other.target.dialect
             && base.origin() == others_base.origin()
@@ -50,25 +50,33 @@ impl HttpTarget {
 }
 
 impl KeySetter {
-    pub(super) fn sites(&self) -> std::vec::IntoIter<HttpTarget> {
+    pub(crate) fn sites(&self) -> std::vec::IntoIter<HttpTarget> {
         sites_of(&self.app.pools.all()).into_iter()
     }
 
-    /// The targets that an operator names, and all others that are called with the same key, but for `only`.
-    pub(super) fn sites_of(&self, name: &str, only: bool) -> Result<Vec<HttpTarget>, AdminError> {
+    /// Returns the targets that match `name`. Unless `only` is set, also returns all other targets that use the same
+    /// API key.
+    pub(crate) fn sites_of(&self, name: &str, only: bool) -> Result<Vec<HttpTarget>, AdminError> {
         let in_full = |site: &HttpTarget| format!("{}@{}", site.of.pool, site.of.target);
         let mut named: Vec<HttpTarget> = self.sites().filter(|site| in_full(site) == name).collect();
         if named.is_empty() {
             named = self.sites().filter(|site| site.of.target == name).collect();
         }
         named.sort_by(|one, other| one.of.cmp(&other.of));
-        let first = named.first().cloned().ok_or_else(|| AdminError::NotFound("target".to_owned()))?;
+        let first = named.first().cloned().ok_or_else(|| AdminError::not_found("target", name))?;
         let Some((_, credentials)) = first.http() else {
-            return Err(AdminError::invalid("target", "is built in, and has no key"));
+            return Err(AdminError::invalid(
+                "target",
+                format!("Target \"{name}\" is built in and does not use a provider API key."),
+            ));
         };
         if !named.iter().all(|site| site.shares_key_with(&first)) {
             let names: Vec<String> = named.iter().map(in_full).collect();
-            let problem = format!("there are several with keys of their own: name one of {}", names.join(", "));
+            let problem = format!(
+                "More than one model has a target named \"{name}\", and they use different API keys. Specify one of \
+                 these: {}.",
+                names.join(", ")
+            );
             return Err(AdminError::invalid("target", problem));
         }
         if !only && credentials.in_force().credential.is_some() {
@@ -77,8 +85,9 @@ impl KeySetter {
         Ok(named)
     }
 
-    /// Puts what was set in force for targets that are about to serve. Where the configuration has another key since, that one counts.
-    pub(super) fn begin(&self, store: &mut Store, sites: Vec<HttpTarget>) {
+    /// Applies the stored API keys to targets that are about to serve. If the key in the configuration has changed
+    /// since a key was stored, the configuration takes precedence.
+    pub(crate) fn begin(&self, store: &mut Store, sites: Vec<HttpTarget>) {
         let mut overruled = Vec::new();
         for HttpTarget { of, target } in sites.clone() {
             let (Some(entry), Place::Http { credentials, .. }) = (store.entries().get(&of), &target.place) else {
@@ -86,23 +95,24 @@ impl KeySetter {
             };
             let is_other = |mark: &KeyFingerprint| !mark.is_of(credentials.configured.as_ref());
             if entry.change.key.is_some() && !entry.is_overruled && entry.replaced.as_ref().is_some_and(is_other) {
-                tracing::info!(pool = %of.pool, provider = %of.target, "the configuration has a new key for this target, which counts now");
+                tracing::info!(pool = %of.pool, provider = %of.target, "using the new provider API key from the \
+                    configuration file for this target");
                 overruled.push((of, Entry { is_overruled: true, ..entry.clone() }));
             }
         }
         if let Err(cause) = store.put(overruled) {
-            tracing::error!(%cause, "the keys of targets cannot be written");
+            tracing::error!(%cause, "failed to write provider API keys to disk");
         }
         self.apply_to(store, sites);
     }
 
-    /// The marketplace's account, which is kept as the keys of targets are.
-    pub(super) fn account() -> TargetName {
+    /// Returns the name under which the marketplace account is stored, in the same way as provider API keys.
+    pub(crate) fn account() -> TargetName {
         TargetName { pool: String::new(), target: "marketplace".to_owned() }
     }
 
-    /// Writes the marketplace's account down and takes part with it; gives it as the others are to have it.
-    pub(super) fn write_account(
+    /// Stores the marketplace account and starts using it. Returns the settings to send to the other nodes.
+    pub(crate) fn write_account(
         &self,
         store: &mut Store,
         account: &Account,
@@ -120,8 +130,8 @@ impl KeySetter {
         Ok(given)
     }
 
-    /// Has every target called with its key of now.
-    pub(super) fn apply(&self, store: &Store) {
+    /// Makes every target use its current API key.
+    pub(crate) fn apply(&self, store: &Store) {
         self.apply_to(store, self.sites());
     }
 
@@ -129,14 +139,14 @@ impl KeySetter {
         let account = store.entries().get(&Self::account()).and_then(|entry| entry.change.key.as_deref());
         match account.map(serde_json::from_str::<Account>) {
             Some(Ok(account)) => self.app.marketplace.set_account(&account),
-            Some(Err(_)) => tracing::error!("the account of the marketplace is of a newer build: upgrade this node"),
+            Some(Err(_)) => tracing::error!("the marketplace account was saved by a newer version; upgrade this node"),
             None => {}
         }
         for HttpTarget { of, target } in sites {
             let (Some(entry), Place::Http { credentials, .. }) = (store.entries().get(&of), &target.place) else {
                 continue;
             };
-            // It was looked at when it was set.
+            // The key was validated when it was set.
             let with = |key: &str| credentials.form.with(key).ok().flatten();
             let change = Some(&entry.change).filter(|_| !entry.is_overruled);
             let before = change.and_then(|change| change.before.as_ref()).and_then(|before| {
@@ -153,8 +163,8 @@ impl KeySetter {
         }
     }
 
-    /// Forgets the keys before whose time is over.
-    pub(super) fn forget(&self, store: &mut Store) {
+    /// Removes previous API keys whose fallback period has expired.
+    pub(crate) fn forget(&self, store: &mut Store) {
         let now_us = clock::wall_us();
         let is_over = |entry: &Entry| entry.change.before.as_ref().is_some_and(|before| before.until_us <= now_us);
         let over = store.entries().iter().filter(|(_, entry)| is_over(entry));
@@ -168,12 +178,12 @@ impl KeySetter {
         };
         match store.put(over.into_iter().map(without)) {
             Ok(()) => self.apply(store),
-            Err(cause) => tracing::error!(%cause, "a key whose time is over cannot be taken out of the file of keys"),
+            Err(cause) => tracing::error!(%cause, "failed to delete an expired provider API key from disk"),
         }
     }
 
-    /// Writes a change down and puts it in force here; gives it as the others are to have it.
-    pub(super) fn write(
+    /// Stores a change and applies it on this node. Returns the settings to send to the other nodes.
+    pub(crate) fn write(
         &self,
         store: &mut Store,
         sites: &[HttpTarget],
@@ -194,7 +204,7 @@ impl KeySetter {
             let until_us = now_us + BEFORE_US;
             let before = match credential.filter(|credential| Some(credential) != next.as_ref()) {
                 Some(credential) => Some(PreviousKey { key: credential.text(), until_us }),
-                // The same key once more.
+                // The same key was set again, so keep the existing fallback.
                 None => before.map(|before| PreviousKey { key: before.credential.text(), until_us: before.until_us }),
             };
             let change = Change { key: key.map(str::to_owned), before, set_us: now_us, by: by.to_owned() };
@@ -207,32 +217,34 @@ impl KeySetter {
         Ok(given)
     }
 
-    /// Takes up changes that were made elsewhere, as far as they are newer.
-    pub(super) fn take(&self, store: &mut Store, given: Vec<Setting>) -> Result<(), String> {
+    /// Applies the changes from other nodes that are newer than this node's entries.
+    pub(crate) fn take(&self, store: &mut Store, given: Vec<Setting>) -> Result<(), String> {
         let configured: BTreeMap<TargetName, Option<KeyFingerprint>> = self
             .sites()
             .filter_map(|site| Some((site.of.clone(), KeyFingerprint::of(site.http()?.1.configured.as_ref()))))
             .collect();
         let mut newer = Vec::new();
         for Setting { name, version, body } in given {
-            let unreadable = |_: serde_json::Error| "a newer build has set it: upgrade this node".to_owned();
+            let unreadable =
+                |_: serde_json::Error| "the key was set by a newer version, so this node must be upgraded".to_owned();
             let of: TargetName = serde_json::from_str(&name).map_err(unreadable)?;
             if store.entries().get(&of).is_some_and(|entry| entry.version >= version) {
                 continue;
             }
             let change: Change = serde_json::from_slice(&body).map_err(unreadable)?;
-            tracing::info!(pool = %of.pool, provider = %of.target, by = %change.by, node = version.node, "another node has a new key for this target");
+            tracing::info!(pool = %of.pool, provider = %of.target, by = %change.by, node = version.node, "received a \
+                new provider API key for this target from another node");
             let replaced = configured.get(&of).cloned().flatten();
             newer.push((of, Entry { version, change, replaced, is_overruled: false }));
         }
-        store.put(newer).map_err(|error| format!("it cannot write the key down: {error}"))?;
+        store.put(newer).map_err(|error| format!("the node failed to write the key to disk: {error}"))?;
         self.apply(store);
         Ok(())
     }
 }
 
-/// All targets of some pools.
-pub(super) fn sites_of(pools: &[Arc<Pool>]) -> Vec<HttpTarget> {
+/// Returns all targets of the given pools.
+pub(crate) fn sites_of(pools: &[Arc<Pool>]) -> Vec<HttpTarget> {
     let of_pool = |pool: &Arc<Pool>| {
         let site = |target: &Arc<Target>| HttpTarget {
             of: TargetName { pool: pool.label.to_string(), target: target.name.to_string() },
@@ -243,17 +255,17 @@ pub(super) fn sites_of(pools: &[Arc<Pool>]) -> Vec<HttpTarget> {
     pools.iter().flat_map(of_pool).collect()
 }
 
-/// The name of a target between nodes.
-pub(super) fn name(of: &TargetName) -> String {
+/// Returns the name of a target in peer messages.
+pub(crate) fn name(of: &TargetName) -> String {
     serde_json::to_string(of).expect("two texts are JSON")
 }
 
-pub(super) fn setting(of: &TargetName, entry: &Entry) -> Setting {
+pub(crate) fn setting(of: &TargetName, entry: &Entry) -> Setting {
     let body = serde_json::to_vec(&entry.change).expect("texts and numbers are JSON");
     Setting { name: name(of), version: entry.version, body }
 }
 
-pub(super) fn known(store: &Store) -> Vec<KnownSetting> {
+pub(crate) fn known(store: &Store) -> Vec<KnownSetting> {
     let known = |(of, entry): (&TargetName, &Entry)| KnownSetting {
         name: name(of),
         version: entry.version,

@@ -1,6 +1,6 @@
-//! Keys of targets that operators set while they serve, on disk: one file that only its owner may read.
+//! On-disk storage for provider API keys that operators set at runtime, in one file that only its owner can read.
 //!
-//! Shape: JSON, `{"version":1,"keys":[{"pool","target","number","node","change","replaced","overruled"}]}`.
+//! The file is JSON: `{"version":1,"keys":[{"pool","target","number","node","change","replaced","overruled"}]}`.
 
 use engine::routing::credential::Credential;
 use raft::Version;
@@ -15,30 +15,30 @@ use subtle::ConstantTimeEq;
 
 const VERSION: u32 = 1;
 
-/// A target: its pool and its name.
+/// A target's identifier, which consists of its pool and its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct TargetName {
-    pub(super) pool: String,
-    pub(super) target: String,
+pub(crate) struct TargetName {
+    pub(crate) pool: String,
+    pub(crate) target: String,
 }
 
-/// What an operator set; this is what nodes send each other. `Debug` shows no key.
+/// An operator's change to an API key, in the form that nodes exchange. The `Debug` output omits the keys.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Change {
-    /// None: that of the configuration.
-    pub(super) key: Option<String>,
-    /// The key before it.
-    pub(super) before: Option<PreviousKey>,
-    pub(super) set_us: u64,
-    pub(super) by: String,
+pub(crate) struct Change {
+    /// The new API key, or `None` to use the key in the configuration.
+    pub(crate) key: Option<String>,
+    /// The previous API key.
+    pub(crate) before: Option<PreviousKey>,
+    pub(crate) set_us: u64,
+    pub(crate) by: String,
 }
 
-/// A key that still serves when the provider refuses the new one.
+/// A previous API key, which is used as a fallback if the provider rejects the new key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct PreviousKey {
-    pub(super) key: String,
-    pub(super) until_us: u64,
+pub(crate) struct PreviousKey {
+    pub(crate) key: String,
+    pub(crate) until_us: u64,
 }
 
 impl fmt::Debug for Change {
@@ -47,30 +47,31 @@ impl fmt::Debug for Change {
     }
 }
 
-/// A change as this node has it.
+/// A change as stored on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
-    pub(super) version: Version,
-    pub(super) change: Change,
-    /// The key of this node's configuration that it took the place of.
-    pub(super) replaced: Option<KeyFingerprint>,
-    /// The configuration has another key since, which counts.
-    pub(super) is_overruled: bool,
+pub(crate) struct Entry {
+    pub(crate) version: Version,
+    pub(crate) change: Change,
+    /// The fingerprint of the key in this node's configuration that the change replaced.
+    pub(crate) replaced: Option<KeyFingerprint>,
+    /// Whether the key in the configuration has changed since, and therefore takes precedence.
+    pub(crate) is_overruled: bool,
 }
 
-/// Tells a key again without holding it: a salt and a hash.
+/// A salt and a hash that recognize an API key without storing it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct KeyFingerprint(String);
+pub(crate) struct KeyFingerprint(String);
 
 impl KeyFingerprint {
-    /// None where the system gives no randomness: then the change counts until another one is made.
-    pub(super) fn of(key: Option<&Credential>) -> Option<Self> {
+    /// Returns the fingerprint of a key, or `None` if the system provides no randomness. Without a fingerprint, a
+    /// change stays in effect until the next change.
+    pub(crate) fn of(key: Option<&Credential>) -> Option<Self> {
         let salt = getrandom::u64().ok()?;
         Some(Self(Self::text(salt, key)))
     }
 
-    pub(super) fn is_of(&self, key: Option<&Credential>) -> bool {
+    pub(crate) fn is_of(&self, key: Option<&Credential>) -> bool {
         let salt = self.0.split_once(':').and_then(|(salt, _)| u64::from_str_radix(salt, 16).ok());
         salt.is_some_and(|salt| Self::text(salt, key).as_bytes().ct_eq(self.0.as_bytes()).into())
     }
@@ -98,32 +99,34 @@ struct Row {
     overruled: bool,
 }
 
-/// The file, and what is in it.
+/// The key file and an in-memory copy of its contents.
 #[derive(Debug)]
-pub(super) struct Store {
+pub(crate) struct Store {
     path: PathBuf,
     entries: BTreeMap<TargetName, Entry>,
 }
 
 impl Store {
-    /// Reads the file. One that cannot be read is logged and holds nothing: other nodes have the same.
-    pub(super) fn open(path: PathBuf) -> Self {
+    /// Reads the file. If the file is unreadable, logs the error and starts empty, because other nodes have the same
+    /// keys.
+    pub(crate) fn open(path: PathBuf) -> Self {
         let entries = read(&path).unwrap_or_else(|cause| {
             tracing::error!(
                 file = %path.display(), %cause,
-                "the keys of targets that were set by command cannot be read; those of the configuration count until another node tells them"
+                "failed to read the provider API key overrides; using the keys in the configuration file until \
+                 another node sends them"
             );
             BTreeMap::new()
         });
         Self { path, entries }
     }
 
-    pub(super) fn entries(&self) -> &BTreeMap<TargetName, Entry> {
+    pub(crate) fn entries(&self) -> &BTreeMap<TargetName, Entry> {
         &self.entries
     }
 
-    /// Changes entries, on disk first.
-    pub(super) fn put(&mut self, changed: impl IntoIterator<Item = (TargetName, Entry)>) -> io::Result<()> {
+    /// Inserts or replaces entries, writing to disk first.
+    pub(crate) fn put(&mut self, changed: impl IntoIterator<Item = (TargetName, Entry)>) -> io::Result<()> {
         let mut entries = self.entries.clone();
         entries.extend(changed);
         if entries != self.entries {
@@ -137,7 +140,10 @@ impl Store {
 fn read(path: &Path) -> Result<BTreeMap<TargetName, Entry>, String> {
     let Some(stored) = private_file::read::<KeyFile>(path)? else { return Ok(BTreeMap::new()) };
     if stored.version != VERSION {
-        return Err(format!("it has version {}, this build reads {VERSION}", stored.version));
+        return Err(format!(
+            "the file has format version {}, but this release only supports version {VERSION}",
+            stored.version
+        ));
     }
     let entry = |row: Row| {
         let Row { of, number, node, change, replaced, overruled } = row;
@@ -167,7 +173,7 @@ mod tests {
     use store::config::Dialect;
 
     #[test]
-    fn what_is_written_is_read_again_and_by_nobody_else() {
+    fn stored_keys_round_trip_and_only_the_owner_can_read_them() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys.json");
         let mut store = Store::open(path.clone());
@@ -183,15 +189,19 @@ mod tests {
 
         let text = std::fs::read_to_string(&path).unwrap();
         std::fs::write(&path, text.replace("\"version\":1", "\"version\":2")).unwrap();
-        assert_eq!(read(&path), Err("it has version 2, this build reads 1".to_owned()));
+        assert_eq!(
+            read(&path),
+            Err("the file has format version 2, but this release only supports version 1".to_owned())
+        );
         std::fs::write(&path, &text[..text.len() - 4]).unwrap();
-        assert_eq!(read(&path), Err("line 1 is broken".to_owned()));
+        assert_eq!(read(&path), Err("line 1 is malformed".to_owned()));
     }
 
     #[test]
-    fn a_mark_tells_its_own_key_only() {
+    fn a_fingerprint_matches_only_its_own_key() {
         let key = |text: &str| Form::of(Dialect::Openai, false).with(text).unwrap();
-        let (one, other) = (key("sk-hunter1"), key("sk-hunter2"));
+        let one = key("sk-hunter1");
+        let other = key("sk-hunter2");
         let mark = KeyFingerprint::of(one.as_ref()).unwrap();
         assert!(mark.is_of(one.as_ref()) && !mark.is_of(other.as_ref()) && !mark.is_of(None));
         assert!(KeyFingerprint::of(None).unwrap().is_of(None));

@@ -1,24 +1,24 @@
-//! Keys of targets as operators see and change them. None is shown.
+//! Admin API types for viewing and changing provider API keys. The keys themselves are never shown.
 
-use crate::target_key_sites::name;
-use crate::target_key_store::{Entry, TargetName};
+use crate::targets::key_setter::name;
+use crate::targets::key_store::{Entry, TargetName};
 use raft::KnownSetting;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use store::written::moment;
+use store::format::moment;
 
-/// A change of a target's key. `Debug` does not show it.
+/// A change to a target's provider API key. The `Debug` output omits the key.
 #[derive(Clone)]
 pub(crate) struct TargetKeyChange {
     /// The target's name, or `POOL@TARGET`.
     pub target: String,
-    /// The new key; none: that of the configuration.
+    /// The new API key, or `None` to use the key in the configuration.
     pub key: Option<String>,
-    /// Whether other targets of the provider keep the key that this one had.
+    /// Whether the provider's other targets keep the key that they shared with this target.
     pub only: bool,
-    /// Whether the provider is not asked first.
+    /// Whether to skip testing the key with the provider.
     pub untested: bool,
-    /// Who makes it.
+    /// The actor who makes the change.
     pub by: String,
 }
 
@@ -28,62 +28,64 @@ impl fmt::Debug for TargetKeyChange {
     }
 }
 
-/// What became of a change.
+/// The result of changing a provider API key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetKeysChanged {
-    /// Whether the provider was seen to take the key.
+    /// Whether the provider accepted the key in a test.
     pub tested: bool,
-    /// Why not.
+    /// The reason why the key was not tested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub untested_because: Option<String>,
-    /// The targets that have it now.
+    /// The targets that now use the key.
     pub target_keys: Vec<TargetKeyView>,
 }
 
-/// A target whose key was set by command.
+/// A target whose provider API key was set by a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetKeyView {
-    /// Its pool.
+    /// The target's pool.
     pub pool: String,
-    /// Its name.
+    /// The target's name.
     pub target: String,
-    /// `command`, or `configuration` once it was unset.
+    /// The source of the key: `command`, or `configuration` after the key was unset.
     pub source: String,
-    /// Since when.
+    /// The time at which the key was set.
     pub set_at: String,
-    /// Who set it.
+    /// The actor who set the key.
     pub by: String,
-    /// Until when the key before it serves where the provider refuses this one.
+    /// The time until which the previous key is used if the provider rejects this key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback_until: Option<String>,
-    /// Every member of the group.
+    /// The status of the key on every cluster member.
     pub nodes: Vec<TargetKeyNode>,
 }
 
-/// Whether a node calls a target with the key.
+/// The status of a provider API key on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetKeyNode {
-    /// The node.
+    /// The node's ID.
     pub id: u64,
-    /// Whether it does.
+    /// Whether the node calls the target with this key.
     pub has_it: bool,
-    /// Why not.
+    /// The reason why the node does not use the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
 
-/// A change that was made, with what each node has of it.
-pub(super) fn view(of: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<KnownSetting>, String>)]) -> TargetKeyView {
+/// Builds the view of a stored change, with its status on each node.
+pub(crate) fn view(of: TargetName, entry: &Entry, nodes: &[(u64, Result<Vec<KnownSetting>, String>)]) -> TargetKeyView {
     let name = name(&of);
     let node = |(id, known): &(u64, Result<Vec<KnownSetting>, String>)| {
         let why = match known {
             Err(why) => Some(why.clone()),
             Ok(known) => match known.iter().find(|known| known.name == name) {
-                Some(known) if known.version < entry.version => Some("it has an earlier one".to_owned()),
-                Some(known) if known.version > entry.version => Some("it has a later one".to_owned()),
-                Some(known) if known.is_overruled => Some("its configuration has a new key since".to_owned()),
+                Some(known) if known.version < entry.version => Some("the node has an older key".to_owned()),
+                Some(known) if known.version > entry.version => Some("the node has a newer key".to_owned()),
+                Some(known) if known.is_overruled => {
+                    Some("the node uses a newer key from its configuration file".to_owned())
+                }
                 Some(_) => None,
-                None => Some("it has not heard of it yet".to_owned()),
+                None => Some("the node has not received the key yet".to_owned()),
             },
         };
         TargetKeyNode { id: *id, has_it: why.is_none(), why }

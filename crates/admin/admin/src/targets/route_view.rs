@@ -1,84 +1,88 @@
-//! What would happen to a request for a model now, and why: the decisions of `routing.rs` and `attempts.rs`, in words.
+//! Explains how a request for a model would be routed now, by describing the decisions of `routing.rs` and
+//! `attempts.rs`.
 
+use crate::format::elapsed;
 use engine::App;
 use engine::circuits::CircuitStatus;
 use engine::routing::{Pool, Target};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// What would happen to a request for a model.
+/// An explanation of how a request for a model would be routed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RouteView {
-    /// The model that was asked for.
+    /// The requested model.
     pub model: String,
-    /// The pool that serves it, if one does.
+    /// The pool that serves the model, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
-    /// The target that is tried first now, if one can be called.
+    /// The target that would be tried first, if any target is available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// Why, one sentence each, in the order of the decisions.
+    /// The routing decisions in order, one sentence each.
     pub steps: Vec<String>,
-    /// Every target that may serve it, those of fallbacks behind the others.
+    /// Every target that may serve the request. The targets of fallbacks come last.
     pub targets: Vec<RouteTarget>,
 }
 
-/// One target on the way of a model.
+/// A target that may serve a request for a model.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RouteTarget {
-    /// Its pool.
+    /// The target's pool.
     pub pool: String,
-    /// Its name.
+    /// The target's name.
     pub name: String,
-    /// What it speaks.
+    /// The target's API format.
     pub dialect: String,
-    /// Its part of the pool's requests while all targets can be called.
+    /// The target's share of the pool's requests while all targets are available.
     pub share_percent: f64,
-    /// The model's name there.
+    /// The model's name at the provider.
     pub upstream_model: String,
-    /// The regions that a request there does not leave; none where it may go anywhere.
+    /// The regions within which the target processes requests; empty if a request may be processed anywhere.
     #[serde(default)]
     pub computes_in: Vec<String>,
-    /// Why it is not called now.
+    /// The reason why the target is currently unavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
 
-/// What would happen to a request for a model now.
+/// Explains how a request for a model would be routed now.
 pub(crate) fn explain(app: &App, model: &str) -> RouteView {
     let mut view = RouteView { model: model.to_owned(), ..RouteView::default() };
     let Some(found) = app.pools.find(model) else {
-        view.steps.push(format!("no pool has the name `{model}`, and no pattern fits it: 404 model_not_found"));
+        view.steps
+            .push(format!("no model, alias or pattern matches \"{model}\", so requests fail with 404 model_not_found"));
         return view;
     };
     let pool = &found.pool;
     if *found.model != *model {
-        view.steps.push(format!("`{model}` is an alias of `{}`", found.model));
+        view.steps.push(format!("\"{model}\" is an alias for \"{}\"", found.model));
     }
-    let how = if pool.label.contains('*') { "is the longest pattern that fits" } else { "has exactly this name" };
-    view.steps.push(format!("the pool `{}` {how}", pool.label));
-    if let Some(most) = pool.context_max {
+    let how = if pool.label.contains('*') { "is the longest matching pattern" } else { "is an exact match" };
+    view.steps.push(format!("model \"{}\" {how}", pool.label));
+    if let Some(most) = pool.context_max.map(base::format::count) {
         let beyond = match &pool.larger_model {
-            Some(larger) => format!("goes to `{larger}` if that takes more"),
-            None => "is refused: 400 context_length_exceeded".to_owned(),
+            Some(larger) => format!("is sent to \"{larger}\" if that model has a larger context window"),
+            None => "is rejected with 400 context_length_exceeded".to_owned(),
         };
-        view.steps.push(format!("prompt and output may have {most} tokens; a longer request {beyond}"));
+        view.steps
+            .push(format!("the context window is {most} tokens (input and output), and a longer request {beyond}"));
     }
     view.steps.push(format!("work mode {}: {}", app.routing_policy.mode.name(), app.routing_policy.mode.meaning()));
     explain_targets(app, pool, &found.model, &mut view);
     for name in &pool.fallback {
         match app.pools.find(name) {
             Some(behind) => {
-                view.steps.push(format!("when no target of it answers, `{name}` is tried"));
+                view.steps.push(format!("if no target responds, the request falls back to \"{name}\""));
                 explain_targets(app, &behind.pool, &behind.model, &mut view);
             }
-            None => view.steps.push(format!("the fallback `{name}` is no model of this gateway")),
+            None => view.steps.push(format!("the fallback \"{name}\" is skipped, because no such model exists")),
         }
     }
     let first = view.targets.iter().find(|target| target.why.is_none());
     view.steps.push(match first {
-        Some(first) => format!("`{}` of `{}` can be called now", first.name, first.pool),
-        None => "no target can be called now".to_owned(),
+        Some(first) => format!("target \"{}\" of model \"{}\" is available now", first.name, first.pool),
+        None => "no target is available right now".to_owned(),
     });
     view.target = first.map(|target| target.name.clone());
     view.pool = Some(pool.label.to_string());
@@ -101,16 +105,18 @@ fn explain_targets(app: &App, pool: &Pool, model: &str, view: &mut RouteView) {
     }
 }
 
-/// Why a target is not called now, by the smallest request.
+/// Returns the reason why a target is currently unavailable even for the smallest request, if any.
 fn why_not(app: &App, target: &Target) -> Option<String> {
     match app.routing_policy.circuits.status(&target.name) {
         CircuitStatus::Open(after) => {
-            return Some(format!("its circuit is open, for {:.1} s at least", after.as_secs_f64()));
+            return Some(format!("circuit breaker is open for at least {}", elapsed(after)));
         }
-        CircuitStatus::ProbeDue => return Some("its circuit is open; the next request is its probe".to_owned()),
+        CircuitStatus::ProbeDue => {
+            return Some("circuit breaker is open, and the next request will test the target".to_owned());
+        }
         CircuitStatus::Closed => {}
     }
     let rest = target.pace.rest(1, Instant::now())?;
-    let why = if rest.has_no_room { "its own limit is used up" } else { "it has refused a request" };
-    Some(format!("{why}, for {:.1} s", rest.lasts.as_secs_f64()))
+    let why = if rest.has_no_room { "target's rate limit is reached" } else { "provider rejected a recent request" };
+    Some(format!("{why}; available again in {}", elapsed(rest.lasts)))
 }

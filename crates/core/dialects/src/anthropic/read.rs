@@ -1,4 +1,4 @@
-//! Anthropic messages: reads a whole request into the hub, to be translated.
+//! Parses an Anthropic Messages request into the intermediate representation for translation.
 
 use crate::chat::{
     Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolUse,
@@ -6,18 +6,18 @@ use crate::chat::{
 use crate::error::Error;
 use crate::fields::{At, Fields, of_type, wrong};
 
-/// Reads a request.
+/// Parses a complete request.
 ///
 /// # Errors
-/// Names the first member that cannot be carried.
+/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn request(body: &str) -> Result<Request, Error> {
     let mut top = At::request(body).fields()?;
-    // How fast Anthropic itself computes, and what it caches.
+    // Settings for Anthropic's own processing speed and caching do not apply to other providers.
     top.ignore(&["model", "max_tokens", "stream", "cache_control", "service_tier", "speed"]);
     top.ignore(&["diagnostics", "workspace_id", "user_profile_id"]);
-    // Nobody else says where it computes.
+    // No other provider lets the request choose an inference region.
     top.refuse_unless("inference_geo", "\"global\"")?;
-    // A place to run programs in, whose files a program would miss.
+    // A container is a code execution environment, and the client may depend on its files.
     top.refuse_unless("container", "{}")?;
     let mut request = Request::default();
     for part in content(&mut top, "system")? {
@@ -29,13 +29,13 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
             "user" => Role::User,
             "assistant" => Role::Assistant,
             "system" => Role::System,
-            _ => return Err(fields.refused("role")),
+            _ => return Err(fields.unsupported_role("'user', 'assistant' and 'system'")),
         };
         content(&mut fields, "content")?.into_iter().for_each(|part| request.say(role, part));
         fields.leave_rest();
     }
     for tool in top.array("tools")? {
-        // Its vendor runs it.
+        // These tools are run by Anthropic.
         if of_type(&tool)
             .is_some_and(|kind| ["web_search_", "web_fetch_", "tool_search_"].iter().any(|own| kind.starts_with(own)))
         {
@@ -58,7 +58,7 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
     if let Some(config) = top.object("output_config")? {
         output_config(&mut request, config)?;
     }
-    // The older name of the format.
+    // `output_format` is the older name of `output_config.format`.
     if let Some(format) = top.object("output_format")? {
         request.format = schema_format(format)?;
     }
@@ -68,7 +68,8 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
     }
     if let Some(mut context) = top.object("context_management")? {
         for edit in context.array("edits")? {
-            // Which thoughts of earlier turns Anthropic shows its model again; others never see them.
+            // `clear_thinking_*` edits select the earlier thinking blocks that Anthropic shows to its model. Other
+            // providers never see those blocks.
             if !edit.fields()?.need_text("type")?.starts_with("clear_thinking_") {
                 top.leave("context_management");
             }
@@ -97,17 +98,18 @@ fn content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Error> {
     Ok(parts)
 }
 
-/// Whether a block is a step of a tool that Anthropic runs itself. What came of it stands in the texts.
+/// Returns whether a block type is a step of a tool that Anthropic runs. The text blocks contain the outcome of such
+/// steps.
 fn is_hosted(kind: &str) -> bool {
     ["server_tool_use", "mcp_tool_use"].contains(&kind) || kind.ends_with("_tool_result")
 }
 
-/// Nobody else says which words an answer goes by.
+/// Rejects a block that enables citations, because no other provider reports which passages a response relies on.
 fn refuse_citations(fields: &mut Fields<'_>) -> Result<(), Error> {
     fields.object("citations")?.map_or(Ok(()), |mut citations| citations.refuse_unless("enabled", "false"))
 }
 
-/// What was found for the model, as a text.
+/// Converts a `search_result` block to a text part.
 fn search_result(fields: &mut Fields<'_>) -> Result<Part, Error> {
     refuse_citations(fields)?;
     let mut lines = vec![fields.need_text("title")?, fields.need_text("source")?];
@@ -121,7 +123,7 @@ fn block(kind: &str, mut fields: Fields<'_>) -> Result<Part, Error> {
     fields.ignore(&["cache_control"]);
     let part = match kind {
         "text" => {
-            // Sources that the model named itself, repeated in its own turn.
+            // These are citations that the model produced itself and that the client repeats in the assistant turn.
             fields.ignore(&["citations"]);
             Part::Text(fields.need_carried("text")?)
         }
@@ -130,7 +132,8 @@ fn block(kind: &str, mut fields: Fields<'_>) -> Result<Part, Error> {
         "tool_use" => {
             fields.ignore(&["caller"]);
             let input = fields.take("input").unwrap_or("{}").to_owned();
-            let (id, name) = (fields.need_text("id")?, fields.need_text("name")?);
+            let id = fields.need_text("id")?;
+            let name = fields.need_text("name")?;
             Part::ToolUse(ToolUse { id, name, input, signature: None })
         }
         "tool_result" => {
@@ -145,7 +148,7 @@ fn block(kind: &str, mut fields: Fields<'_>) -> Result<Part, Error> {
         "thinking" => Part::Thinking { text: fields.need_text("thinking")?, signature: fields.text("signature")? },
         "redacted_thinking" => Part::Redacted(fields.need_text("data")?),
         "search_result" => search_result(&mut fields)?,
-        // A tool that a search for tools found; all are shown to the model from the beginning.
+        // This block refers to a tool found by tool search. After translation, the model sees all tools from the start.
         "tool_reference" => Part::Text(format!("The tool {} is available.", fields.need_text("tool_name")?).into()),
         _ => return Err(fields.refused("type")),
     };
@@ -189,7 +192,8 @@ fn tool(tool: &At<'_>) -> Result<Tool, Error> {
     if fields.text("type")?.is_some_and(|kind| kind != "custom") {
         return Err(fields.refused("type"));
     }
-    // How Anthropic caches and streams a tool, when it shows it and who else may call it, and examples, which only help.
+    // These fields control how Anthropic caches, streams and loads a tool, and which callers may use it. Input examples
+    // are only hints.
     fields.ignore(&["cache_control", "eager_input_streaming", "defer_loading", "allowed_callers", "input_examples"]);
     let tool = Tool {
         name: fields.need_text("name")?,

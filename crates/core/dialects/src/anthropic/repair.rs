@@ -1,20 +1,22 @@
-//! Mends requests of Anthropic's own clients that Claude would refuse. A conversation may have begun at another model, whose ids, seals and empty
-//! turns its client keeps; and pictures have wrong labels. Any other request passes as it is.
+//! Repairs Anthropic-format requests that Claude would reject.
+//!
+//! A conversation may have started with another model, and the client keeps that model's IDs, signatures and empty
+//! turns. Images may also have the wrong media type. All other requests are forwarded unchanged.
 
-use crate::build::{Array, Object, array_text, object_text, quoted};
+use crate::adapt::shorter;
 use crate::fields::{At, Members, elements};
-use crate::fit::shorter;
 use crate::json;
-use crate::refused_parts::right_label;
+use crate::json_writer::{Array, Object, array_text, object_text, quoted};
+use crate::part_repair::right_label;
 use crate::schema::with_properties;
 use aho_corasick::packed::Searcher;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-/// The longest id of a call that it takes, of plain letters.
+/// The maximum length of a tool call ID that Claude accepts. IDs are limited to ASCII letters, digits, `_` and `-`.
 const CALL_ID_MAX: usize = 64;
 
-/// A request that Claude takes; nothing where it is one.
+/// Returns a repaired request that Claude accepts, or `None` if no repair is needed.
 pub(crate) fn mended(body: &[u8]) -> Option<Vec<u8>> {
     if !may_be_refused(body) {
         return None;
@@ -28,7 +30,8 @@ pub(crate) fn mended(body: &[u8]) -> Option<Vec<u8>> {
                 o.raw(name, raw);
                 continue;
             };
-            let (last, is_turns) = (list.len().saturating_sub(1), name == "messages");
+            let last = list.len().saturating_sub(1);
+            let is_turns = name == "messages";
             o.raw(
                 name,
                 &array_text(|array| {
@@ -42,7 +45,7 @@ pub(crate) fn mended(body: &[u8]) -> Option<Vec<u8>> {
     is_changed.then(|| written.into_bytes())
 }
 
-/// Members that may be refused, each with how its value begins then.
+/// A field that Claude may reject, paired with a predicate that checks the start of its value.
 type Suspect = (&'static str, fn(&[u8]) -> bool);
 const SUSPECTS: [Suspect; 6] = [
     ("\"signature\"", |value| value.starts_with(b"\"\"")),
@@ -53,12 +56,13 @@ const SUSPECTS: [Suspect; 6] = [
     ("\"input_schema\"", |value| value.get(1..).is_some_and(|rest| rest.trim_ascii_start().starts_with(b"}"))),
 ];
 
-/// An answer that is to be gone on with has the first of these last.
+/// The role names to search for. A prefill request has `"assistant"` as its last role.
 const ROLES: [&str; 2] = ["\"assistant\"", "\"user\""];
 
-/// Whether a look at names and beginnings of values finds something that may be refused. Most requests have none of it.
+/// Returns whether a quick scan of field names and value prefixes finds anything that Claude may reject. Most requests
+/// have no match.
 fn may_be_refused(body: &[u8]) -> bool {
-    // All in one pass. There is no such search on processors without vector instructions.
+    // Search for all patterns in one pass. The searcher is unavailable on processors without SIMD instructions.
     static WORDS: LazyLock<Option<Searcher>> =
         LazyLock::new(|| Searcher::new(SUSPECTS.map(|(name, _)| name).into_iter().chain(ROLES)));
     let Some(words) = &*WORDS else { return true };
@@ -81,18 +85,19 @@ fn is_odd_id(value: &[u8]) -> bool {
     !id.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) || id.len() > CALL_ID_MAX
 }
 
-/// Whether a value may be a text of nothing but white space. Many begin with some, as the numbered lines of a file do.
+/// Returns whether a JSON value may be a whitespace-only string. Many other strings merely start with whitespace, such
+/// as the numbered lines of a file.
 fn may_be_blank(value: &[u8]) -> bool {
     let Some(text) = value.strip_prefix(b"\"") else { return false };
     let mut rest = text;
     while let [b' ', behind @ ..] | [b'\\', b'n' | b'r' | b't', behind @ ..] = rest {
         rest = behind;
     }
-    // What is no plain ASCII may be white space of another kind.
+    // An escape or a non-ASCII character may be another kind of whitespace.
     matches!(rest, [b'"', ..]) || rest.len() < text.len() && matches!(rest, [b'\\' | 0x80.., ..])
 }
 
-/// Writes a turn, unless nothing of it is left; whether it is another one.
+/// Writes a repaired turn, or omits the turn if no content remains. Returns whether the turn changed.
 fn turn(array: &mut Array<'_>, turn: &At<'_>, is_last: bool) -> bool {
     let Some(Members(members)) = Members::of(turn.raw) else {
         array.raw(turn.raw);
@@ -115,7 +120,7 @@ fn turn(array: &mut Array<'_>, turn: &At<'_>, is_last: bool) -> bool {
     !matches!(written, Written::Same)
 }
 
-/// What becomes of a value.
+/// The result of repairing a value.
 enum Written {
     Same,
     Nothing,
@@ -132,19 +137,20 @@ fn text(raw: &str, is_unfinished: bool) -> Written {
     }
 }
 
-/// Where parts stand.
+/// The container of a list of content parts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Within {
     Turn {
         is_unfinished: bool,
     },
-    /// The answer of a tool, which has no further such answer in it.
+    /// A tool result, which cannot contain another tool result.
     Result,
 }
 
 fn parts(parts: &[At<'_>], within: Within) -> Written {
     let is_unfinished = within == Within::Turn { is_unfinished: true };
-    let (mut is_changed, mut count) = (false, 0);
+    let mut is_changed = false;
+    let mut count = 0;
     let written = array_text(|array| {
         for (at, one) in parts.iter().enumerate() {
             match part(one, within, is_unfinished && at + 1 == parts.len()) {
@@ -189,7 +195,7 @@ fn part(part: &At<'_>, within: Within, is_unfinished: bool) -> Written {
     }
 }
 
-/// What a tool answered, which may be empty, and may have pictures.
+/// Repairs a tool result, which may be empty and may contain images.
 fn result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> Written {
     let content = members.iter().find(|(name, _)| name == "content");
     let inner = content.and_then(|(_, raw)| elements("content", raw).ok()).map(|inner| parts(&inner, Within::Result));
@@ -206,7 +212,7 @@ fn result(members: &[(Cow<'_, str>, &str)], id: Option<String>) -> Written {
     Written::Other(object_text(|o| replace_all(o, members, values)))
 }
 
-/// A picture's source under its right label.
+/// Returns an image source with its media type corrected, or `None` if there is nothing to correct.
 fn source(raw: &str) -> Option<String> {
     let Members(members) = Members::of(raw)?;
     let text = |wanted: &str| {
@@ -232,7 +238,7 @@ fn tool(array: &mut Array<'_>, tool: &At<'_>) -> bool {
     }
 }
 
-/// Writes an object with another value for one member.
+/// Writes an object with the value of one field replaced.
 fn replace(o: &mut Object<'_>, members: &[(Cow<'_, str>, &str)], wanted: &str, value: &str) {
     replace_all(o, members, [(wanted, Some(value))]);
 }
@@ -262,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conversation_that_began_elsewhere_is_one_that_claude_takes() {
+    fn a_conversation_from_another_model_is_repaired_for_claude() {
         let user = |text: &str| json!({"role": "user", "content": text});
         let body = json!({"model": "m", "max_tokens": 9, "messages": [
             user("hello"),
@@ -289,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_claude_takes_passes_as_it_is() {
+    fn a_request_that_claude_accepts_is_unchanged() {
         let body = json!({"model": "m", "max_tokens": 9, "messages": [
             {"role": "user", "content": [{"type": "text", "text": " indented"}]},
             {"role": "assistant", "content": [{"type": "thinking", "thinking": "hm", "signature": "abc"},
@@ -300,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_only_begins_with_white_space_is_not_looked_into() {
+    fn text_that_only_starts_with_whitespace_is_not_inspected() {
         let body =
             |text: &str| format!(r#"{{"messages":[{{"role":"user","content":[{{"type":"text","text":"{text}"}}]}}]}}"#);
         for blank in ["", " ", r" \n\t\r ", " \u{a0}", r"\n\u2003"] {

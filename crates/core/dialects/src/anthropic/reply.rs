@@ -1,15 +1,15 @@
-//! Anthropic messages: writes answers, plain and streamed, out of the hub's events.
+//! Writes streaming and non-streaming Anthropic Messages responses from format-independent events.
 
-use crate::build::{Object, object, object_text};
 use crate::chat::{Answer, Block, BlockContent, Event, Stop, Usage};
+use crate::json_writer::{Object, object, object_text};
 use crate::{Meta, sse};
 
-/// What was written of a stream so far.
+/// The state of a Messages stream that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
     meta: Meta,
     began: bool,
-    /// Blocks so far, the open one among them.
+    /// The number of blocks started so far, including the open block.
     blocks: u64,
     open: Option<Block>,
     has_tools: bool,
@@ -32,10 +32,10 @@ impl Writer {
         }
     }
 
-    /// Writes what an event means.
+    /// Writes `event` to `out` as Messages stream events.
     pub(crate) fn event(&mut self, event: Event, out: &mut Vec<u8>) {
         match event {
-            // An upstream that says at once what it read says so right behind.
+            // Delay `message_start`, because an upstream that reports input tokens early does so right after `Start`.
             Event::Start { .. } | Event::ProviderTool(_) | Event::Done | Event::Failed(_) => {}
             Event::Open(block) => self.begin_block(block, out),
             Event::Delta(text) => self.delta(&text, out),
@@ -51,7 +51,7 @@ impl Writer {
         }
     }
 
-    /// Writes the end.
+    /// Writes the end of the stream.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         self.begin(out);
         self.end_block(out);
@@ -69,7 +69,8 @@ impl Writer {
         sse::write(out, Some("message_stop"), r#"{"type":"message_stop"}"#);
     }
 
-    /// What was used so far; before the upstream says, our own count of what it read, which clients show.
+    /// Returns the usage so far. Until the upstream reports usage, this is the gateway's own input token count, which
+    /// clients display.
     fn usage(&self) -> Usage {
         self.usage.clone().unwrap_or(Usage { prompt: self.meta.prompt_tokens, ..Usage::default() })
     }
@@ -131,7 +132,7 @@ impl Writer {
     }
 }
 
-/// Writes an answer in one piece.
+/// Serializes a non-streaming response.
 pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
     let has_refused = answer.blocks.iter().any(|said| said.block == Block::Refusal);
     let mut out = Vec::new();
@@ -167,7 +168,7 @@ fn write_block(o: &mut Object<'_>, said: &BlockContent) {
             let is_object = arguments.trim_start().starts_with('{')
                 && serde_json::from_str::<serde::de::IgnoredAny>(arguments).is_ok();
             o.text("type", "tool_use").text("id", id).text("name", name);
-            // Arguments that broke off are shown as far as they came, since an object there has to be.
+            // `input` must be an object, so truncated arguments are wrapped in one as a string.
             if is_object {
                 o.raw("input", arguments)
             } else {

@@ -1,21 +1,21 @@
-//! Anthropic messages: reads answers, plain and streamed, into the events of the hub.
+//! Parses streaming and non-streaming Anthropic Messages responses into format-independent events.
 
 use super::usage::Counts;
+use crate::block_sequencer::Lanes;
 use crate::chat::{Block, Event, Failure, Stop, ToolKind};
 use crate::json::{self, soft};
-use crate::lanes::Lanes;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-/// What was read of an answer so far.
+/// The state of a Messages response that is being parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     usage: Box<Counts>,
-    /// The vendor ran code.
+    /// Whether the provider ran code in a container.
     has_container: bool,
     lanes: Lanes,
-    /// Inputs that calls began with, for those whose input does not come in pieces, by the place of their blocks.
+    /// The initial input of each open tool call, by block index. It is used if the input does not arrive as deltas.
     inputs: Vec<(u64, String)>,
 }
 
@@ -93,10 +93,10 @@ struct Delta {
 }
 
 impl Reader {
-    /// Reads a whole answer.
+    /// Parses a non-streaming response.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the body is malformed.
     pub(crate) fn answer(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut mended = String::new();
         let message: Message<'_> = json::read(body, &mut mended).ok_or("cannot be read")?;
@@ -115,22 +115,22 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads one event's data.
+    /// Parses the data of one stream event.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the data is malformed.
     pub(crate) fn event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut mended = String::new();
         let step: Step<'_> = json::read(data, &mut mended).ok_or("cannot be read")?;
         let place = step.index.unwrap_or_else(|| self.lanes.open().unwrap_or(0));
         match step.r#type.as_str() {
             "message_start" => {
-                let message = step.message.ok_or("begins without a message")?;
+                let message = step.message.ok_or("starts without a message")?;
                 out.push(Event::Start { id: message.id, model: message.model });
                 self.count(message.usage, out);
             }
             "content_block_start" => {
-                // A place that is given anew ends the block that had it.
+                // Reusing an index ends the previous block with that index.
                 self.end_block(place, out);
                 if let Some(content) = step.content_block {
                     self.begin(place, content, out)?;
@@ -157,7 +157,7 @@ impl Reader {
                 out.push(Event::Done);
             }
             "error" => out.push(Event::Failed(failure(0, data))),
-            // Pings, and what Anthropic may add; its pages ask clients to pass over what they do not know.
+            // Ignore pings and future event types. Anthropic's documentation tells clients to skip unknown events.
             _ => {}
         }
         Ok(())
@@ -170,7 +170,7 @@ impl Reader {
             "redacted_thinking" => (Block::Redacted(content.data.unwrap_or_default()), None),
             "tool_use" => {
                 let (Some(id), Some(name)) = (content.id, content.name) else {
-                    return Err("calls a tool without a name");
+                    return Err("contains a tool call without a name");
                 };
                 let input = content.input.map(|raw| raw.get().to_owned());
                 self.inputs.extend(input.filter(|raw| raw != "{}").map(|raw| (place, raw)));
@@ -187,7 +187,7 @@ impl Reader {
                 });
                 return Ok(());
             }
-            // What Anthropic's own tools did, and what it may add.
+            // Ignore the results of Anthropic's server tools and future block types.
             _ => return Ok(()),
         };
         self.lanes.begin(place, Event::Open(block), out);
@@ -201,7 +201,7 @@ impl Reader {
     }
 
     fn delta(&mut self, place: u64, delta: Delta, out: &mut Vec<Event>) {
-        // A text of a block that nobody began is one all the same.
+        // Accept text for a block that was never started by opening the block implicitly.
         let block = match (&delta.text, &delta.thinking) {
             (Some(_), _) => Some(Block::Text),
             (_, Some(_)) => Some(Block::Thinking),
@@ -250,13 +250,13 @@ fn stop(reason: &str, sequence: Option<String>) -> Stop {
         "refusal" => Stop::Refusal,
         "pause_turn" => Stop::Pause,
         "model_context_window_exceeded" => Stop::Context,
-        // "Discard the response, and don't run its tool calls": anthropic's SDK, types/message.py.
+        // "Discard the response, and don't run its tool calls" (Anthropic's SDK, types/message.py).
         "schema_enforcement_failed" => Stop::Malformed,
         _ => Stop::End,
     }
 }
 
-/// Reads an error's envelope.
+/// Parses an Anthropic error body.
 pub(crate) fn failure(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
     struct Envelope {

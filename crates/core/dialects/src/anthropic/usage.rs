@@ -1,10 +1,10 @@
-//! Anthropic messages: what an answer used, as its `usage` says (platform.claude.com, API reference of messages).
+//! Parses the `usage` object of an Anthropic Messages response. Source: platform.claude.com, Messages API reference.
 
 use crate::chat::{Extras, HostedCalls, SubCall, ToolKind, Usage, model_name};
 use crate::json::soft;
 use serde::Deserialize;
 
-/// What was said of the usage so far.
+/// The usage that the provider has reported so far.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Counts {
     #[serde(default, deserialize_with = "soft")]
@@ -29,10 +29,10 @@ pub(super) struct Counts {
     inference_geo: Option<String>,
     #[serde(default, deserialize_with = "soft")]
     fallback_credit: Option<FallbackCredit>,
-    /// The calls of models that the answer took, each with its own counts.
+    /// The model calls that produced the response, each with its own counts.
     #[serde(default, deserialize_with = "soft")]
     iterations: Option<Vec<Counts>>,
-    /// What an iteration was for.
+    /// The purpose of an iteration.
     #[serde(default, deserialize_with = "soft")]
     r#type: Option<String>,
     /// The model that ran an iteration.
@@ -40,7 +40,7 @@ pub(super) struct Counts {
     model: Option<String>,
 }
 
-/// What was put into the cache, by how long it stays there.
+/// The tokens written to the cache, broken down by cache lifetime.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 struct CacheWrites {
     #[serde(default, deserialize_with = "soft")]
@@ -57,7 +57,7 @@ struct Details {
 struct ServerTools {
     #[serde(default, deserialize_with = "soft")]
     web_search_requests: Option<u32>,
-    /// These cost nothing beside their tokens.
+    /// The number of web fetches. Fetches are billed only for their tokens.
     #[serde(default, deserialize_with = "soft")]
     web_fetch_requests: Option<u32>,
 }
@@ -75,7 +75,7 @@ struct CreditStatus {
 }
 
 impl Counts {
-    /// Counts are cumulative, and one that is left out keeps its value.
+    /// Merges a later usage report. Counts are cumulative, and an omitted count keeps its previous value.
     pub(super) fn go_on(&mut self, new: Self) {
         let before = std::mem::take(self);
         *self = Self {
@@ -96,19 +96,20 @@ impl Counts {
         };
     }
 
-    /// What all this comes to; nothing as long as nobody said what was read. `has_container` says that the vendor ran code.
+    /// Converts the counts to a [`Usage`], or returns `None` if no input tokens have been reported yet. `has_container`
+    /// indicates that the provider ran code.
     pub(super) fn usage(&self, has_container: bool) -> Option<Usage> {
         let usage = self.with_iterations(self.tokens()?);
         let mut extras = Extras::default();
         let tools = self.server_tool_use.unwrap_or_default();
         extras.hosted.web_searches = tools.web_search_requests.unwrap_or(0);
-        // Code runs free of charge beside these tools, else by the time that it takes, which no answer says (platform.claude.com, code
-        // execution tool).
+        // Code execution is free when used with web search or web fetch. Otherwise it is billed by duration, which the
+        // response does not report (platform.claude.com, code execution tool).
         if has_container && extras.hosted.web_searches == 0 && tools.web_fetch_requests.unwrap_or(0) == 0 {
             extras.hosted = HostedCalls { code_runs: 1, ..extras.hosted };
             extras.is_incomplete = true;
         }
-        // Fast mode has a price of its own, whatever the tier (platform.claude.com, fast mode).
+        // Fast mode has its own price, regardless of the service tier (platform.claude.com, fast mode).
         let class = self.speed.as_deref().filter(|speed| *speed != "standard").or(self.service_tier.as_deref());
         class.into_iter().for_each(|word| extras.served_as(word));
         extras.in_region =

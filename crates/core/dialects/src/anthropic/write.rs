@@ -1,26 +1,26 @@
-//! Anthropic messages: writes a request out of the hub.
+//! Writes an Anthropic Messages request from the intermediate representation.
 
-use crate::build::{self, Array, Object};
 use crate::chat::{Changes, Choice, Format, Head, Kind, Media, Part, Reasoning, Request, Role, Source, Thinking, Tool};
 use crate::error::Error;
 use crate::fields::refused;
+use crate::json_writer::{self, Array, Object};
 use crate::models::{Form, Profile};
 use crate::schema::{NO_ARGUMENTS, closed};
 
-/// The least that Anthropic takes as a budget of thinking.
+/// The smallest thinking budget that Anthropic accepts, in tokens.
 const BUDGET_MIN: u64 = 1_024;
 
-/// Writes a request.
+/// Serializes a request in the Messages format.
 ///
 /// # Errors
-/// Names what Anthropic has no word for.
+/// Returns an error that names the field if the Messages format cannot express part of the request.
 pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
     let sampling = &request.sampling;
-    // It takes no request without one.
+    // Anthropic requires `max_tokens` in every request.
     let output_max = changes.output_max.unwrap_or(changes.profile.model.output_max());
     let thinking = thinking(request, changes.profile, output_max);
     let is_budgeted = matches!(thinking, Some(Thought::Budget(_)));
-    build::request(request.bytes, |o| {
+    json_writer::request(request.bytes, |o| {
         o.text("model", changes.model).whole("max_tokens", output_max);
         system(o, &request.system())?;
         o.each("messages", request.dialogue(), message)?;
@@ -28,7 +28,7 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
             o.flag("stream", true);
         }
         tools(o, request);
-        // With thinking, Anthropic takes no temperature but its own.
+        // With a thinking budget, Anthropic accepts only its default temperature.
         for (name, value) in [("temperature", sampling.temperature), ("top_p", sampling.top_p)] {
             if let Some(value) = value.filter(|_| !is_budgeted) {
                 o.number(name, value);
@@ -71,12 +71,12 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
     })
 }
 
-/// How the model is to think.
+/// The thinking configuration to send to the model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Thought {
     Budget(u64),
     Off(&'static str),
-    /// As much as it likes, or about as much as the word says.
+    /// Adaptive thinking, optionally guided by an effort level.
     Free {
         effort: Option<&'static str>,
         is_shown: bool,
@@ -89,7 +89,7 @@ fn thinking(request: &Request, profile: Profile, output_max: u64) -> Option<Thou
     if model.thinking != Form::Effort {
         return budget(request, how, output_max).map(Thought::Budget);
     }
-    // A tool is forced only on a model that does not think before.
+    // Tool use can be forced only if thinking is off.
     let is_forced = matches!(request.choice, Some(Choice::Any(_)));
     match how {
         _ if is_forced => model.off.as_deref().map(Thought::Off),
@@ -98,8 +98,10 @@ fn thinking(request: &Request, profile: Profile, output_max: u64) -> Option<Thou
     }
 }
 
-/// The budget of thinking, within the cap of the output; none where the model is not to think, where there is no room, and
-/// where Anthropic would not let it: in the middle of a turn that began without thinking, and where a tool is forced.
+/// Returns the thinking budget, capped to fit within the output token limit.
+///
+/// Returns `None` if no budget is requested or the limit is too small. Also returns `None` if Anthropic would reject
+/// thinking, which happens when tool use is forced and in the middle of a turn that started without thinking.
 fn budget(request: &Request, how: Thinking, output_max: u64) -> Option<u64> {
     let wanted = match how {
         Thinking::Off | Thinking::Free => return None,
@@ -157,7 +159,7 @@ fn tool(o: &mut Object<'_>, tool: &Tool) {
     }
 }
 
-/// Anthropic takes what the system says in one place.
+/// Writes all system content to the `system` field, because Anthropic expects it in one place.
 fn system(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
     if parts.iter().any(|part| !matches!(part, Part::Text(_) | Part::Mark(_))) {
         return Err(refused("messages.content"));
@@ -173,7 +175,7 @@ fn message(messages: &mut Array<'_>, (role, mut parts): (Role, Vec<&Part>)) -> R
         .object_if(|o| blocks(o.text("role", if role == Role::User { "user" } else { "assistant" }), "content", &parts))
 }
 
-/// What tools answered has to come first, each with its mark.
+/// Moves tool results to the front, as Anthropic requires. Each cache breakpoint stays with its result.
 fn results_first(parts: &mut Vec<&Part>) {
     let mut is_result = false;
     let (results, others): (Vec<&Part>, Vec<&Part>) = parts.drain(..).partition(|part| {
@@ -183,7 +185,7 @@ fn results_first(parts: &mut Vec<&Part>) {
     parts.extend(results.into_iter().chain(others));
 }
 
-/// Says whether there is any.
+/// Writes `parts` as an array of content blocks. Returns whether any block was written.
 fn blocks(o: &mut Object<'_>, name: &str, parts: &[&Part]) -> Result<bool, Error> {
     o.each(name, parts.iter().enumerate(), |array, (at, part)| {
         block(array, part, if let Some(Part::Mark(mark)) = parts.get(at + 1) { Some(mark) } else { None })
@@ -192,7 +194,7 @@ fn blocks(o: &mut Object<'_>, name: &str, parts: &[&Part]) -> Result<bool, Error
 
 fn block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result<(), Error> {
     match part {
-        // Anthropic refuses empty texts, which say nothing.
+        // Anthropic rejects empty text blocks, and dropping them loses nothing.
         Part::Text(text) | Part::Refusal(text) if text.is_empty() => {}
         Part::Text(text) | Part::Refusal(text) => array.object(|o| {
             o.text("type", "text").raw("text", text.written());
@@ -220,7 +222,7 @@ fn block(array: &mut Array<'_>, part: &Part, mark: Option<&str>) -> Result<(), E
         Part::Thinking { text, signature: Some(signature) } => array.object(|o| {
             o.text("type", "thinking").text("thinking", text).text("signature", signature);
         }),
-        // Thoughts of earlier turns may be left out, and without their signature they have to be.
+        // Thinking blocks from earlier turns are optional, and unsigned blocks must be omitted.
         Part::Thinking { signature: None, .. } | Part::Mark(_) => {}
         Part::Redacted(data) => array.object(|o| _ = o.text("type", "redacted_thinking").text("data", data)),
     }

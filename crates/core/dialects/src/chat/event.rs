@@ -1,129 +1,131 @@
-//! An answer of any dialect, as the events of its stream. One block is open at a time: opening one ends the one before
-//! it. An answer in one piece is read into the same events, and put together from them again.
+//! A format-independent model response, represented as a sequence of stream events.
+//!
+//! Only one block is open at a time, so opening a block closes the previous block. A non-streaming response is parsed
+//! into the same events and reassembled from them.
 
 use super::{ToolKind, Usage};
 
-/// A step of an answer.
+/// An event in a model response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// The answer begins.
+    /// The start of the response.
     Start {
-        /// The answer's id.
+        /// The response ID.
         id: Option<String>,
-        /// The model that answers.
+        /// The model that generates the response.
         model: Option<String>,
     },
-    /// A block begins.
+    /// The start of a content block.
     Open(Block),
-    /// More of the open block: of its text, or of a tool's arguments as JSON.
+    /// A chunk of the open block: either text or part of a tool call's JSON arguments.
     Delta(String),
-    /// What the open block of thinking, or call, has to be shown again with.
+    /// The signature that must accompany the open reasoning block or tool call when it is sent back to the provider.
     Signature(String),
-    /// Why the answer ended.
+    /// The reason that the response ended.
     Stop(Stop),
     /// The provider started one of its own tools.
     ProviderTool(ToolKind),
-    /// What was used so far.
+    /// The usage so far.
     Usage(Usage),
-    /// Nothing comes after this.
+    /// The end of the stream. No events follow.
     Done,
-    /// The upstream broke off with an error of its own.
+    /// An error that the upstream reported and that ends the response.
     Failed(Failure),
 }
 
-/// What a block is.
+/// The type of a content block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Block {
-    /// What the model says.
+    /// Text output.
     Text,
-    /// What it thinks before.
+    /// The reasoning that precedes the output.
     Thinking,
-    /// Thinking that only its vendor can read.
+    /// Encrypted reasoning that only its provider can read.
     Redacted(String),
-    /// Why it does not answer.
+    /// The model's explanation for declining to respond.
     Refusal,
-    /// A call of a tool.
+    /// A tool call.
     Tool {
-        /// The id by which the answer to it is known.
+        /// The ID that links the tool result to this call.
         id: String,
         /// The tool's name.
         name: String,
     },
 }
 
-/// Why an answer ended.
+/// The reason that a response ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The model had said all.
+    /// The model finished its response.
     End,
-    /// The cap of the output was reached.
+    /// The output token limit was reached.
     Length,
-    /// It waits for tools.
+    /// The model is waiting for tool results.
     Tool,
-    /// At one of the client's stop sequences; which, where the upstream says so.
+    /// The model generated one of the client's stop sequences. Contains the sequence if the upstream reports it.
     Sequence(Option<String>),
-    /// A filter took the rest.
+    /// A content filter blocked the rest of the response.
     Filter,
-    /// The model would not.
+    /// The model declined to respond.
     Refusal,
-    /// The model wants to be called again with what it said.
+    /// The model paused and should be called again with its output so far.
     Pause,
-    /// The context is full.
+    /// The context window is full.
     Context,
-    /// The model wrote a call that nobody can read.
+    /// The model generated a tool call that cannot be parsed.
     Malformed,
 }
 
-/// An error of an upstream.
+/// An error returned by an upstream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failure {
     /// The HTTP status.
     pub status: u16,
-    /// What is said.
+    /// The error message.
     pub message: String,
-    /// The field that is to blame.
+    /// The request field that caused the error.
     pub param: Option<String>,
-    /// The vendor's own word for it.
+    /// The provider's error code.
     pub code: Option<String>,
-    /// When to try again, if it says so in the body.
+    /// The retry delay in seconds, if the error body specifies one.
     pub retry_after_s: Option<u64>,
 }
 
-/// An answer in one piece.
+/// A complete model response.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Answer {
-    /// The upstream's id of it.
+    /// The upstream's response ID.
     pub id: Option<String>,
-    /// The model that answered.
+    /// The model that generated the response.
     pub model: Option<String>,
-    /// What it consists of, in order.
+    /// The content blocks, in order.
     pub blocks: Vec<BlockContent>,
-    /// Why it ended.
+    /// The reason that the response ended.
     pub stop: Option<Stop>,
-    /// What it cost.
+    /// The usage of the response.
     pub usage: Option<Usage>,
 }
 
-/// A block and what is in it.
+/// A block together with its content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockContent {
-    /// What kind it is.
+    /// The type of the block.
     pub block: Block,
-    /// Its text, or the arguments of a call.
+    /// The text of the block, or the arguments of a tool call.
     pub text: String,
-    /// The vendor's seal on it.
+    /// The provider's signature for the block.
     pub signature: Option<String>,
 }
 
 impl Answer {
-    /// Puts an answer together.
+    /// Assembles a response from its events.
     pub fn of(events: impl IntoIterator<Item = Event>) -> Self {
         let mut answer = Self::default();
         events.into_iter().for_each(|event| answer.take(event));
         answer
     }
 
-    /// Adds an event.
+    /// Applies an event to the response.
     pub fn take(&mut self, event: Event) {
         match event {
             Event::Start { id, model } => {
@@ -147,25 +149,25 @@ impl Answer {
         }
     }
 
-    /// The texts of all blocks of a kind, together.
+    /// Returns the concatenated text of all blocks that match `is_it`.
     pub fn texts(&self, is_it: impl Fn(&Block) -> bool) -> String {
         self.blocks.iter().filter(|said| is_it(&said.block)).map(|said| said.text.as_str()).collect()
     }
 
-    /// Whether a tool is called.
+    /// Returns whether the response contains a tool call.
     pub fn has_tools(&self) -> bool {
         self.blocks.iter().any(|said| matches!(said.block, Block::Tool { .. }))
     }
 }
 
 impl BlockContent {
-    /// A tool's arguments: what was written, or an empty object where that is nothing.
+    /// Returns the arguments of a tool call, or `{}` if they are blank.
     pub fn arguments(&self) -> &str {
         arguments(&self.text)
     }
 }
 
-/// A tool's arguments: what was written, or an empty object where that is nothing.
+/// Returns `text` as tool call arguments, or `{}` if `text` is blank.
 pub fn arguments(text: &str) -> &str {
     if text.trim().is_empty() { "{}" } else { text }
 }

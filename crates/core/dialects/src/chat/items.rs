@@ -123,7 +123,7 @@ impl ImageOptions {
         }
     }
 
-    /// Returns these options, with each one replaced that `reported` knows.
+    /// Returns these options, overridden by every known value in `reported`.
     #[must_use]
     pub fn updated(self, reported: Self) -> Self {
         Self {

@@ -1,12 +1,14 @@
-//! A request of any dialect, in full: what translation carries from one to another. What a dialect cannot say of it is
-//! refused by the dialect that writes, by the name that the hub gives it.
+//! A complete, format-independent request, used to translate between API formats.
+//!
+//! If the target format cannot express part of the request, its writer rejects the request and names the field as this
+//! representation does.
 
 use super::Text;
 use crate::error::Error;
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
-/// A conversation and how it is to be continued.
+/// A conversation and the parameters for continuing it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Request {
     pub(crate) turns: Vec<Turn>,
@@ -18,24 +20,25 @@ pub(crate) struct Request {
     pub(crate) stop: Vec<String>,
     pub(crate) format: Format,
     pub(crate) reasoning: Option<Reasoning>,
-    /// How much is said, in OpenAI's words.
+    /// The response verbosity, as an OpenAI `verbosity` value.
     pub(crate) verbosity: Option<String>,
-    /// Who asks, in the client's words.
+    /// The end user identifier that the client provided.
     pub(crate) user: Option<String>,
-    /// About how long it is in any dialect.
+    /// The approximate size of the request in any format, in bytes.
     pub(crate) bytes: usize,
-    /// What only the client's own vendor has, and a client does without elsewhere.
+    /// The omitted fields. Only the provider of the client's format supports them, and the client can work without
+    /// them.
     pub(crate) left_out: Vec<Cow<'static, str>>,
 }
 
-/// What one side says before the other has its turn.
+/// The consecutive content from one role in a conversation.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Turn {
     pub(crate) role: Role,
     pub(crate) parts: Vec<Part>,
 }
 
-/// Whose turn it is. What a tool answers is the user's.
+/// The author of a turn. Tool results belong to the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     System,
@@ -58,48 +61,52 @@ pub(crate) enum Part {
         text: String,
         signature: Option<String>,
     },
-    /// Thinking that only its vendor can read.
+    /// Encrypted reasoning that only its provider can read.
     Redacted(String),
     Refusal(Text),
-    /// Anthropic is to keep the prompt up to here in its cache, for as long as this says in its own words.
+    /// An Anthropic cache breakpoint. Contains the raw `cache_control` value, which sets how long the prompt up to this
+    /// point is cached.
     Mark(String),
 }
 
-/// A call of a tool.
+/// A tool call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ToolUse {
     pub(crate) id: String,
     pub(crate) name: String,
-    /// A JSON object, as it was written.
+    /// The arguments, as a raw JSON object.
     pub(crate) input: String,
-    /// What Gemini wants to see again with its call.
+    /// The signature that Gemini expects to receive back with the call.
     pub(crate) signature: Option<String>,
 }
 
 impl ToolUse {
-    /// The arguments as the JSON object that they have to be where they are no text.
+    /// Returns the arguments as a JSON object, for formats that do not carry them as a string.
     ///
     /// # Errors
-    /// When they are none.
+    /// Returns an error if the arguments are not a JSON object.
     pub(crate) fn object(&self) -> Result<&str, Error> {
         let input = super::arguments(&self.input);
         if input.trim_start().starts_with('{') && serde_json::from_str::<serde::de::IgnoredAny>(input).is_ok() {
             return Ok(input);
         }
-        Err(Error::invalid("messages.tool_calls.function.arguments", "arguments are not a JSON object"))
+        Err(Error::invalid(
+            "messages.tool_calls.function.arguments",
+            "The arguments of a tool call must be a JSON object.",
+        ))
     }
 }
 
-/// A picture, a document or a recording.
+/// An image, document or audio attachment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Media {
     pub(crate) kind: Kind,
     pub(crate) source: Source,
-    /// A file's name.
+    /// The file name.
     pub(crate) name: Option<String>,
 }
 
-/// What a piece of media is.
+/// The type of a media attachment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Image,
@@ -107,17 +114,17 @@ pub(crate) enum Kind {
     Audio,
 }
 
-/// Where a piece of media is.
+/// The location of a media attachment's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Elsewhere; its media type, if it was named.
+    /// A remote URL, with the media type if one was specified.
     Url { url: String, mime: Option<String> },
-    /// Here, in base64.
+    /// Inline data, encoded as base64.
     Inline { mime: String, data: String },
 }
 
 impl Source {
-    /// Reads a URL, which may be one that carries its data.
+    /// Parses a URL. A base64 `data:` URL becomes an inline source.
     pub(crate) fn of_url(url: String) -> Self {
         let inline = url.strip_prefix("data:").and_then(|rest| rest.split_once(";base64,"));
         match inline {
@@ -126,7 +133,7 @@ impl Source {
         }
     }
 
-    /// Writes it as a URL.
+    /// Returns the source as a URL, using a `data:` URL for inline data.
     pub(crate) fn to_url(&self) -> String {
         match self {
             Self::Url { url, .. } => url.clone(),
@@ -140,21 +147,21 @@ impl Source {
 pub(crate) struct Tool {
     pub(crate) name: String,
     pub(crate) description: Option<Text>,
-    /// A JSON schema, as it was written.
+    /// The raw JSON Schema of the parameters.
     pub(crate) schema: Option<String>,
     pub(crate) strict: Option<bool>,
 }
 
-/// Whether and which tools are to be called.
+/// The tool choice, which controls whether the model calls tools and which tools it may call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Choice {
     Auto,
     None,
-    /// At least one, of any of these; of all where none is named.
+    /// The model must call at least one of the named tools. An empty list allows any tool.
     Any(Vec<String>),
 }
 
-/// How the next token is drawn.
+/// The parameters for token sampling.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Sampling {
     pub(crate) temperature: Option<f64>,
@@ -165,38 +172,38 @@ pub(crate) struct Sampling {
     pub(crate) frequency_penalty: Option<f64>,
 }
 
-/// The form of the answer.
+/// The required format of the response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Format {
     #[default]
     Text,
     /// Any JSON object.
     Json,
-    /// JSON of a schema, as it was written.
+    /// JSON that matches `schema`, which is a raw JSON Schema.
     Schema { name: Option<String>, schema: String, strict: Option<bool> },
 }
 
-/// How much the model thinks before it answers.
+/// The reasoning settings of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reasoning {
     pub(crate) how: Thinking,
-    /// Whether the client wants to see the thoughts.
+    /// Whether the client wants the reasoning included in the response.
     pub(crate) is_shown: Option<bool>,
 }
 
-/// An amount of thinking.
+/// The amount of reasoning that the model should perform.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Thinking {
-    /// As the model likes.
+    /// The model decides how much to reason.
     #[default]
     Free,
     Off,
-    /// So many tokens at most.
+    /// A maximum number of reasoning tokens.
     Budget(u64),
     Effort(Effort),
 }
 
-/// A word for an amount of thinking.
+/// A named level of reasoning effort.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effort {
     Minimal,
@@ -207,7 +214,7 @@ pub(crate) enum Effort {
 }
 
 impl Effort {
-    /// Reads the word; `max` is Anthropic's, `xhigh` OpenAI's.
+    /// Parses an effort level. Anthropic's `max` and OpenAI's `xhigh` map to the same level.
     pub(crate) fn of(word: &str) -> Option<Self> {
         Some(match word {
             "minimal" => Self::Minimal,
@@ -219,9 +226,10 @@ impl Effort {
         })
     }
 
-    /// The tokens that the word stands for.
+    /// Returns the reasoning token budget that corresponds to this effort level.
     ///
-    /// Source: ai.google.dev, OpenAI compatibility, table of `reasoning_effort`; from memory, the page was not opened.
+    /// Source: ai.google.dev, OpenAI compatibility, `reasoning_effort` table. The values have not been checked against
+    /// that page.
     pub(crate) fn budget(self) -> u64 {
         match self {
             Self::Minimal | Self::Low => 1_024,
@@ -231,7 +239,7 @@ impl Effort {
         }
     }
 
-    /// The word for so many tokens.
+    /// Returns the effort level that corresponds to a reasoning token budget.
     pub(crate) fn of_budget(tokens: u64) -> Self {
         match tokens {
             0..=1_024 => Self::Low,
@@ -243,7 +251,7 @@ impl Effort {
 }
 
 impl Request {
-    /// Adds a part to the last turn where that is of the same role, else to a new one.
+    /// Appends a part to the last turn if that turn has the same role, or starts a new turn otherwise.
     pub(crate) fn say(&mut self, role: Role, part: Part) {
         match self.turns.last_mut() {
             Some(turn) if turn.role == role => turn.parts.push(part),
@@ -251,12 +259,12 @@ impl Request {
         }
     }
 
-    /// What the system says, wherever the client had it said.
+    /// Returns the parts of all system turns, regardless of their position in the conversation.
     pub(crate) fn system(&self) -> Vec<&Part> {
         self.turns.iter().filter(|turn| turn.role == Role::System).flat_map(|turn| &turn.parts).collect()
     }
 
-    /// The other turns. Those of one role that a system's turn stood between are one.
+    /// Returns the user and assistant turns. Turns of the same role that were separated by a system turn are merged.
     pub(crate) fn dialogue(&self) -> Vec<(Role, Vec<&Part>)> {
         let mut turns: Vec<(Role, Vec<&Part>)> = Vec::with_capacity(self.turns.len());
         for turn in self.turns.iter().filter(|turn| turn.role != Role::System) {
@@ -268,14 +276,15 @@ impl Request {
         turns
     }
 
-    /// The names of the tools that were called, by the ids of the calls: the last call of an id counts.
+    /// Returns a map from tool call IDs to tool names. If an ID is reused, the last call wins.
     pub(crate) fn called_tools(&self) -> HashMap<&str, &str> {
         let parts = self.turns.iter().flat_map(|turn| &turn.parts);
         let calls = parts.filter_map(|part| if let Part::ToolUse(call) = part { Some(call) } else { None });
         calls.map(|call| (call.id.as_str(), call.name.as_str())).collect()
     }
 
-    /// The tools that may be called, where the client named some of them.
+    /// Returns the tools that the model may call. If the tool choice names several tools, only those tools are
+    /// returned.
     pub(crate) fn allowed_tools(&self) -> impl Iterator<Item = &Tool> {
         let named: HashSet<&str> = match &self.choice {
             Some(Choice::Any(names)) if names.len() > 1 => names.iter().map(String::as_str).collect(),

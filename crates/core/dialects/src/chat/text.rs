@@ -1,33 +1,37 @@
-//! A text of a request on its way through the hub. It is a string of JSON on both sides, and few are looked into, so it stays as it was written.
+//! Request text in the intermediate representation.
+//!
+//! The text is a JSON string in both the source and the target format and is rarely inspected, so it is stored in its
+//! escaped form.
 
-use crate::build::quoted;
 use crate::json::unescaped;
+use crate::json_writer::quoted;
 use memchr::memmem::Finder;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-/// A string of JSON, with its quotes. Two are equal that say the same.
+/// A JSON string literal, including its quotes. Two values are equal if their decoded text is equal.
 #[derive(Clone, Debug, Eq)]
 pub(crate) struct Text(String);
 
 impl Text {
-    /// The text that a sound value of JSON is; none of another type, or where an escape is half of a character.
+    /// Creates a `Text` from a valid JSON value. Returns `None` if the value is not a string or contains an unpaired
+    /// surrogate escape.
     pub(crate) fn of_value(raw: &str) -> Option<Self> {
         static NUMBERED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\\u"));
         let inside = raw.strip_prefix('"')?.strip_suffix('"')?;
         let may_be_half = |at: usize| matches!(inside.as_bytes().get(at + 2), Some(b'd' | b'D'));
         if NUMBERED.find_iter(inside.as_bytes()).any(may_be_half) {
-            escapes::read(inside)?;
+            json_string::read(inside)?;
         }
         Some(Self(raw.to_owned()))
     }
 
-    /// As it stands in JSON.
+    /// Returns the JSON string literal.
     pub(crate) fn written(&self) -> &str {
         &self.0
     }
 
-    /// What it says.
+    /// Returns the decoded text.
     pub(crate) fn said(&self) -> Cow<'_, str> {
         unescaped(&self.0)
     }
@@ -36,13 +40,13 @@ impl Text {
         self.0.len() == 2
     }
 
-    /// Whether it has nothing but white space, and some of that.
+    /// Returns whether the text is non-empty and contains only whitespace.
     pub(crate) fn is_blank(&self) -> bool {
         let mut rest = &self.0.as_bytes()[1..];
         while let [b' ', behind @ ..] | [b'\\', b'n' | b'r' | b't', behind @ ..] = rest {
             rest = behind;
         }
-        // What is no plain ASCII may be white space of another kind.
+        // An escape or a non-ASCII character may be another kind of whitespace.
         matches!(rest, [b'"' | b'\\' | 0x80.., ..]) && !self.is_empty() && self.said().trim().is_empty()
     }
 }
@@ -64,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_what_it_says_however_that_is_written() {
+    fn text_decodes_to_the_same_value_however_it_is_escaped() {
         for (raw, said, is_blank) in [
             (r#""""#, "", false),
             (r#"" \n\t""#, " \n\t", true),

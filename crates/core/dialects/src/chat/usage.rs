@@ -2,10 +2,10 @@
 
 use super::{ImageOptions, ToolKind};
 
-/// The most that one call can use: ten calls of a model with a million tokens of context.
+/// The most tokens that one request can plausibly use: ten model calls with a context of one million tokens each.
 const TOKENS_MAX: u64 = 10_000_000;
 
-/// The most calls that one answer can make of a tool of its vendor.
+/// The most calls to one provider-run tool that a response can plausibly report.
 const HOSTED_MAX: u32 = 10_000;
 
 /// The most calls of other models that one response is charged for separately.
@@ -102,43 +102,43 @@ pub(crate) fn model_name(name: Option<&str>) -> Option<Box<str>> {
     name.filter(|name| (1..=MODEL_NAME_MAX).contains(&name.len()) && name.bytes().all(is_plain)).map(Box::from)
 }
 
-/// What kinds of calls are billed by beside tokens.
+/// The billable quantities other than tokens, used by endpoints other than chat and embeddings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Units {
-    /// Pictures that were made.
+    /// The number of generated images.
     pub images: u32,
-    /// The length of what was heard.
+    /// The duration of the input audio, in milliseconds.
     pub milliseconds: u32,
-    /// Characters that were spoken.
+    /// The number of characters converted to speech.
     pub characters: u32,
-    /// Pages that were read.
+    /// The number of document pages processed.
     pub pages: u32,
-    /// Requests, or searches.
+    /// The number of requests or search units.
     pub requests: u32,
 }
 
-/// How a usage is known.
+/// The source of a usage figure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
-    /// The upstream reported it.
+    /// The upstream reported the usage.
     #[default]
     Reported,
-    /// The upstream did not say, or not to the end: it was counted here.
+    /// The gateway counted the usage, because the upstream's report was missing or incomplete.
     Counted,
-    /// The upstream reported more than can be: this is the most that can have been used.
+    /// The upstream reported an implausible amount, so the usage is the most that the request can have used.
     Implausible,
 }
 
-/// Calls of a vendor's own tools in one answer, which are billed by call.
+/// The calls to provider-run tools in one response, which are billed per call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HostedCalls {
-    /// Searches of the web.
+    /// The number of web searches.
     pub web_searches: u32,
-    /// Searches of stored files.
+    /// The number of searches of stored files.
     pub file_searches: u32,
-    /// Sessions or containers in which the vendor ran code.
+    /// The number of sessions or containers in which the provider ran code.
     pub code_runs: u32,
-    /// Searches of Google Maps.
+    /// The number of Google Maps searches.
     pub maps_searches: u32,
     /// Calls of the image generation tool. They are billed as a [`SubCall`].
     pub images: u32,
@@ -176,26 +176,27 @@ impl HostedCalls {
     }
 }
 
-/// A class of service, each with prices of its own.
+/// A provider service tier. Each tier has its own prices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BilledAs {
-    /// The usual one.
+    /// The default tier.
     #[default]
     Standard,
-    /// Served before others, and dearer.
+    /// A more expensive tier whose requests are served first.
     Priority,
-    /// Served when there is room, and cheaper.
+    /// A cheaper tier whose requests are served when capacity is available.
     Flex,
-    /// Served within a day, and cheaper.
+    /// A cheaper tier whose requests are served within a day.
     Batch,
-    /// Served at several times the speed, and much dearer.
+    /// A much more expensive tier that is several times faster.
     Ultrafast,
-    /// One that is not known here: it may be the dearest.
+    /// An unrecognized tier, which may be the most expensive.
     Unknown,
 }
 
 impl BilledAs {
-    /// The class by any vendor's word for it, in lower case; none for capacity that was bought ahead, whose price is another matter.
+    /// Parses any provider's lowercase name for a service tier. Returns `None` for prepaid capacity, which is priced
+    /// separately.
     fn of(word: &str) -> Option<Self> {
         match word {
             "standard" | "default" | "auto" | "on_demand" | "unspecified" | "traffic_type_unspecified" => {
@@ -212,7 +213,7 @@ impl BilledAs {
 }
 
 impl Usage {
-    /// Both together.
+    /// Returns the sum of input and output tokens.
     pub fn total(&self) -> u64 {
         self.prompt.saturating_add(self.completion)
     }
@@ -245,14 +246,17 @@ impl Usage {
         *known = std::mem::take(known).plus_tokens(&call.usage);
     }
 
-    /// The most that a call can have used: all of `most`, and written whatever was not read.
+    /// Returns the worst-case usage of a request: `most` tokens in total, with all tokens beyond the input counted as
+    /// output.
     pub fn at_most(prompt_counted: u64, most: u64) -> Self {
         let prompt = prompt_counted.min(most);
         Self { prompt, completion: most - prompt, ..Self::default() }
     }
 
-    /// Believes what an upstream reports, up to what a call can use: a vendor's own tools call the model several times in one
-    /// request. Above that it counts as [`Self::at_most`], so that a nonsense value cannot put a pool in debt for ever.
+    /// Accepts the reported usage if it is plausible, and otherwise replaces it with [`Self::at_most`].
+    ///
+    /// The plausibility limit is high because provider-run tools can call the model several times in one request. The
+    /// limit prevents a nonsensical value from leaving a pool permanently in debt.
     pub fn bounded(self, prompt_counted: u64, most: u64) -> Self {
         let mut hosted = self.hosted;
         let tokens = self.sub_calls.iter().fold(self.total(), |sum, call| sum.saturating_add(call.usage.total()));
@@ -270,26 +274,26 @@ impl Usage {
     }
 }
 
-/// What an answer says of its bill beside the tokens, gathered until it has these.
+/// The billing details of a response other than tokens, collected until the token counts arrive.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Extras {
     pub(crate) hosted: HostedCalls,
     pub(crate) in_region: bool,
-    /// Something else is billed, and unknown here.
+    /// Whether the provider also bills something that the gateway cannot quantify.
     pub(crate) is_incomplete: bool,
     billed_as: BilledAs,
     is_unknown_class: bool,
 }
 
 impl Extras {
-    /// Takes the class of service, in lower case; what comes last counts.
+    /// Records the service tier from its lowercase name. The last call wins.
     pub(crate) fn served_as(&mut self, word: &str) {
         let class = BilledAs::of(word);
         let is_known = class.is_some_and(|class| class != BilledAs::Unknown);
         (self.billed_as, self.is_unknown_class) = (class.unwrap_or_default(), !is_known);
     }
 
-    /// The tokens with all the rest.
+    /// Returns the token counts combined with these billing details.
     pub(crate) fn with(self, tokens: Usage) -> Usage {
         Usage {
             hosted: self.hosted.max(tokens.hosted),
@@ -306,7 +310,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_can_be_is_believed_and_the_rest_is_the_most_that_can_have_been_used() {
+    fn plausible_usage_is_accepted_and_the_rest_becomes_the_worst_case() {
         let told = Usage { prompt: 9_000_000, completion: 1_000_000, cached: 10_000_000, ..Usage::default() };
         assert_eq!(told.clone().bounded(10, 100), Usage { cached: 9_000_000, ..told.clone() });
         let worst = Usage { prompt: 10, completion: 90, basis: Basis::Implausible, ..Usage::default() };
@@ -318,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_class_that_is_not_known_makes_the_bill_incomplete_until_a_known_one_is_told() {
+    fn an_unknown_tier_makes_the_bill_incomplete_until_a_known_one_is_reported() {
         let mut extras = Extras::default();
         extras.served_as("scale");
         assert!(extras.with(Usage::default()).is_incomplete);

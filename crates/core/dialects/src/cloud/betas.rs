@@ -1,7 +1,10 @@
-//! Which values of `anthropic-beta` a cloud takes. Vertex and Bedrock refuse a whole request for one that they do not know, and agents send a
-//! dozen (anthropics/claude-code#12429).
+//! The `anthropic-beta` values that each cloud platform accepts.
 //!
-//! Sources: AWS, "Anthropic Claude Messages API: Request and Response"; LiteLLM 1.114, `anthropic_beta_headers_config.json`.
+//! Vertex and Bedrock reject the entire request if it contains an unknown value, and agents send about a dozen values
+//! (anthropics/claude-code#12429).
+//!
+//! Sources: AWS, "Anthropic Claude Messages API: Request and Response"; LiteLLM 1.114,
+//! `anthropic_beta_headers_config.json`.
 
 use super::Cloud;
 
@@ -22,7 +25,7 @@ const OF_BEDROCK: &str = "compact-2026-09-04 inline-tools-2026-09-15 mid-convers
 const OF_MANTLE: &str = "claude-code-20250219 per-turn-control-2026-07-01 structured-outputs-2025-11-13";
 
 impl Cloud {
-    /// A beta by its name at this cloud; none where it is not known there.
+    /// Returns this platform's name for a beta feature, or `None` if the platform does not support the feature.
     pub fn beta(self, said: &str) -> Option<&str> {
         let own = match self {
             Self::Azure => return Some(said),
@@ -30,7 +33,8 @@ impl Cloud {
             Self::Bedrock => OF_BEDROCK,
             Self::BedrockMantle => OF_MANTLE,
         };
-        // Requests that name these have members which are refused without them.
+        // Rename these betas instead of dropping them, because their requests contain fields that are rejected without
+        // the beta.
         let name = match said {
             "advanced-tool-use-2025-11-20" => "tool-search-tool-2025-10-19",
             "per-turn-control-2026-07-01" if self == Self::Bedrock => "mid-conversation-output-config-2026-07-01",

@@ -1,21 +1,24 @@
-//! Anthropic's messages at a cloud. Sources: Anthropic's pages "Claude on Google Cloud", "Claude in Amazon Bedrock" and "Claude in Microsoft
-//! Foundry", each under "Features not supported", 2026-12.
+//! Adapts Anthropic Messages requests to cloud platforms.
+//!
+//! Sources: the "Features not supported" sections of Anthropic's pages "Claude on Google Cloud", "Claude in Amazon
+//! Bedrock" and "Claude in Microsoft Foundry", 2026-12.
 
 use super::edit::{Object, edited, has, member, remove, visit, written};
 use super::{ClaudeHeaders, Cloud};
 use crate::Error;
-use crate::build::{array_text, quoted};
 use crate::fields::Members;
+use crate::json_writer::{array_text, quoted};
 
-/// The version of Anthropic's API that the clouds have names of their own for.
+/// The Anthropic API version for which the cloud platforms use their own version names.
 const FIRST_VERSION: &str = "2023-06-01";
 
-/// Where blocks stand in a request.
+/// The paths to the content blocks in a request.
 const BLOCKS: [&[&str]; 2] = [&["messages", "content"], &["messages", "content", "content"]];
 
 pub(super) fn fitted(cloud: Cloud, model: &str, body: &str, said: &ClaudeHeaders) -> Result<Option<String>, Error> {
-    // Bedrock has refused Claude Code's line for Anthropic's books (anthropics/claude-code#24168), and no cloud needs it.
-    let unbilled = crate::billing::without(body.as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok());
+    // Bedrock has been seen to reject Claude Code's billing header line (anthropics/claude-code#24168), and no platform
+    // needs it.
+    let unbilled = crate::billing_header::without(body.as_bytes()).and_then(|bytes| String::from_utf8(bytes).ok());
     let cleaned = without_scopes(unbilled.as_deref().unwrap_or(body)).or(unbilled);
     let body = cleaned.as_deref().unwrap_or(body);
     let Members(mut members) = serde_json::from_str(body).map_err(|cause| crate::not_json(&cause))?;
@@ -31,8 +34,9 @@ pub(super) fn fitted(cloud: Cloud, model: &str, body: &str, said: &ClaudeHeaders
         None | Some(FIRST_VERSION) => "vertex-2023-10-16",
         Some(newer) => newer,
     };
-    let (version, betas) = (quoted(version), array_text(|array| said.betas.iter().for_each(|beta| array.text(beta))));
-    // The path has the model.
+    let version = quoted(version);
+    let betas = array_text(|array| said.betas.iter().for_each(|beta| array.text(beta)));
+    // The model is specified in the path.
     remove(&mut members, "model");
     remove(&mut members, "anthropic_version");
     members.push(("anthropic_version".into(), &version));
@@ -46,7 +50,8 @@ pub(super) fn fitted(cloud: Cloud, model: &str, body: &str, said: &ClaudeHeaders
     Ok(Some(written(&members)))
 }
 
-/// Claude Code's cache marks may say whom a cache is shared with, which no cloud takes. Source: LiteLLM, `_remove_scope_from_cache_control`.
+/// Removes `scope` from cache breakpoints. Claude Code may set the field to control cache sharing, but no platform
+/// accepts it. Source: LiteLLM, `_remove_scope_from_cache_control`.
 fn without_scopes(body: &str) -> Option<String> {
     if !has(body, "\"scope\"") {
         return None;
@@ -58,7 +63,8 @@ fn without_scopes(body: &str) -> Option<String> {
 
 fn lacked_member(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, String)> {
     let lacked: &[&str] = match cloud {
-        // What else it has depends on who hosts the deployment, and it refuses that by name itself.
+        // Support for other features depends on who hosts the deployment, and Azure itself names the feature when it
+        // rejects one.
         Cloud::Azure => &["fallbacks"],
         _ => &["fallbacks", "mcp_servers", "container", "inference_geo"],
     };
@@ -69,7 +75,7 @@ fn lacked_member(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, St
     if let Some(config) = member(request, "output_config").filter(|_| cloud == Cloud::BedrockMantle) {
         visit(config, &[], &mut |config| has_format |= member(config, "format").is_some());
     }
-    has_format.then(|| ("output_config", "a schema of the answer (`output_config.format`)".to_owned()))
+    has_format.then(|| ("output_config", "structured outputs (`output_config.format`)".to_owned()))
 }
 
 fn lacked_tool(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, String)> {
@@ -85,7 +91,7 @@ fn lacked_tool(cloud: Cloud, request: &Object<'_>) -> Option<(&'static str, Stri
         let kind = member(tool, "type").unwrap_or_default().trim_matches('"');
         found = found.or(lacked.iter().find(|name| kind.starts_with(**name)));
     });
-    found.map(|name| ("tools", format!("the tool `{name}`")))
+    found.map(|name| ("tools", format!("the `{name}` tool")))
 }
 
 fn lacked_source(cloud: Cloud, body: &str) -> Option<&'static str> {
@@ -96,8 +102,8 @@ fn lacked_source(cloud: Cloud, body: &str) -> Option<&'static str> {
     for blocks in BLOCKS {
         visit(body, &[blocks, &["source"]].concat(), &mut |source| {
             found = found.or(match member(source, "type") {
-                Some("\"url\"") => Some("pictures and documents by URL, but only as data"),
-                Some("\"file\"") => Some("files by `file_id`, but only as data"),
+                Some("\"url\"") => Some("images and documents passed by URL (only inline data)"),
+                Some("\"file\"") => Some("files passed by `file_id` (only inline data)"),
                 _ => None,
             });
         });

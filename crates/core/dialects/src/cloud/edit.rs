@@ -1,19 +1,21 @@
-//! Changes objects deep within a request, and leaves all else as it was written.
+//! Edits nested objects in a request and preserves all other values verbatim.
 
-use crate::build::{array_text, object_text};
 use crate::fields::Members;
+use crate::json_writer::{array_text, object_text};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 
-/// The members of an object, values as they stand.
+/// The fields of a JSON object, with raw values.
 pub(super) type Object<'a> = Vec<(Cow<'a, str>, &'a str)>;
 
-/// Has `edit` change each object at the end of a path, and say whether it did; nothing where none was changed. A list stands for each of its
-/// elements, and `a|b` for both names.
+/// Calls `edit` on each object at `path` and returns the edited JSON, or `None` if nothing changed.
+///
+/// `edit` returns whether it changed the object. An array on the path is applied element by element, and the segment
+/// `a|b` matches either name.
 pub(super) fn edited(raw: &str, path: &[&str], edit: &mut dyn FnMut(&mut Object<'_>) -> bool) -> Option<String> {
     if raw.starts_with('[') {
         let elements: Vec<&RawValue> = serde_json::from_str(raw).ok()?;
-        // No dialect has lists in lists, and a client could nest them without end.
+        // Skip nested arrays. No format uses them here, and a client could nest them without limit.
         let mut of_object = |raw: &str| raw.starts_with('{').then(|| edited(raw, path, edit)).flatten();
         let new: Vec<_> = elements.iter().map(|element| of_object(element.get())).collect();
         let pairs = elements.iter().zip(&new).map(|(old, new)| new.as_deref().unwrap_or(old.get()));
@@ -28,7 +30,7 @@ pub(super) fn edited(raw: &str, path: &[&str], edit: &mut dyn FnMut(&mut Object<
     new.iter().any(Option::is_some).then(|| written(&pairs.collect()))
 }
 
-/// Shows each object at the end of a path.
+/// Calls `see` on each object at `path`.
 pub(super) fn visit(raw: &str, path: &[&str], see: &mut dyn FnMut(&Object<'_>)) {
     edited(raw, path, &mut |object| {
         see(object);
@@ -40,19 +42,19 @@ pub(super) fn written(members: &Object<'_>) -> String {
     object_text(|object| members.iter().for_each(|(name, raw)| _ = object.raw(name, raw)))
 }
 
-/// A member that is not null.
+/// Returns the first non-null value of a field.
 pub(super) fn member<'a>(object: &Object<'a>, name: &str) -> Option<&'a str> {
     object.iter().find(|(known, raw)| known == name && *raw != "null").map(|(_, raw)| *raw)
 }
 
-/// Takes a member out; whether it was there.
+/// Removes a field and returns whether it was present.
 pub(super) fn remove(object: &mut Object<'_>, name: &str) -> bool {
     let before = object.len();
     object.retain(|(known, _)| known != name);
     object.len() < before
 }
 
-/// Whether a word is anywhere in a request, which is quicker to learn than where.
+/// Returns whether `word` occurs anywhere in the body. This is faster than parsing the body to locate it.
 pub(super) fn has(body: &str, word: &str) -> bool {
     memchr::memmem::find(body.as_bytes(), word.as_bytes()).is_some()
 }

@@ -1,14 +1,15 @@
-//! OpenAI's two dialects at a cloud.
+//! Adapts OpenAI Chat Completions and Responses requests to cloud platforms.
 
 use super::Cloud;
 use super::edit::{edited, has, member, remove, visit};
 use crate::Error;
-use crate::build::quoted;
+use crate::json_writer::quoted;
 
-/// How the names of Mistral's models begin at Vertex, which has a path of their own for them.
+/// The name prefix of Mistral models on Vertex, which serves them on a separate path.
 pub(super) const MISTRAL: &str = "mistralai/";
 
-/// A chat for Mistral at Vertex: it wants the bare name, refuses members that it does not know, and tells usage unasked.
+/// Adapts a Chat Completions request for Mistral on Vertex, which expects the bare model name, rejects unknown fields
+/// and always reports usage.
 ///
 /// Sources: Google, "Mistral AI models"; LiteLLM, `vertex_ai_partner_models/main.py`.
 pub(super) fn for_mistral(name: &str, body: &str) -> Option<String> {
@@ -18,7 +19,7 @@ pub(super) fn for_mistral(name: &str, body: &str) -> Option<String> {
     Some(format!("{{\"model\":{bare}{}{rest}", if rest == "}" { "" } else { "," }))
 }
 
-/// Refuses the tools of Responses that OpenAI runs itself, and Bedrock does not.
+/// Rejects Responses API tools that OpenAI hosts but Bedrock does not.
 ///
 /// Source: OpenAI, "OpenAI on Amazon Bedrock", "Responses API feature availability", 2026-12.
 pub(super) fn check_tools(cloud: Cloud, body: &str) -> Result<(), Error> {
@@ -29,9 +30,9 @@ pub(super) fn check_tools(cloud: Cloud, body: &str) -> Result<(), Error> {
     visit(body, &["tools"], &mut |tool| {
         let kind = member(tool, "type").unwrap_or_default().trim_matches('"');
         let found = match kind {
-            "file_search" | "image_generation" | "code_interpreter" | "shell" => Some(format!("the tool `{kind}`")),
-            "mcp" if member(tool, "server_url").is_some() => Some("the tool `mcp` with a `server_url`".to_owned()),
-            _ if kind.starts_with("web_search") && cloud == Cloud::Bedrock => Some("the tool `web_search`".to_owned()),
+            "file_search" | "image_generation" | "code_interpreter" | "shell" => Some(format!("the `{kind}` tool")),
+            "mcp" if member(tool, "server_url").is_some() => Some("the `mcp` tool with a `server_url`".to_owned()),
+            _ if kind.starts_with("web_search") && cloud == Cloud::Bedrock => Some("the `web_search` tool".to_owned()),
             _ => None,
         };
         lacked = lacked.take().or(found);

@@ -1,4 +1,4 @@
-//! Requests as the clouds' own clients write them.
+//! Tests that requests match what the cloud platforms' own clients send.
 
 use super::*;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ fn fitted(cloud: Cloud, wire: Wire, model: &str, body: &Value, said: &ClaudeHead
 }
 
 #[test]
-fn each_form_has_its_path() {
+fn each_format_has_its_path() {
     let profile = "arn:aws:bedrock:us-east-1:1:application-inference-profile/abc";
     for (cloud, wire, model, is_stream, expected) in [
         (
@@ -46,9 +46,10 @@ fn each_form_has_its_path() {
 }
 
 #[test]
-fn claude_gets_in_the_body_what_the_path_and_the_headers_do_not_say() {
+fn claude_gets_in_the_body_what_the_path_and_headers_do_not_carry() {
     let mark = |mark: Value| json!([{"type": "text", "text": "hi", "cache_control": mark}]);
-    let (scoped, plain) = (mark(json!({"type": "ephemeral", "scope": "global"})), mark(json!({"type": "ephemeral"})));
+    let scoped = mark(json!({"type": "ephemeral", "scope": "global"}));
+    let plain = mark(json!({"type": "ephemeral"}));
     let asked = json!({"model": "m", "stream": true, "system": scoped, "messages": [{"content": scoped}], "new": 1});
     let said = ClaudeHeaders { version: Some("2023-06-01".into()), betas: vec!["b".into()] };
     let with = |more: Value| {
@@ -69,7 +70,7 @@ fn claude_gets_in_the_body_what_the_path_and_the_headers_do_not_say() {
 }
 
 #[test]
-fn the_line_for_anthropics_books_goes_to_no_cloud() {
+fn the_anthropic_billing_line_is_not_sent_to_any_cloud() {
     let texts =
         ["x-anthropic-billing-header: cc_version=2", "be brief"].map(|text| json!({"type": "text", "text": text}));
     let taken = fitted(Cloud::Bedrock, Wire::Anthropic, "m", &json!({"system": texts}), &ClaudeHeaders::default());
@@ -77,7 +78,7 @@ fn the_line_for_anthropics_books_goes_to_no_cloud() {
 }
 
 #[test]
-fn what_a_cloud_lacks_is_refused_by_name() {
+fn unsupported_features_are_rejected_by_name() {
     use Cloud::{Azure, Bedrock, BedrockMantle, Vertex};
     let source = |source: Value| json!([{"type": "image", "source": source}]);
     let by_url = source(json!({"type": "url", "url": "https://a.example/b.png"}));
@@ -101,7 +102,7 @@ fn what_a_cloud_lacks_is_refused_by_name() {
 }
 
 #[test]
-fn gemini_gets_roles_and_no_ids_of_calls() {
+fn gemini_gets_roles_and_no_tool_call_ids() {
     let at_vertex = |body: Value| fitted(Cloud::Vertex, Wire::Gemini, "g", &body, &ClaudeHeaders::default());
     let asked = json!({"contents": [
         {"role": "model", "parts": [{"functionCall": {"id": "1", "name": "f", "args": {"id": 7}}, "thoughtSignature": "s"}]},
@@ -121,7 +122,7 @@ fn gemini_gets_roles_and_no_ids_of_calls() {
 }
 
 #[test]
-fn a_beta_goes_on_where_it_is_known() {
+fn a_beta_is_forwarded_where_it_is_supported() {
     assert_eq!(Cloud::Vertex.beta("prompt-caching-scope-2026-01-05"), None);
     assert_eq!(Cloud::Bedrock.beta("advanced-tool-use-2025-11-20"), Some("tool-search-tool-2025-10-19"));
     assert_eq!(Cloud::Bedrock.beta("interleaved-thinking-2025-05-14"), Some("interleaved-thinking-2025-05-14"));
@@ -129,7 +130,7 @@ fn a_beta_goes_on_where_it_is_known() {
 }
 
 #[test]
-fn mistral_has_a_path_of_its_own_and_its_bare_name() {
+fn mistral_gets_a_separate_path_and_its_bare_name() {
     let model = "mistralai/codestral-2@001";
     assert_eq!(
         Cloud::Vertex.path(Wire::Chat, model, true),
@@ -142,7 +143,7 @@ fn mistral_has_a_path_of_its_own_and_its_bare_name() {
 }
 
 #[test]
-fn tools_that_openai_runs_itself_are_refused_where_a_cloud_lacks_them() {
+fn openai_hosted_tools_are_rejected_where_a_cloud_lacks_them() {
     use Cloud::{Azure, Bedrock, BedrockMantle};
     for (tool, lacking) in [
         (json!({"type": "function", "name": "shell"}), &[][..]),

@@ -1,24 +1,25 @@
-//! Pictures and sound in base64 are no texts: whoever looks at the texts of an answer gets it without them, since what it replaced there would break them.
+//! Removes base64 images and audio from a response before its text is scanned, and restores them afterward. A
+//! replacement inside the encoded data would corrupt it.
 
 use crate::strings::replaced;
 use memchr::memmem;
 use std::ops::Range;
 
-/// Members that hold one.
+/// The fields that contain base64 media.
 const NAMES: [&str; 3] = ["\"b64_json\"", "\"image_base64\"", "\"audio\""];
 
-/// The answer with empty texts in their places.
+/// Returns the response with each base64 value replaced by an empty string.
 pub fn without_encoded(answer: &str) -> String {
     replaced(answer, &places(answer).into_iter().map(|at| (at, String::new())).collect::<Vec<_>>())
 }
 
-/// Puts those of `answer` back into what became of it.
+/// Restores the base64 values of the original `answer` into its edited copy `changed`.
 pub fn with_encoded(changed: &str, answer: &str) -> String {
     let pairs = places(changed).into_iter().zip(places(answer));
     replaced(changed, &pairs.map(|(empty, at)| (empty, answer[at].to_owned())).collect::<Vec<_>>())
 }
 
-/// Where they stand, without their quotes.
+/// Returns the byte ranges of the base64 values, excluding their quotes.
 fn places(text: &str) -> Vec<Range<usize>> {
     let ends = NAMES.iter().flat_map(|name| memmem::find_iter(text.as_bytes(), name).map(|at| at + name.len()));
     let mut places: Vec<_> = ends

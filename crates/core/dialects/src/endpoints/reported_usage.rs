@@ -1,4 +1,5 @@
-//! What an answer tells of what it used, in one piece or in the events of a stream.
+//! Parses the usage reported by endpoints other than chat and embeddings, from a complete response or from stream
+//! events.
 
 use super::{Kind, Unit};
 use crate::chat::{AnswerSummary, ImageOptions, Keep, MediaTokens, Usage};
@@ -6,19 +7,19 @@ use crate::fields::Members;
 use crate::{json, shape};
 use serde_json::Value;
 
-/// What a provider has told so far.
+/// The usage that a provider has reported so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Told {
-    /// Its tokens.
+    /// The reported token counts.
     pub tokens: Option<Usage>,
-    /// How many of its kind's unit.
+    /// The reported quantity in the endpoint type's unit.
     pub amount: Option<u64>,
     /// The size and quality of the generated images.
     pub image_options: ImageOptions,
 }
 
 impl Told {
-    /// Reads an answer, or an event. One that is no JSON object tells nothing.
+    /// Parses the usage from a response or a stream event. Anything other than a JSON object yields no usage.
     pub fn of(kind: &Kind, answer: &[u8]) -> Self {
         serde_json::from_slice(answer).map(|members| Self::of_members(kind, &members)).unwrap_or_default()
     }
@@ -26,7 +27,7 @@ impl Told {
     fn of_members(kind: &Kind, members: &Members<'_>) -> Self {
         let amount = kind.told.iter().find_map(|pointer| number(members, pointer));
         let scale = if kind.unit == Unit::Second { 1_000.0 } else { 1.0 };
-        // A thousandth of a second is not rounded up for what a float cannot hold.
+        // Subtract an epsilon so that floating-point error does not round up to an extra millisecond.
         let amount = amount.map(|amount| (amount * scale - 1e-6).ceil() as u64);
         let value = |name| member(members, name).and_then(shape::tree);
         // Cohere reports tokens in `meta`.
@@ -44,7 +45,8 @@ fn member<'a>(members: &Members<'a>, name: &str) -> Option<&'a str> {
     members.0.iter().rfind(|(known, _)| known == name).map(|(_, raw)| *raw)
 }
 
-/// The number at a pointer, or the length of the list at the top, which may be large and is not built.
+/// Returns the number at a JSON pointer. For a top-level array, which may be large, returns its length without building
+/// a tree.
 fn number(members: &Members<'_>, pointer: &str) -> Option<f64> {
     let (top, rest) = pointer[1..].split_at(pointer[1..].find('/').unwrap_or(pointer.len() - 1));
     let raw = member(members, top)?;
@@ -52,7 +54,7 @@ fn number(members: &Members<'_>, pointer: &str) -> Option<f64> {
         return Some(json::first_elements(raw).count() as f64);
     }
     let value = shape::tree(raw)?;
-    // vLLM has the duration in quotes.
+    // vLLM reports the duration as a string.
     let found = value.pointer(rest)?;
     found.as_f64().or_else(|| found.as_str()?.parse().ok()).filter(|number| *number >= 0.0)
 }
@@ -81,11 +83,15 @@ fn tokens(usage: &Value) -> Option<Usage> {
     })
 }
 
-/// Reads the data of one event of a stream. OpenAI ends one with `….done`, or with `….completed` for each picture; vLLM as a chat.
+/// Records the usage and progress from one stream event.
+///
+/// OpenAI ends a stream with a `*.done` event, or sends a `*.completed` event for each image. vLLM ends a stream in the
+/// same way as a chat stream.
 pub fn read_event(kind: &Kind, data: &[u8], seen: &mut AnswerSummary) -> Keep {
     seen.done |= data == b"[DONE]";
     let Ok(members) = serde_json::from_slice::<Members<'_>>(data) else { return Keep::All };
-    let (told, name) = (Told::of_members(kind, &members), member(&members, "type").unwrap_or_default());
+    let told = Told::of_members(kind, &members);
+    let name = member(&members, "type").unwrap_or_default();
     let is_picture = kind.unit == Unit::Image && name.ends_with(".completed\"");
     seen.finished |= is_picture || name.ends_with(".done\"");
     let before = std::mem::take(&mut seen.told);

@@ -1,22 +1,23 @@
-//! Requests of the kinds in the table: their head, and their bytes for a provider. A form is read and written as the JSON object of its
-//! fields, so that all steps between see one form of request.
+//! Parses and rewrites requests to endpoints other than chat and embeddings.
+//!
+//! A form is represented as a JSON object of its fields, so that all intermediate steps handle a single request format.
 
 use super::{Kind, REALTIME, Sent, Unit};
-use crate::asked::{self, RequestOutline, Top};
 use crate::chat::Changes;
 use crate::error::Error;
 use crate::fields::{Members, elements};
-use crate::{UpstreamBody, habits, splice};
+use crate::request_outline::{self, RequestOutline, Top};
+use crate::{UpstreamBody, litellm_fields, splice};
 use bytes::Bytes;
 
-/// Reads the head of a request.
+/// Parses the outline of a request.
 pub(crate) fn head(kind: &'static Kind, body: &[u8]) -> Result<RequestOutline, Error> {
     let named = |name: &str| match name {
         "model" => Some(Top::Model),
         "metadata" => Some(Top::Other("metadata")),
         "stream" => Some(Top::Stream),
         "stream_options" if kind.is_like_chat() => Some(Top::StreamOptions),
-        // Those that are not chosen are written, and billed, too.
+        // The candidates that `best_of` discards are also generated and billed.
         "n" | "best_of" if kind.is_like_chat() => Some(Top::Choices),
         "service_tier" => Some(Top::ServiceTier),
         _ if kind.cap == Some(name) => kind.cap.map(Top::Cap),
@@ -25,18 +26,18 @@ pub(crate) fn head(kind: &'static Kind, body: &[u8]) -> Result<RequestOutline, E
             among(kind.texts)
                 .map(Top::Prompt)
                 .or_else(|| among(kind.needs).map(Top::Other))
-                .or_else(|| habits::named(name))
+                .or_else(|| litellm_fields::named(name))
         }
     };
-    let mut asked = asked::read_kind(kind, body, named)?;
+    let mut asked = request_outline::read_kind(kind, body, named)?;
     if asked.head.model.is_empty() {
-        let model = kind.default_model.ok_or_else(|| Error::invalid("model", "you must provide a model parameter"))?;
+        let model = kind.default_model.ok_or_else(|| Error::invalid("model", "You must provide a model parameter."))?;
         model.clone_into(&mut asked.head.model);
     }
     if let [first, ..] = kind.needs
         && kind.needs.iter().all(|name| asked.member(body, name).is_none())
     {
-        return Err(Error::invalid(*first, format!("missing required parameter: '{first}'")));
+        return Err(Error::invalid(*first, format!("Missing required parameter: '{first}'.")));
     }
     if kind.is_like_chat() {
         let prompts = asked.prompts(body).filter(|(name, _)| *name == "prompt").map(|(_, raw)| prompts(raw)).max();
@@ -46,7 +47,7 @@ pub(crate) fn head(kind: &'static Kind, body: &[u8]) -> Result<RequestOutline, E
     Ok(asked)
 }
 
-/// How many prompts a member holds: a list of numbers is one.
+/// Returns the number of prompts in a field. An array of token IDs is one prompt.
 fn prompts(raw: &str) -> u64 {
     if is_numbers(raw) { 1 } else { elements("prompt", raw).map_or(1, |all| all.len().max(1) as u64) }
 }
@@ -55,7 +56,8 @@ pub(super) fn is_numbers(raw: &str) -> bool {
     raw.strip_prefix('[').is_some_and(|rest| rest.trim_start().starts_with(|first: char| first.is_ascii_digit()))
 }
 
-/// Whether a request of a kind brings what nobody here can read: files, a voice, or numbers of tokens in the place of a text.
+/// Returns whether a request contains input that the gateway cannot inspect: files, audio, or token IDs instead of
+/// text.
 pub fn is_unreadable(asked: &RequestOutline, body: &[u8]) -> bool {
     let Some(kind) = asked.kind else { return false };
     let opens_conversation = *kind == REALTIME && asked.member(body, "response").is_none();
@@ -67,13 +69,13 @@ pub fn is_unreadable(asked: &RequestOutline, body: &[u8]) -> bool {
         || asked.prompts(body).any(|(_, raw)| has(raw))
 }
 
-/// The client's own bytes, with the model's name at the provider and the cap.
+/// Returns the client's request body with the upstream model name and the output token limit applied.
 pub fn outgoing(kind: &Kind, asked: &RequestOutline, body: &Bytes, changes: Changes<'_>) -> UpstreamBody {
     let changes = Changes { output_field: kind.cap.unwrap_or("max_tokens"), ..changes };
     UpstreamBody { body: splice::splice(asked, body, changes).0, ..UpstreamBody::default() }
 }
 
-/// The fields of a form again, out of their object. What stands for a file there is none.
+/// Converts the JSON representation of a form back to form fields. File placeholders are skipped.
 pub fn form_fields(body: &[u8]) -> Vec<(String, String)> {
     let members = serde_json::from_slice::<Members<'_>>(body).map(|Members(members)| members).unwrap_or_default();
     let fields = members.into_iter().filter(|(_, raw)| !raw.starts_with('{'));

@@ -1,14 +1,14 @@
-//! The table of kinds of calls. Journals name a kind by its place, so that a new one goes to the end.
+//! The table of endpoint types. Journals identify a type by its position, so new types must be appended.
 //!
-//! Sources, 2026-12: the types of OpenAI's SDK for Python (`types/images_response.py`, `types/audio`, `types/realtime`); vLLM, "Online
-//! Serving"; Cohere's SDK (`api_meta_billed_units.py`); Mistral's API reference, "OCR".
+//! Sources, 2026-12: the types in OpenAI's Python SDK (`types/images_response.py`, `types/audio`, `types/realtime`);
+//! vLLM, "Online Serving"; Cohere's SDK (`api_meta_billed_units.py`); Mistral's API reference, "OCR".
 
-use super::measure::{Asked, Worst};
+use super::usage_estimate::{Asked, Worst};
 use super::{Gives, Kind, Scope, Sent, Unit};
 use crate::Wire;
 use crate::chat::{ImageOption, ImageOptions};
 
-/// Every kind.
+/// All endpoint types.
 pub static KINDS: [&Kind; 17] = [
     &Kind {
         wire: Wire::Chat,
@@ -54,7 +54,7 @@ pub static KINDS: [&Kind; 17] = [
         unit: Unit::Page,
         told: &["/usage_info/pages_processed"],
         worst: pages,
-        // A document is mostly named by its address, and may be another one tomorrow.
+        // A document is usually referenced by URL, and the content at that URL can change.
         is_repeatable: false,
         ..row("ocr", "/ocr", Scope::Images)
     },
@@ -62,7 +62,7 @@ pub static KINDS: [&Kind; 17] = [
     &REALTIME_TRANSCRIPTION,
 ];
 
-/// A conversation by voice: its opening, and each answer in it.
+/// The endpoint type for opening a realtime voice session and for each response in the session.
 pub static REALTIME: Kind = Kind {
     sent: Sent::Socket,
     wire: Wire::Chat,
@@ -75,11 +75,11 @@ pub static REALTIME: Kind = Kind {
     ..row("realtime", "/realtime", Scope::Audio)
 };
 
-/// What is said in such a conversation, written down by a model that has a bill of its own.
+/// The endpoint type for transcription in a realtime session, which uses a separately billed model.
 pub static REALTIME_TRANSCRIPTION: Kind =
     Kind { sent: Sent::Socket, needs: &[], is_repeatable: false, ..recording("realtime_transcription", "/realtime") };
 
-/// Texts in `input`, priced by token or by request.
+/// Returns the default table entry, which has its text in `input` and is priced per token or per request.
 const fn row(name: &'static str, path: &'static str, scope: Scope) -> Kind {
     Kind {
         name,
@@ -109,7 +109,7 @@ const fn pictures(name: &'static str, path: &'static str) -> Kind {
         told: &["/data"],
         worst: drawn,
         gives: Gives::Pictures,
-        // Their addresses end after an hour, and who asks again wants another one.
+        // Image URLs expire after an hour, and a client that repeats a request wants a different image.
         is_repeatable: false,
         ..row(name, path, Scope::Images)
     }
@@ -169,7 +169,8 @@ fn drawn(asked: &Asked<'_>) -> Worst {
     }
 }
 
-/// A model that is priced by tokens writes about 21 for a second, in which it speaks about 15 bytes of text, in any script.
+/// Returns the worst-case usage of a speech request. A token-priced model generates about 21 tokens per second of
+/// audio, which covers about 15 bytes of text in any script.
 fn spoken(asked: &Asked<'_>) -> Worst {
     let input = asked.word("input").unwrap_or_default();
     let speed = asked.number("speed").unwrap_or(1.0).clamp(0.25, 1.0);
@@ -177,7 +178,8 @@ fn spoken(asked: &Asked<'_>) -> Worst {
     Worst { prompt: asked.text_tokens(), completion, ..Worst::exactly(input.chars().count() as u64) }
 }
 
-/// A model that is priced by tokens hears up to 20 in a second, and nobody says 10 in one.
+/// Returns the worst-case usage of a request with audio input. A token-priced model uses up to 20 input tokens per
+/// second of audio, and speech stays below 10 text tokens per second.
 fn heard(asked: &Asked<'_>) -> Worst {
     let milliseconds = asked.attached.milliseconds;
     Worst {
@@ -189,12 +191,14 @@ fn heard(asked: &Asked<'_>) -> Worst {
     }
 }
 
-/// Each answer reads the whole conversation again.
+/// Returns the worst-case usage of a realtime response, which takes the entire conversation as input again.
 fn heard_before(asked: &Asked<'_>) -> Worst {
     Worst { prompt: asked.text_tokens().saturating_add(asked.attached.tokens), ..Worst::exactly(0) }
 }
 
-/// The query is read with each document. Cohere bills a search for 100 documents, and one for each 500 tokens of a long one.
+/// Returns the worst-case usage of a rerank request, in which the query is processed with each document.
+///
+/// Cohere bills one search unit per 100 documents, and counts every 500 tokens of a long document as one document.
 fn ranked(asked: &Asked<'_>) -> Worst {
     let query: u64 = asked.tokens_of_each("query").iter().sum();
     let pairs: Vec<u64> = asked.tokens_of_each("documents").iter().map(|document| query + document).collect();
@@ -202,15 +206,17 @@ fn ranked(asked: &Asked<'_>) -> Worst {
     Worst { amount: searches, prompt: pairs.iter().sum(), ..Worst::exactly(1) }
 }
 
-/// One text on the left is read with each on the right; several go in pairs.
+/// Returns the worst-case usage of a score request. A single left-hand text is paired with every right-hand text, and
+/// multiple left-hand texts are paired one to one.
 fn scored(asked: &Asked<'_>) -> Worst {
     let side = |names: &[&str]| names.iter().flat_map(|name| asked.tokens_of_each(name)).collect::<Vec<u64>>();
-    let (left, right) = (side(&["text_1", "queries", "data_1"]), side(&["text_2", "documents", "items", "data_2"]));
+    let left = side(&["text_1", "queries", "data_1"]);
+    let right = side(&["text_2", "documents", "items", "data_2"]);
     let times = if left.len() == 1 { right.len() as u64 } else { 1 };
     Worst { prompt: left.iter().sum::<u64>() * times + right.iter().sum::<u64>(), ..Worst::exactly(1) }
 }
 
-/// Mistral takes documents of up to 1,000 pages.
+/// Returns the worst-case usage of an OCR request. Mistral accepts documents of up to 1,000 pages.
 fn pages(asked: &Asked<'_>) -> Worst {
     let is_picture = asked.value("document").is_some_and(|document| document["type"] == "image_url");
     let amount = if is_picture { 1 } else { asked.length("pages").filter(|pages| *pages > 0).unwrap_or(1_000) };

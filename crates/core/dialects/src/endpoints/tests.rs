@@ -1,4 +1,4 @@
-//! Each row of the table with a request of its kind, and an answer as its providers give it.
+//! Tests each endpoint type with a sample request and a response as its providers return it.
 
 use super::*;
 use crate::Route;
@@ -20,7 +20,8 @@ fn amount(usage: Usage) -> u32 {
     images + milliseconds + characters + pages + requests
 }
 
-/// A kind, its request, its answer; the amount that is held, and amount and tokens that are charged.
+/// A test case: the endpoint type, the request, the response, the reserved quantity, and the charged quantity and
+/// tokens.
 type Case = (&'static str, &'static str, &'static str, u32, (u32, u64));
 
 const CASES: [Case; 17] = [
@@ -56,7 +57,7 @@ const CASES: [Case; 17] = [
 ];
 
 #[test]
-fn every_kind_is_held_at_worst_and_charged_as_told() {
+fn every_endpoint_reserves_its_worst_case_and_is_charged_as_reported() {
     assert_eq!(CASES.map(|case| case.0), KINDS.map(|kind| kind.name), "each row has its case");
     for (name, request, answer, held, charged) in CASES {
         let measure = measure(name, request, Attached { milliseconds: 2_500, ..Attached::default() });
@@ -68,7 +69,7 @@ fn every_kind_is_held_at_worst_and_charged_as_told() {
 }
 
 #[test]
-fn what_nobody_tells_is_a_guess_where_the_price_goes_by_it() {
+fn unreported_usage_is_an_estimate_where_the_price_depends_on_it() {
     let by_size = measure(
         "transcriptions",
         r#""file":{}"#,
@@ -98,7 +99,7 @@ fn each_prompt_of_a_completion_has_its_choices() {
 }
 
 #[test]
-fn pictures_come_back_to_their_places() {
+fn images_are_restored_to_their_positions() {
     let answer = r#"{"data":[{"b64_json": "AAAA","revised_prompt":"a \"b64_json\": x"},{"b64_json":"BB=="}]}"#;
     let without = without_encoded(answer);
     assert!(!without.contains("AAAA") && !without.contains("BB"), "{without}");

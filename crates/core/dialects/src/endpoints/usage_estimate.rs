@@ -1,4 +1,4 @@
-//! What a call of a kind may use at worst, and what it did use by all that is known at its end.
+//! Computes the worst-case and the final usage of requests to endpoints other than chat and embeddings.
 
 use super::request::is_numbers;
 use super::{Gives, Kind, Told, Unit};
@@ -8,23 +8,24 @@ use crate::json;
 use crate::tokens::{Meter, Tokenizer};
 use serde_json::Value;
 
-/// No call has more of any unit: 277 hours are as many milliseconds.
+/// The largest plausible quantity of any unit in one request. In milliseconds, this is 277 hours.
 const AMOUNT_MAX: u64 = 1_000_000_000;
 
-/// What a request has beside its text.
+/// The input of a request other than its text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attached {
-    /// Files of its form.
+    /// The number of files in the form.
     pub files: u64,
-    /// How long its recordings are.
+    /// The total duration of the audio, in milliseconds.
     pub milliseconds: u64,
-    /// Whether that goes by their size.
+    /// Whether the duration was estimated from the file size.
     pub is_guessed: bool,
-    /// Tokens of a conversation that the provider holds.
+    /// The number of conversation tokens stored at the provider.
     pub tokens: u64,
 }
 
-/// A request, as a row of the table looks at it. Of a member that stands there twice the one counts that asks for more.
+/// The view of a request from which an endpoint type computes its reservation. If a field is duplicated, the value that
+/// requests more is used.
 pub(super) struct Asked<'a> {
     kind: &'static Kind,
     members: Members<'a>,
@@ -32,17 +33,17 @@ pub(super) struct Asked<'a> {
     pub(super) attached: Attached,
 }
 
-/// What a row holds back.
+/// The worst-case usage to reserve for a request.
 pub(super) struct Worst {
-    /// Of its unit.
+    /// The quantity in the endpoint type's unit.
     pub(super) amount: u64,
-    /// What it is where the answer does not tell, if the request does.
+    /// The quantity to charge if the response reports none, provided that the request determines it.
     pub(super) sure: Option<u64>,
-    /// Tokens of text that are read.
+    /// The number of text input tokens.
     pub(super) prompt: u64,
-    /// Tokens of sound or pictures that are read.
+    /// The number of audio or image input tokens.
     pub(super) media_prompt: u64,
-    /// Tokens that are written.
+    /// The number of output tokens.
     pub(super) completion: u64,
 }
 
@@ -72,7 +73,7 @@ impl Asked<'_> {
         ImageOptions::parse(self.image_option("size").as_deref(), self.image_option("quality").as_deref())
     }
 
-    /// A number, which stands in quotes where it came in a form.
+    /// Returns the largest value of a numeric field. Numbers from a form are quoted.
     pub(super) fn number(&self, name: &str) -> Option<f64> {
         let numbers = self.all(name).filter_map(|raw| raw.trim_matches('"').trim().parse::<f64>().ok());
         numbers.filter(|number| number.is_finite()).reduce(f64::max)
@@ -86,7 +87,7 @@ impl Asked<'_> {
         self.all(name).filter(|raw| raw.starts_with('[')).map(|raw| json::first_elements(raw).count() as u64).max()
     }
 
-    /// The tokens of each text of a member that has one or several.
+    /// Returns the token count of each text in a field that contains one or more texts.
     pub(super) fn tokens_of_each(&self, name: &str) -> Vec<u64> {
         let each = |raw: &str| match raw.starts_with('[') && !is_numbers(raw) {
             true => json::first_elements(raw).map(|one| self.tokens(one)).collect(),
@@ -95,7 +96,7 @@ impl Asked<'_> {
         self.all(name).flat_map(each).collect()
     }
 
-    /// The tokens of all that the model reads.
+    /// Returns the total token count of all input texts.
     pub(super) fn text_tokens(&self) -> u64 {
         self.kind.texts.iter().flat_map(|name| self.tokens_of_each(name)).sum()
     }
@@ -110,19 +111,19 @@ impl Asked<'_> {
     }
 }
 
-/// What is known of a call before it is made.
+/// The usage estimate for a request, computed before the request is sent upstream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Measure {
-    /// What it is.
+    /// The endpoint type.
     pub kind: &'static Kind,
-    /// The most that it may use. What a cap bounds comes on top.
+    /// The worst-case usage, excluding any output that is bounded by an output token limit.
     pub worst: Usage,
     sure: Option<u64>,
     text_tokens: u64,
 }
 
 impl Measure {
-    /// Of a request whose head was read.
+    /// Estimates the usage of a request whose outline has already been parsed.
     pub fn of(kind: &'static Kind, body: &[u8], tokenizer: Tokenizer, attached: Attached) -> Self {
         let members = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
         let asked = Asked { kind, members, tokenizer, attached };
@@ -139,13 +140,15 @@ impl Measure {
         Self { kind, worst, sure, text_tokens: prompt }
     }
 
-    /// The tokens of its texts, which are read whatever else happens.
+    /// Returns the number of text input tokens, which the request uses regardless of its outcome.
     pub fn text_tokens(&self) -> u64 {
         self.text_tokens
     }
 
-    /// What it used, by what its answer told. What that leaves open is as at worst; it is a guess only where the price goes by it, which
-    /// `by_tokens` and `by_unit` say.
+    /// Returns the final usage, based on what the response reported.
+    ///
+    /// Unreported quantities fall back to the worst case. `by_tokens` and `by_unit` specify what the price depends on,
+    /// and the result is marked as an estimate only where an unreported quantity affects the price.
     pub fn used(&self, told: &Told, by_tokens: bool, by_unit: bool) -> Usage {
         if told.amount.is_some_and(|amount| amount > AMOUNT_MAX) {
             return Usage { basis: Basis::Implausible, ..self.worst.clone() };
@@ -183,7 +186,8 @@ fn writes_media(kind: &Kind) -> bool {
 }
 
 fn units(unit: Unit, amount: u64) -> Units {
-    let (amount, none) = (u32::try_from(amount.min(AMOUNT_MAX)).unwrap_or(u32::MAX), Units::default());
+    let amount = u32::try_from(amount.min(AMOUNT_MAX)).unwrap_or(u32::MAX);
+    let none = Units::default();
     match unit {
         Unit::Token => none,
         Unit::Image => Units { images: amount, ..none },

@@ -1,4 +1,4 @@
-//! Where a value stands in a request. Its path is written only when somebody is to be told.
+//! Tracks the location of a value in a request. The path is formatted only when it has to be reported.
 
 use crate::json::Ends;
 use std::borrow::Cow;
@@ -6,22 +6,22 @@ use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
 
-/// What all places of one request share.
+/// The state shared by all locations in one request.
 #[derive(Debug, Default)]
 pub(super) struct Whole {
-    /// Paths of members that nobody took.
+    /// The paths of the fields that were not consumed.
     pub(super) left_out: RefCell<Vec<String>>,
     pub(super) ends: Ends,
 }
 
-/// The last step to a value.
+/// The last segment of the path to a value.
 #[derive(Clone, Debug)]
 pub(super) enum Step<'a> {
     Member(Cow<'a, str>),
     Element(usize),
 }
 
-/// Shown as a path; that of a request itself is empty.
+/// The location of a value, displayed as a path. The path of the request itself is empty.
 #[derive(Clone, Debug)]
 pub(super) struct Place<'a> {
     outer: Option<Rc<Self>>,
@@ -31,13 +31,13 @@ pub(super) struct Place<'a> {
 }
 
 impl<'a> Place<'a> {
-    /// Of a value that is read by itself, and has this path.
+    /// Creates the location of a standalone value with the given path.
     pub(super) fn top(path: String, ends: Ends) -> Self {
         let whole = Rc::new(Whole { ends, ..Whole::default() });
         Self { outer: None, step: Step::Member(path.into()), depth: 0, whole }
     }
 
-    /// Of a value within this one.
+    /// Returns the location of a value nested in this value.
     pub(super) fn inner(self: &Rc<Self>, step: Step<'a>) -> Self {
         Self { outer: Some(self.clone()), step, depth: self.depth + 1, whole: self.whole.clone() }
     }

@@ -1,32 +1,33 @@
-//! Gemini's generateContent: reads a whole request into the hub, to be translated.
+//! Parses a Gemini `generateContent` request into the intermediate representation for translation.
 
-use super::calls::Calls;
 use super::schema::json_schema;
+use super::tool_call_ids::Calls;
 use crate::chat::{
     Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Text, Thinking, Tool,
     ToolUse,
 };
 use crate::error::Error;
 use crate::fields::{At, Fields, wrong};
-use crate::seals;
+use crate::signatures;
 
-/// Reads a request.
+/// Parses a complete request.
 ///
 /// # Errors
-/// Names the first member that cannot be carried.
+/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn request(body: &str) -> Result<Request, Error> {
     let mut top = At::request(body).message()?;
-    // Google's own accounts.
+    // These fields concern only Google's own accounting.
     top.ignore(&["model", "labels", "serviceTier", "store", "cacheControl"]);
     safety(&mut top)?;
-    // What was said before, kept by Google.
+    // `cachedContent` refers to earlier content that is stored at Google.
     top.refuse_unless("cachedContent", "\"\"")?;
-    let (mut request, mut calls) = (Request::default(), Calls::default());
+    let mut request = Request::default();
+    let mut calls = Calls::default();
     if let Some(system) = top.value("systemInstruction") {
         content(&mut request, &mut calls, &system, Some(Role::System))?;
     }
     if let Some(contents) = top.value("contents") {
-        // Google takes one turn without its array too.
+        // Google also accepts a single turn that is not wrapped in an array.
         let turns = if contents.raw.starts_with('{') { vec![contents] } else { contents.elements()? };
         turns.iter().try_for_each(|one| content(&mut request, &mut calls, one, None))?;
     }
@@ -50,7 +51,8 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
     Ok(request)
 }
 
-/// Filters that are to hold something back: nobody else has them. Those that let all pass say nothing.
+/// Rejects safety settings that block content, because no other provider has these filters. Settings that allow all
+/// content are ignored.
 fn safety(top: &mut Fields<'_>) -> Result<(), Error> {
     for setting in top.array("safetySettings")? {
         let mut setting = setting.message()?;
@@ -74,7 +76,7 @@ fn content(request: &mut Request, calls: &mut Calls, one: &At<'_>, role: Option<
         (None, None | Some("user" | "function" | "tool")) => Role::User,
         (None, Some("model")) => Role::Assistant,
         (None, Some("system")) => Role::System,
-        (None, Some(_)) => return Err(fields.refused("role")),
+        (None, Some(_)) => return Err(fields.unsupported_role("'user', 'model' and 'system'")),
     };
     for part in fields.array("parts")? {
         if is_hosted(&part) {
@@ -84,7 +86,7 @@ fn content(request: &mut Request, calls: &mut Calls, one: &At<'_>, role: Option<
         let mut part = self::part(calls, &part)?;
         calls.note(&part);
         if let Part::ToolUse(call) = &mut part
-            && let Some(text) = call.signature.as_deref().and_then(seals::carried)
+            && let Some(text) = call.signature.as_deref().and_then(signatures::carried)
         {
             call.signature = None;
             request.say(role, Part::Thinking { text, signature: None });
@@ -95,7 +97,7 @@ fn content(request: &mut Request, calls: &mut Calls, one: &At<'_>, role: Option<
     Ok(())
 }
 
-/// Whether a part is a step of a tool that Google runs itself. What came of it stands in the texts.
+/// Returns whether a part is a step of a tool that Google runs. The text parts contain the outcome of such steps.
 fn is_hosted(part: &At<'_>) -> bool {
     let Ok(mut fields) = part.message() else { return false };
     ["executableCode", "codeExecutionResult", "toolCall", "toolResponse"].iter().any(|name| fields.take(name).is_some())
@@ -105,18 +107,20 @@ fn part(calls: &mut Calls, part: &At<'_>) -> Result<Part, Error> {
     let mut fields = part.message()?;
     let signature = fields.text("thoughtSignature")?;
     let is_thought = fields.flag("thought")? == Some(true);
-    // How finely media are looked at is Google's own measure.
+    // The media resolution setting is specific to Google.
     fields.ignore(&["mediaResolution", "partMetadata"]);
     let part = if let Some(text) = fields.carried("text")? {
         if is_thought { Part::Thinking { text: text.said().into_owned(), signature } } else { Part::Text(text) }
     } else if let Some(mut data) = fields.message("inlineData")? {
-        let (mime, name) = (data.need_text("mimeType")?, data.text("displayName")?);
+        let mime = data.need_text("mimeType")?;
+        let name = data.text("displayName")?;
         let kind = kind(&mime).ok_or_else(|| data.refused("mimeType"))?;
         let source = Source::Inline { mime, data: standard_base64(data.need_text("data")?) };
         data.leave_rest();
         Part::Media(Media { kind, source, name })
     } else if let Some(mut data) = fields.message("fileData")? {
-        let (mime, name) = (data.text("mimeType")?, data.text("displayName")?);
+        let mime = data.text("mimeType")?;
+        let name = data.text("displayName")?;
         let kind = mime.as_deref().map_or(Some(Kind::Image), kind).ok_or_else(|| data.refused("mimeType"))?;
         let source = Source::Url { url: data.need_text("fileUri")?, mime };
         data.leave_rest();
@@ -147,9 +151,10 @@ fn result(calls: &mut Calls, mut response: Fields<'_>) -> Result<Part, Error> {
     let raw = response.take("response").unwrap_or("{}");
     let mut is_error = false;
     let mut text = None;
-    // The two members that Google gives a meaning to.
+    // Google defines a meaning for two fields of the response: the output and the error.
     if let Ok(mut fields) = Fields::of("", raw) {
-        let (output, error) = (fields.take("output").or(fields.take("result")), fields.take("error"));
+        let output = fields.take("output").or(fields.take("result"));
+        let error = fields.take("error");
         if fields.done().is_ok()
             && let Some(only) = output.xor(error)
         {
@@ -177,7 +182,8 @@ fn kind(mime: &str) -> Option<Kind> {
     }
 }
 
-/// Google takes the alphabet of URLs too, and its own SDK sends it; others do not.
+/// Converts URL-safe base64 to standard base64. Google accepts the URL-safe alphabet and its SDK sends it, but other
+/// providers do not accept it.
 fn standard_base64(data: String) -> String {
     if data.contains(['-', '_']) { data.replace('-', "+").replace('_', "/") } else { data }
 }
@@ -191,7 +197,7 @@ fn function(function: &At<'_>) -> Result<Tool, Error> {
         (None, Some(raw)) => Some(json_schema(&fields.path("parameters"), raw)?),
         (None, None) => None,
     };
-    // What the function gives back goes to the model with its answer.
+    // The response schema is not needed, because the model receives the function's output in the tool result.
     fields.ignore(&["response", "responseJsonSchema"]);
     fields.leave_rest();
     Ok(Tool { name, description, schema, strict: None })

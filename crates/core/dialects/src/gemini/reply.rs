@@ -1,25 +1,26 @@
-//! Gemini's generateContent: writes answers, plain and streamed, out of the hub's events. A stream is one of server-sent
-//! events or, unless `alt=sse` asked for those, a JSON array.
+//! Writes streaming and non-streaming Gemini `generateContent` responses from format-independent events.
+//!
+//! A stream uses server-sent events if the client requested `alt=sse`, and is a JSON array otherwise.
 
-use crate::build::{Array, Object, object, object_text};
 use crate::chat::{Answer, Block, BlockContent, Event, Stop, Usage, arguments};
-use crate::{Meta, seals, sse};
+use crate::json_writer::{Array, Object, object, object_text};
+use crate::{Meta, signatures, sse};
 
-/// What was written of a stream so far.
+/// The state of a Gemini stream that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
     meta: Meta,
-    /// A call is one part, so that it is gathered first.
+    /// The open tool call, which is buffered because Gemini sends each call as a single part.
     call: Option<BlockContent>,
     is_thinking: bool,
-    /// Thoughts that nobody sealed, until the next call takes them along.
+    /// The unsigned reasoning text, buffered until it is attached to the next tool call.
     thoughts: String,
     stop: Option<Stop>,
     usage: Option<Usage>,
     framing: Framing,
 }
 
-/// How the elements of a stream are told apart.
+/// The framing that separates the elements of a stream.
 #[derive(Debug)]
 pub struct Framing {
     is_array: bool,
@@ -27,12 +28,12 @@ pub struct Framing {
 }
 
 impl Framing {
-    /// As server-sent events, or as one JSON array.
+    /// Creates the framing for a JSON array if `is_array` is set, or for server-sent events otherwise.
     pub fn new(is_array: bool) -> Self {
         Self { is_array, began: false }
     }
 
-    /// Writes one element.
+    /// Writes one element of the stream.
     pub fn put(&mut self, out: &mut Vec<u8>, text: &str) {
         if !self.is_array {
             return sse::write(out, None, text);
@@ -41,7 +42,7 @@ impl Framing {
         out.extend_from_slice(text.as_bytes());
     }
 
-    /// Writes the end.
+    /// Writes the end of the stream.
     pub fn end(&mut self, out: &mut Vec<u8>) {
         if self.is_array {
             out.extend_from_slice(if self.began { b"]" } else { b"[]" });
@@ -63,7 +64,7 @@ impl Writer {
         self.framing.is_array
     }
 
-    /// Writes what an event means.
+    /// Writes `event` to `out` as Gemini stream chunks.
     pub(crate) fn event(&mut self, event: Event, out: &mut Vec<u8>) {
         match event {
             Event::Open(block) => {
@@ -102,7 +103,7 @@ impl Writer {
         }
     }
 
-    /// Writes the end.
+    /// Writes the end of the stream.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         self.end_call(out);
         let text = object_text(|o| {
@@ -120,7 +121,7 @@ impl Writer {
         self.framing.end(out);
     }
 
-    /// Bytes of the answer that are held: a call is one part.
+    /// Returns the number of bytes buffered for unsigned reasoning and for the open tool call.
     pub(crate) fn held_bytes(&self) -> usize {
         self.thoughts.len() + self.call.as_ref().map_or(0, |call| call.text.len())
     }
@@ -145,14 +146,14 @@ impl Writer {
     }
 }
 
-/// Has a call without a seal take the thoughts before it along.
+/// Stores the preceding reasoning in the signature of a tool call that has no signature.
 fn take_along(call: &mut BlockContent, thoughts: &mut String) {
     if call.signature.is_none() && !thoughts.is_empty() {
-        call.signature = Some(seals::carry(&std::mem::take(thoughts)));
+        call.signature = Some(signatures::carry(&std::mem::take(thoughts)));
     }
 }
 
-/// Writes an answer in one piece.
+/// Serializes a non-streaming response.
 pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
     let mut blocks = answer.blocks.clone();
     let mut thoughts = String::new();
@@ -190,7 +191,7 @@ fn part(o: &mut Object<'_>, said: &BlockContent) {
                 args.trim_start().starts_with('{') && serde_json::from_str::<serde::de::IgnoredAny>(args).is_ok();
             o.object("functionCall", |o| {
                 o.text("id", id).text("name", name);
-                // Arguments that broke off are shown as far as they came, since an object there has to be.
+                // `args` must be an object, so truncated arguments are wrapped in one as a string.
                 if is_object {
                     o.raw("args", args)
                 } else {

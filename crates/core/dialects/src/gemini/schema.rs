@@ -1,13 +1,14 @@
-//! Gemini's own form of schemas, a part of OpenAPI's, as JSON schema: types in lower case, `nullable` as a type. The order
-//! of members stays.
+//! Converts Gemini's schema format, a subset of `OpenAPI`, to JSON Schema.
+//!
+//! Type names become lowercase, and `nullable` becomes the `null` type. Field order is preserved.
 
-use crate::build::{Object, object_text, quoted};
 use crate::error::Error;
 use crate::fields::{Members, camel, wrong};
 use crate::json;
+use crate::json_writer::{Object, object_text, quoted};
 use std::fmt;
 
-/// Nobody nests deeper, and reading recurses.
+/// The maximum nesting depth, which bounds recursion. Real schemas are never deeper.
 const DEPTH_MAX: usize = 64;
 
 /// The position of a value. It is formatted only for an error, because a long name would otherwise be copied for every value below it.
@@ -34,10 +35,10 @@ impl Path<'_> {
     }
 }
 
-/// Turns a schema of Gemini's form into JSON schema.
+/// Converts a Gemini schema to JSON Schema.
 ///
 /// # Errors
-/// When it is none.
+/// Returns an error if `raw` is not a valid Gemini schema.
 pub(super) fn json_schema(at: &str, raw: &str) -> Result<String, Error> {
     let mut written = Ok(());
     let text = object_text(|o| written = write_schema(o, &Path::Root(at), raw, DEPTH_MAX));
@@ -45,7 +46,7 @@ pub(super) fn json_schema(at: &str, raw: &str) -> Result<String, Error> {
 }
 
 fn write_schema(o: &mut Object<'_>, at: &Path<'_>, raw: &str, depth: usize) -> Result<(), Error> {
-    let depth = depth.checked_sub(1).ok_or_else(|| at.expected("a schema that is nested less deep"))?;
+    let depth = depth.checked_sub(1).ok_or_else(|| at.expected("a less deeply nested schema"))?;
     let Members(members) = Members::of(raw).ok_or_else(|| at.expected("a schema"))?;
     let is_nullable = members.iter().any(|(name, raw)| name == "nullable" && *raw == "true");
     members.iter().try_for_each(|(name, raw)| write_member(o, at, (&camel(name), raw), is_nullable, depth))
@@ -85,7 +86,7 @@ fn write_member(
         "minItems" | "maxItems" | "minLength" | "maxLength" | "minProperties" | "maxProperties" => {
             let digits = raw.trim_matches('"');
             if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-                return Err(at.expected("a whole number"));
+                return Err(at.expected("an integer"));
             }
             o.raw(name, digits);
         }

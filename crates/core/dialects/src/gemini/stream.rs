@@ -1,5 +1,5 @@
-//! Gemini's generateContent: reads answers, plain and streamed, into the events of the hub. A plain answer and an event of a
-//! stream are of one form.
+//! Parses streaming and non-streaming Gemini `generateContent` responses into format-independent events. A
+//! non-streaming response has the same structure as a stream chunk.
 
 use super::usage::{Counts, Grounding, Searches};
 use crate::chat::{Block, Event, Failure, Stop};
@@ -7,16 +7,16 @@ use crate::json::{self, soft};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// What was read of an answer so far.
+/// The state of a Gemini response that is being parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     began: bool,
     open: Option<Kind>,
     calls: u64,
     searches: Searches,
-    /// The model that answers.
+    /// The model that generates the response.
     model: Option<String>,
-    /// What ids of calls are made of where Gemini gives none.
+    /// The seed for generating tool call IDs that Gemini does not provide.
     seed: String,
 }
 
@@ -96,10 +96,10 @@ impl Reader {
         Self { seed: seed.to_owned(), ..Self::default() }
     }
 
-    /// Reads one event's data, or a whole answer.
+    /// Parses the data of one stream event, or a non-streaming response.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the data is malformed.
     pub(crate) fn read(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut mended = String::new();
         let chunk: Chunk<'_> = json::read(data, &mut mended).ok_or("cannot be read")?;
@@ -132,7 +132,7 @@ impl Reader {
 
     fn part(&mut self, part: Part<'_>, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if let Some(call) = part.function_call {
-            let name = call.name.ok_or("calls a function without a name")?;
+            let name = call.name.ok_or("contains a function call without a name")?;
             let id = call.id.filter(|id| !id.is_empty());
             let id = id.unwrap_or_else(|| format!("call_{}_{}", self.seed, self.calls));
             self.calls += 1;
@@ -162,7 +162,7 @@ fn stop(reason: &str, has_tools: bool) -> Stop {
     match reason {
         "STOP" if has_tools => Stop::Tool,
         "STOP" => Stop::End,
-        // The request's cap was reached, too: google-genai, `FinishReason`.
+        // `CONTINUATION` also means that the request's output limit was reached (google-genai, `FinishReason`).
         "MAX_TOKENS" | "CONTINUATION" => Stop::Length,
         "MALFORMED_FUNCTION_CALL"
         | "UNEXPECTED_TOOL_CALL"
@@ -173,7 +173,7 @@ fn stop(reason: &str, has_tools: bool) -> Stop {
     }
 }
 
-/// Reads an error's envelope.
+/// Parses a Gemini error body.
 pub(crate) fn failure(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
     struct Envelope {
@@ -188,7 +188,7 @@ pub(crate) fn failure(status: u16, body: &str) -> Failure {
         status: Option<String>,
         details: Vec<serde_json::Value>,
     }
-    // Without `alt=sse` an error of a stream comes in an array too.
+    // Without `alt=sse`, a stream error is also wrapped in an array.
     let body = body.trim().strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(body);
     let parsed = crate::shape::is_small_tree(body.as_bytes()).then(|| serde_json::from_str(body).ok());
     let Envelope { error } = parsed.flatten().unwrap_or_default();

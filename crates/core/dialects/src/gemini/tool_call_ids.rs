@@ -1,15 +1,17 @@
-//! The calls of a conversation, for clients of Gemini that give them no ids: which one an answer belongs to is told by its name and its
-//! place. Read and answered once each, so that a long conversation costs by its length.
+//! Assigns IDs to tool calls from Gemini clients that omit them.
+//!
+//! A result is matched to its call by tool name and position. Each call is recorded and matched only once, so the cost
+//! is linear in the length of the conversation.
 
 use crate::chat::Part;
 use std::collections::{HashMap, HashSet};
 
-/// Calls and answers as far as a request was read.
+/// The tool calls and results seen so far in a request.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    /// By the names of their tools.
+    /// The calls, keyed by tool name.
     named: HashMap<String, CallsOfTool>,
-    /// Ids that have an answer.
+    /// The IDs of the calls that have a result.
     answered: HashSet<String>,
 }
 
@@ -17,12 +19,12 @@ pub(super) struct Calls {
 #[derive(Debug, Default)]
 struct CallsOfTool {
     ids: Vec<String>,
-    /// All before this one are answered.
+    /// The index before which every call has a result.
     first_open: usize,
 }
 
 impl Calls {
-    /// Takes note of what stands in the conversation from now on.
+    /// Records a part of the conversation if it is a tool call or a tool result.
     pub(super) fn note(&mut self, part: &Part) {
         match part {
             Part::ToolUse(call) => self.named.entry(call.name.clone()).or_default().ids.push(call.id.clone()),
@@ -31,12 +33,13 @@ impl Calls {
         }
     }
 
-    /// The id of the next call of a tool, where the client gives none.
+    /// Returns the ID for the next call of a tool, for use when the client provides no ID.
     pub(super) fn next_id(&self, name: &str) -> String {
         nth_id(name, self.named.get(name).map_or(0, |named| named.ids.len()))
     }
 
-    /// The call that an answer without an id belongs to: the first one of its name that has none yet.
+    /// Returns the call ID for a result that has no ID. The result belongs to the first call of that tool that has no
+    /// result yet.
     pub(super) fn open_id(&mut self, name: &str) -> String {
         let Some(named) = self.named.get_mut(name) else { return nth_id(name, 0) };
         let is_answered = |id: &String| self.answered.contains(id);
@@ -45,7 +48,7 @@ impl Calls {
     }
 }
 
-/// A call without an id is known by its name and its place among the calls of that name; so is its answer.
+/// Builds the ID of a call and its result from the tool name and the call's position among the calls of that tool.
 fn nth_id(name: &str, nth: usize) -> String {
     format!("call_{name}_{nth}")
 }
@@ -60,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_an_id_is_that_of_the_first_call_without_an_answer() {
+    fn a_result_without_an_id_matches_the_first_call_without_a_result() {
         let mut calls = Calls::default();
         assert_eq!((calls.next_id("f"), calls.open_id("f")), ("call_f_0".to_owned(), "call_f_0".to_owned()));
         ["a", "b", "c"].iter().for_each(|id| calls.note(&called(id)));

@@ -1,4 +1,5 @@
-//! Gemini: what an answer used, as its `usageMetadata` and its grounding say (ai.google.dev, API reference of generateContent).
+//! Parses the usage of a Gemini response from its `usageMetadata` and grounding metadata. Source: ai.google.dev,
+//! `generateContent` API reference.
 
 use crate::chat::{Extras, MediaTokens, Usage};
 use crate::json::soft;
@@ -27,10 +28,10 @@ pub(crate) struct Counts {
     candidates_tokens_details: Option<Vec<OfModality>>,
     #[serde(default, deserialize_with = "soft")]
     cache_tokens_details: Option<Vec<OfModality>>,
-    /// The class of service at the Gemini API.
+    /// The service tier reported by the Gemini API.
     #[serde(default, deserialize_with = "soft")]
     service_tier: Option<String>,
-    /// The same at Vertex AI.
+    /// The service tier reported by Vertex AI.
     #[serde(default, deserialize_with = "soft")]
     traffic_type: Option<String>,
 }
@@ -44,7 +45,7 @@ struct OfModality {
     token_count: Option<u64>,
 }
 
-/// What an answer stands on.
+/// The grounding metadata of a response.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Grounding {
@@ -52,7 +53,7 @@ pub(super) struct Grounding {
     web_search_queries: Option<Vec<String>>,
     #[serde(default, deserialize_with = "soft")]
     image_search_queries: Option<Vec<String>>,
-    /// Of stores of documents.
+    /// The queries sent to document stores.
     #[serde(default, deserialize_with = "soft")]
     retrieval_queries: Option<Vec<String>>,
     #[serde(default, deserialize_with = "soft")]
@@ -64,7 +65,7 @@ struct Chunk {
     maps: Option<IgnoredAny>,
 }
 
-/// What was searched for an answer so far.
+/// The searches performed for a response so far.
 #[derive(Debug, Default)]
 pub(super) struct Searches {
     of_web: BTreeSet<String>,
@@ -73,7 +74,8 @@ pub(super) struct Searches {
 }
 
 impl Searches {
-    /// Adds what a candidate stands on. Each query is billed once, and empty ones are not (ai.google.dev, grounding with Google Search).
+    /// Adds the searches from a candidate's grounding metadata. Each distinct query is billed once, and empty queries
+    /// are free (ai.google.dev, grounding with Google Search).
     pub(super) fn add(&mut self, grounding: Grounding) {
         let Grounding { web_search_queries, image_search_queries, retrieval_queries, grounding_chunks } = grounding;
         let of_web = web_search_queries.into_iter().chain(image_search_queries).flatten();
@@ -82,7 +84,8 @@ impl Searches {
         self.has_maps |= grounding_chunks.into_iter().flatten().any(|chunk| chunk.maps.is_some());
     }
 
-    /// As a model's vendor bills it: up to Gemini 2.5 all searches of a request are one (ai.google.dev, pricing).
+    /// Returns the billable search counts for `model`. Up to Gemini 2.5, all searches in a request are billed as one
+    /// (ai.google.dev, pricing).
     pub(super) fn extras(&self, model: Option<&str>) -> Extras {
         let is_one = model.is_some_and(|model| ["gemini-1", "gemini-2"].iter().any(|old| model.contains(old)));
         let count = |queries: &BTreeSet<String>| {
@@ -97,12 +100,12 @@ impl Searches {
 }
 
 impl Counts {
-    /// Tokens alone.
+    /// Converts only the reported counts to a [`Usage`], without search charges.
     pub(crate) fn usage(self) -> Option<Usage> {
         self.usage_with(Extras::default())
     }
 
-    /// Tokens, with what was billed beside them.
+    /// Converts the reported counts to a [`Usage`] that includes the billing details in `extras`.
     pub(super) fn usage_with(self, mut extras: Extras) -> Option<Usage> {
         let media = |modality: &str| {
             let count = |details: &Option<Vec<OfModality>>| {

@@ -1,29 +1,30 @@
-//! Gemini's generateContent: writes a request out of the hub.
+//! Writes a Gemini `generateContent` request from the intermediate representation.
 
-use crate::build::{self, Array, Object};
 use crate::chat::{Changes, Choice, Format, Media, Part, Request, Role, Source, Text, Thinking, Tool, ToolUse};
 use crate::error::Error;
 use crate::fields::refused;
+use crate::json_writer::{self, Array, Object};
 use crate::models::Form;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// The names of the tools that were called, by the ids of the calls.
+/// A map from tool call IDs to tool names.
 type Called<'a> = HashMap<&'a str, &'a str>;
 
-/// Stands for a signature that another model's call cannot have.
+/// The placeholder signature for a tool call that another model generated and that therefore has no Gemini signature.
 ///
-/// Source: ai.google.dev, "Thought signatures", calls that come from other models; from memory, the page was not opened.
+/// Source: ai.google.dev, "Thought signatures", on calls from other models. The value has not been checked against that
+/// page.
 pub(crate) const NO_SIGNATURE: &str = "skip_thought_signature_validator";
 
-/// Writes a request.
+/// Serializes a request in the Gemini format.
 ///
 /// # Errors
-/// Names what Gemini has no word for.
+/// Returns an error that names the field if the Gemini format cannot express part of the request.
 pub(crate) fn request(request: &Request, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
     let called = request.called_tools();
     let system = request.system();
-    build::request(request.bytes, |o| {
+    json_writer::request(request.bytes, |o| {
         if !system.is_empty() {
             let mut written = Ok(true);
             o.object("systemInstruction", |o| written = parts(o, &called, &system));
@@ -126,7 +127,7 @@ fn function(o: &mut Object<'_>, tool: &Tool) {
     }
 }
 
-/// Says whether there is any.
+/// Writes the `parts` array. Returns whether any part was written.
 fn parts(o: &mut Object<'_>, called: &Called<'_>, parts: &[&Part]) -> Result<bool, Error> {
     let mut calls = 0;
     o.each("parts", parts, |array, part| {
@@ -137,7 +138,7 @@ fn parts(o: &mut Object<'_>, called: &Called<'_>, parts: &[&Part]) -> Result<boo
 
 fn part(array: &mut Array<'_>, called: &Called<'_>, part: &Part, is_first_call: bool) -> Result<(), Error> {
     match part {
-        // An empty part is refused.
+        // Gemini rejects empty parts.
         Part::Text(text) | Part::Refusal(text) if text.is_empty() => {}
         Part::Text(text) | Part::Refusal(text) => array.object(|o| _ = o.raw("text", text.written())),
         Part::Media(media) => self::media(array, media),
@@ -147,7 +148,7 @@ fn part(array: &mut Array<'_>, called: &Called<'_>, part: &Part, is_first_call: 
         }
         Part::ToolResult { id, parts, is_error } => {
             let name = called.get(id.as_str()).ok_or_else(|| {
-                let message = format!("no tool call before has the id '{id}'");
+                let message = format!("The tool result refers to ID '{id}', but no earlier tool call has that ID.");
                 Error::invalid("messages.tool_call_id", message)
             })?;
             let output = output(parts)?;
@@ -164,7 +165,7 @@ fn part(array: &mut Array<'_>, called: &Called<'_>, part: &Part, is_first_call: 
                 o.text("thoughtSignature", signature);
             }
         }),
-        // Only its vendor can read it, and it may be left out.
+        // Redacted reasoning is readable only by its provider, and it is safe to omit.
         Part::Redacted(_) | Part::Mark(_) => {}
     }
     Ok(())
@@ -181,7 +182,7 @@ fn call(o: &mut Object<'_>, call: &ToolUse, args: &str, is_first: bool) {
     }
 }
 
-/// What a tool answered: one text, each part on lines of its own.
+/// Returns a tool result as a single text, with the parts separated by newlines.
 fn output(parts: &[Part]) -> Result<Cow<'_, Text>, Error> {
     if let [Part::Text(text)] = parts {
         return Ok(Cow::Borrowed(text));

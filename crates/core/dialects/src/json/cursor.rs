@@ -1,34 +1,34 @@
-//! Goes through JSON as it stands: where its values begin and end. Copies nothing, and takes no more than a look at long strings. Takes what
-//! serde_json takes.
+//! A zero-copy JSON scanner that finds value boundaries and skips long strings quickly. It accepts the same input as
+//! `serde_json`.
 
 use super::Ends;
 use std::borrow::Cow;
 
-/// What may stand between two values.
+/// The whitespace characters that JSON allows between tokens.
 const BLANKS: [u8; 4] = [b' ', b'\n', b'\t', b'\r'];
 
-/// A place in a JSON text.
+/// A position in a JSON text.
 #[derive(Debug)]
 pub(crate) struct Cursor<'a> {
     text: &'a str,
     at: usize,
 }
 
-/// A string as it stands.
+/// A JSON string as it appears in the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Written<'a> {
-    /// What it says; its quotes are left out.
+    /// A string without escapes. The quotes are excluded.
     Plain(&'a str),
-    /// With its quotes.
+    /// A string with escapes. The quotes are included.
     Escaped(&'a str),
 }
 
 impl<'a> Written<'a> {
-    /// What it says, unless an escape in it is half of a character.
+    /// Returns the decoded string, or `None` if it contains an unpaired surrogate escape.
     pub(crate) fn text(self) -> Option<Cow<'a, str>> {
         match self {
             Self::Plain(text) => Some(Cow::Borrowed(text)),
-            Self::Escaped(raw) => escapes::read(raw.strip_prefix('"')?.strip_suffix('"')?).map(Cow::Owned),
+            Self::Escaped(raw) => json_string::read(raw.strip_prefix('"')?.strip_suffix('"')?).map(Cow::Owned),
         }
     }
 }
@@ -38,11 +38,11 @@ impl<'a> Cursor<'a> {
         Self { text, at: 0 }
     }
 
-    /// The byte that the next value, or the end of this one, begins with.
+    /// Skips whitespace and returns the next byte without consuming it.
     #[inline]
     pub(crate) fn peek(&mut self) -> Option<u8> {
         let rest = self.rest();
-        // Nearly always there is no blank.
+        // Fast path: tokens are rarely preceded by whitespace.
         if let Some(&byte) = rest.first().filter(|byte| **byte > b' ') {
             return Some(byte);
         }
@@ -51,12 +51,12 @@ impl<'a> Cursor<'a> {
         Some(rest[blanks])
     }
 
-    /// Whether nothing is left.
+    /// Returns `Some` if only whitespace remains.
     pub(crate) fn end(mut self) -> Option<()> {
         self.peek().is_none().then_some(())
     }
 
-    /// Goes through an object; `member` goes through the value behind each name.
+    /// Traverses an object. `member` must consume the value that follows each name.
     pub(crate) fn object(&mut self, mut member: impl FnMut(&mut Self, Written<'a>) -> Option<()>) -> Option<()> {
         self.list(b'{', |cursor| {
             let name = cursor.name()?;
@@ -64,7 +64,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// Goes through an array; `element` goes through each value.
+    /// Traverses an array. `element` must consume each value.
     pub(crate) fn array(&mut self, element: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
         self.list(b'[', element)
     }
@@ -85,12 +85,12 @@ impl<'a> Cursor<'a> {
         Some(())
     }
 
-    /// Goes past a value, however deep it is; gives it as it stands.
+    /// Consumes a value of any depth and returns its raw text.
     pub(crate) fn value(&mut self) -> Option<&'a str> {
         self.value_with(|_, at| at)
     }
 
-    /// The same, in one step where its end is known.
+    /// Works like [`Self::value`], but jumps to the end of the value if `ends` has recorded it.
     pub(crate) fn value_by(&mut self, ends: &Ends) -> Option<&'a str> {
         self.peek()?;
         let Some(length) = ends.length(self.rest()) else { return self.value() };
@@ -98,8 +98,10 @@ impl<'a> Cursor<'a> {
         self.text.get(self.at - length..self.at)
     }
 
-    /// The same. Of an array, `comma` is told where that starts and where each comma between its own elements stands; it gives the comma to
-    /// go on from, and vouches for what lies between.
+    /// Works like [`Self::value`], but lets the caller skip elements of an array.
+    ///
+    /// For each comma between the array's direct elements, `comma` receives the offsets of the array and of the comma.
+    /// It returns the offset of the comma to resume from, and must guarantee that the skipped text is valid.
     pub(crate) fn value_with(&mut self, mut comma: impl FnMut(usize, usize) -> usize) -> Option<&'a str> {
         self.peek()?;
         let start = self.at;
@@ -146,12 +148,12 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Goes past a comma, if one is next.
+    /// Consumes the next token if it is a comma, and returns whether it was.
     pub(crate) fn comma(&mut self) -> bool {
         self.take(b',').is_some()
     }
 
-    /// Goes past a string.
+    /// Consumes a string and returns it undecoded.
     #[inline]
     pub(crate) fn string(&mut self) -> Option<Written<'a>> {
         self.take(b'"')?;
@@ -161,7 +163,7 @@ impl<'a> Cursor<'a> {
             self.at += 1;
             return Some(Written::Plain(&self.text[start..self.at - 1]));
         }
-        self.at += escapes::end(self.rest())? + 1;
+        self.at += json_string::end(self.rest())? + 1;
         Some(Written::Escaped(&self.text[start - 1..self.at]))
     }
 
@@ -205,7 +207,7 @@ impl<'a> Cursor<'a> {
         (self.peek()? == byte).then(|| self.at += 1)
     }
 
-    /// Goes past one of these bytes, if it is the next.
+    /// Consumes the next byte if it is one of `bytes`, and returns whether it was.
     fn skip(&mut self, bytes: &[u8]) -> bool {
         let is_there = self.rest().first().is_some_and(|byte| bytes.contains(byte));
         self.at += usize::from(is_there);
@@ -217,7 +219,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// The lists that are open: a bit for each, which is set for an object. Few values need more than one word.
+/// A stack of open containers, stored as one bit per level that is set for objects. Few values need more than one word.
 #[derive(Debug, Default)]
 struct OpenLists {
     depth: usize,
@@ -240,20 +242,20 @@ impl OpenLists {
             if self.depth.is_multiple_of(64) { self.outer.pop().unwrap_or(0) } else { self.innermost >> 1 };
     }
 
-    /// What closes the innermost one.
+    /// Returns the closing bracket of the innermost container.
     fn closing(&self) -> Option<u8> {
         (self.depth > 0).then_some(if self.innermost & 1 == 1 { b'}' } else { b']' })
     }
 }
 
-/// What closes a list, by what opens it: both stand two apart in ASCII.
+/// Returns the closing bracket for an opening bracket. In ASCII, both pairs are two code points apart.
 fn closing(open: u8) -> u8 {
     open + 2
 }
 
-/// How many bytes there are before a quote, a backslash or a control character.
+/// Returns the number of bytes before the first quote, backslash or control character.
 fn plain(bytes: &[u8]) -> usize {
-    /// Most strings end within so many words, which is sooner than a call of `memchr` returns.
+    /// The number of words to scan inline. Most strings end within this range, where a `memchr` call would be slower.
     const WORDS: usize = 8;
     let words = bytes.as_chunks::<8>().0.iter().take(WORDS);
     for (at, &word) in words.enumerate() {
@@ -269,8 +271,10 @@ fn plain(bytes: &[u8]) -> usize {
     start + control.unwrap_or(rest.len())
 }
 
-/// Whether there is a control character. Eight bytes at once, since not every build makes more than that of a loop over single ones; and
-/// without an early end, so that those that can take even more.
+/// Returns whether `bytes` contains a control character.
+///
+/// The loop checks eight bytes at a time because not every build vectorizes a bytewise loop. It has no early exit, so
+/// that builds that do vectorize can use wider registers.
 fn has_control(bytes: &[u8]) -> bool {
     let (words, rest) = bytes.as_chunks::<8>();
     let marks = words.iter().fold(0, |marks, &word| marks | less(u64::from_le_bytes(word), b' '));
@@ -279,14 +283,17 @@ fn has_control(bytes: &[u8]) -> bool {
 
 const EACH: u64 = u64::MAX / 0xff;
 
-/// Marks the first quote, backslash or control character of eight bytes by its highest bit; later marks may be wrong.
+/// Sets the high bit of the first quote, backslash or control character in `word`. Later bytes may be marked
+/// incorrectly.
 fn special(word: u64) -> u64 {
     let is = |byte: u8| less(word ^ (EACH * u64::from(byte)), 1);
     (less(word, b' ') | is(b'"') | is(b'\\')) & (EACH << 7)
 }
 
-/// Has the highest bit of the first byte that is less than `than`, which is at most 128; later ones, and all other bits, may be wrong.
-/// ("Bit Twiddling Hacks", S. E. Anderson: a byte less than n.)
+/// Sets the high bit of the first byte that is less than `than`, which must be at most 128.
+///
+/// The marks on later bytes and all other bits are unreliable. Source: S. E. Anderson, "Bit Twiddling Hacks", on
+/// finding a byte less than n.
 fn less(word: u64, than: u8) -> u64 {
     word.wrapping_sub(EACH * u64::from(than)) & !word
 }
@@ -297,7 +304,7 @@ mod tests {
     use proptest::prelude::*;
     use serde::de::IgnoredAny;
 
-    /// Parts of JSON, whole and broken.
+    /// Valid and invalid JSON fragments.
     const PARTS: [&str; 40] = [
         "{",
         "}",
@@ -351,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_told_from_what_is_none() {
+    fn valid_values_are_distinguished_from_invalid_ones() {
         for text in ["{}", " [ ] ", "[1,2]", "{\"a\" : [null, -0.5e+3, \"\\u00E9\\\"\"] , \"\":{}}", "\"\u{7f}\""] {
             assert!(is_passed(text) && is_json(text), "{text}");
         }
@@ -376,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_string_ends_where_it_ends() {
+    fn the_end_of_a_long_string_is_found() {
         for length in 0..200 {
             for end in ["\"", "\\\"\"", "\t\"", "\u{1f} and what is behind it\""] {
                 let text = format!("\"{}é{end}", "x".repeat(length));
@@ -387,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn each_list_of_a_deep_value_needs_its_own_end() {
+    fn each_array_of_a_deep_value_needs_its_own_closing_bracket() {
         for depth in [63, 64, 65, 128, 129, 200] {
             let is_object = |level: &usize| level.is_multiple_of(3);
             let opens: String = (0..depth).map(|level| if is_object(&level) { "{\"a\":" } else { "[" }).collect();
@@ -401,7 +408,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_takes_what_serde_json_takes(parts in prop::collection::vec(prop::sample::select(PARTS.to_vec()), 1..12)) {
+        fn the_cursor_accepts_what_serde_json_accepts(parts in prop::collection::vec(prop::sample::select(PARTS.to_vec()), 1..12)) {
             let text = parts.concat();
             prop_assert_eq!(is_passed(&text), is_json(&text));
             let list = format!("[{}]", parts.join(","));

@@ -1,25 +1,28 @@
-//! Where the longer values of a JSON text end. One pass finds them all, so that whoever reads it level by level goes through no byte again.
+//! An index of where the long values in a JSON text end. The index is built in one pass, so that reading the text level
+//! by level does not rescan the same bytes.
 
 use super::Cursor;
 
-/// A shorter value is gone through as quickly as it is looked up.
+/// The minimum length of an indexed value. Scanning a shorter value is as fast as looking it up.
 const BYTES_MIN: usize = 48;
 
-/// No dialect has its texts deeper, and this bounds what is kept of a text that is nested without end.
+/// The maximum depth of an indexed value. No API format nests its text deeper, and the limit bounds the index size for
+/// arbitrarily nested input.
 const DEPTH_MAX: usize = 10;
 
-/// The addresses of values in their order, each with its length.
+/// The start address and length of each indexed value, in input order.
 #[derive(Debug, Default)]
 pub(crate) struct Ends(Vec<(usize, usize)>);
 
 impl Ends {
-    /// Those of a text, for as long as that stays where it is; none of one that is no JSON.
+    /// Builds the index for `text`, or an empty index if `text` is not JSON. The index is valid only while `text` stays
+    /// at the same address.
     pub(crate) fn of(text: &str) -> Self {
         let mut ends = Self::default();
         ends.note(&mut Cursor::new(text), DEPTH_MAX).map_or_else(Self::default, |()| ends)
     }
 
-    /// The length of the value that these bytes of the text begin with, if it is known.
+    /// Returns the length of the value at the start of `rest`, if that value is indexed.
     pub(super) fn length(&self, rest: &[u8]) -> Option<usize> {
         let place = self.0.binary_search_by_key(&rest.as_ptr().addr(), |(start, _)| *start).ok()?;
         Some(self.0[place].1)
@@ -27,7 +30,8 @@ impl Ends {
 
     fn note(&mut self, cursor: &mut Cursor<'_>, depth: usize) -> Option<()> {
         let first = cursor.peek()?;
-        let (start, place) = (cursor.rest().as_ptr().addr(), self.0.len());
+        let start = cursor.rest().as_ptr().addr();
+        let place = self.0.len();
         self.0.push((start, 0));
         match first {
             b'"' => cursor.string().map(drop)?,
@@ -62,8 +66,9 @@ mod tests {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(60), ..ProptestConfig::default() })]
 
         #[test]
-        fn values_end_where_they_do_without_them(text in lists()) {
-            let (ends, mut open) = (Ends::of(&text), vec![text.as_str()]);
+        fn values_end_at_the_same_offsets_with_and_without_the_index(text in lists()) {
+            let ends = Ends::of(&text);
+            let mut open = vec![text.as_str()];
             prop_assert_eq!(ends.length(text.as_bytes()), Some(text.len()).filter(|length| *length >= BYTES_MIN));
             while let Some(raw) = open.pop() {
                 let found = elements(raw, &ends);

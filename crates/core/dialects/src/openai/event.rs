@@ -1,14 +1,16 @@
-//! OpenAI chat completions: one event of a stream, read in one pass. Most are a few letters in a lot of JSON, and there are thousands of them
-//! in an answer.
+//! A single-pass parser for Chat Completions stream events. A response has thousands of events, and most contain only a
+//! few characters of text in a lot of JSON.
 
-use super::answer::{InChoice, Said, Top};
+use super::summary::{InChoice, Said, Top};
 use crate::chat::AnswerSummary;
 use crate::json::{self, Cursor, DEPTH_MAX, Field};
 use crate::tokens::Piece;
 
-/// Reads an event of the usual form. Nothing is noted of any other: what it holds may still be read member by member.
+/// Parses an event with the usual structure. For any other event, returns `None` and records nothing, so that the
+/// caller can parse it field by field instead.
 pub(super) fn read<'a>(text: &'a str, seen: &mut AnswerSummary) -> Option<Said<'a>> {
-    let (mark, was_finished) = (seen.written.mark(text.len())?, seen.finished);
+    let mark = seen.written.mark(text.len())?;
+    let was_finished = seen.finished;
     let mut cursor = Cursor::new(text);
     let said = event(&mut cursor, seen).and_then(|said| cursor.end().map(|()| said));
     if said.is_none() {
@@ -59,7 +61,7 @@ fn choice(cursor: &mut Cursor<'_>, seen: &mut AnswerSummary) -> Option<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::answer::in_parts;
+    use super::super::summary::in_parts;
     use super::*;
     use crate::tokens::{Meter, Tokenizer};
 
@@ -72,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn one_pass_finds_what_reading_in_parts_does() {
+    fn single_pass_parsing_matches_parsing_in_parts() {
         for text in [
             r#"{"id":"c","object":"chat.completion.chunk","choices":[{"index":0,"delta":{"content":"hello world"},"finish_reason":null}]}"#,
             r#"{"choices":[{"delta":{"role":"assistant","content":null}},{"delta":{"content":"\u00fcber\n"},"finish_reason":"stop"}],"usage":null}"#,
@@ -88,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_noted_of_an_event_of_another_form() {
+    fn an_event_of_another_shape_records_nothing() {
         let deep = format!(
             r#"{{"choices":[{{"delta":{{"content":"a"}}}},{{"delta":{}1{}}}]}}"#,
             "[".repeat(200),

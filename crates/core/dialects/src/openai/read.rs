@@ -1,4 +1,4 @@
-//! OpenAI chat completions: reads a whole request into the hub, to be translated.
+//! Parses an OpenAI Chat Completions request into the intermediate representation for translation.
 
 use crate::chat::{
     Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Thinking, Tool, ToolUse,
@@ -6,7 +6,7 @@ use crate::chat::{
 use crate::error::Error;
 use crate::fields::{At, Fields};
 
-/// Members that concern OpenAI's own service only and change nothing in the answer.
+/// The fields that concern only OpenAI's own service and do not affect the model's output.
 const OF_THE_SERVICE: [&str; 9] = [
     "metadata",
     "prompt_cache_key",
@@ -19,10 +19,10 @@ const OF_THE_SERVICE: [&str; 9] = [
     "stream_options",
 ];
 
-/// Reads a request.
+/// Parses a complete request.
 ///
 /// # Errors
-/// Names the first member that cannot be carried.
+/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn request(body: &str) -> Result<Request, Error> {
     let mut top = At::request(body).fields()?;
     top.ignore(&["model", "max_tokens", "max_completion_tokens"]);
@@ -38,7 +38,7 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
     request.format = top.object("response_format")?.map_or(Ok(Format::Text), format)?;
     request.reasoning = top.text("reasoning_effort")?.map(|word| reasoning(&top, &word)).transpose()?;
     request.user = top.text("user")?;
-    // What a program would miss in the answer, and what is there for safety.
+    // Reject fields whose effect the client depends on, and fields that exist for safety.
     for (name, usual) in [
         ("n", "1"),
         ("logprobs", "false"),
@@ -76,7 +76,7 @@ fn reasoning(top: &Fields<'_>, word: &str) -> Result<Reasoning, Error> {
 
 fn message(request: &mut Request, message: &At<'_>) -> Result<(), Error> {
     let mut fields = message.fields()?;
-    // A name only tells speakers of one role apart.
+    // `name` only distinguishes participants with the same role.
     fields.ignore(&["name", "annotations"]);
     let role = fields.need_text("role")?;
     match role.as_str() {
@@ -90,18 +90,19 @@ fn message(request: &mut Request, message: &At<'_>) -> Result<(), Error> {
             request.say(Role::User, Part::ToolResult { id, parts, is_error: false });
         }
         "assistant" => assistant(request, &mut fields)?,
-        _ => return Err(fields.refused("role")),
+        _ => return Err(fields.unsupported_role("'system', 'developer', 'user', 'assistant' and 'tool'")),
     }
     fields.leave_rest();
     Ok(())
 }
 
 fn assistant(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
-    // What this gateway writes beside a message, and a client may send back.
+    // The gateway adds these fields to response messages, and a client may send them back.
     let signature = fields.text("reasoning_signature")?;
-    let (content_of_thoughts, thoughts) = (fields.text("reasoning_content")?, fields.text("reasoning")?);
+    let content_of_thoughts = fields.text("reasoning_content")?;
+    let thoughts = fields.text("reasoning")?;
     let text = content_of_thoughts.or(thoughts);
-    // What a model said or called in ways that no other has.
+    // Audio output and legacy function calls have no equivalent in other formats.
     for name in ["audio", "function_call"] {
         fields.refuse_unless(name, "{}")?;
     }
@@ -131,7 +132,7 @@ fn assistant(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error
     Ok(())
 }
 
-/// Where Google's own OpenAI-compatible route keeps the signature of a call.
+/// Reads a tool call's signature from the location that Google's OpenAI-compatible endpoint uses.
 pub(crate) fn signature_of(mut extra: Fields<'_>) -> Result<Option<String>, Error> {
     let signature = match extra.object("google")? {
         Some(mut google) => google.text("thought_signature")?,
@@ -166,7 +167,7 @@ fn part(mut fields: Fields<'_>) -> Result<Part, Error> {
         "refusal" => Part::Refusal(fields.need_carried("refusal")?),
         "image_url" => {
             let mut image = fields.object("image_url")?.ok_or_else(|| fields.missing("image_url"))?;
-            // How finely an image is looked at is OpenAI's own measure.
+            // The image detail setting is specific to OpenAI.
             image.ignore(&["detail"]);
             let source = Source::of_url(image.need_text("url")?);
             image.leave_rest();
@@ -208,7 +209,7 @@ fn tool(tool: &At<'_>) -> Result<Tool, Error> {
     Ok(tool)
 }
 
-/// Reads what both of OpenAI's dialects say of a function.
+/// Parses the function definition fields that Chat Completions and Responses share.
 pub(crate) fn function_tool(function: &mut Fields<'_>) -> Result<Tool, Error> {
     Ok(Tool {
         name: function.need_text("name")?,
@@ -237,10 +238,10 @@ fn choice(top: &mut Fields<'_>) -> Result<Option<Choice>, Error> {
     Ok(Some(chosen))
 }
 
-/// Reads the words that both of OpenAI's dialects have for a choice.
+/// Parses the `tool_choice` strings that Chat Completions and Responses share.
 pub(crate) fn word_choice(word: &str) -> Option<Choice> {
     Some(match word {
-        // Copilot CLI has Gemini's mode VALIDATED, which calls or answers as it likes.
+        // Copilot CLI sends Gemini's `VALIDATED` mode, which lets the model decide whether to call a tool.
         "auto" | "validated" => Choice::Auto,
         "none" => Choice::None,
         "required" => Choice::Any(Vec::new()),
@@ -264,7 +265,7 @@ fn format(mut fields: Fields<'_>) -> Result<Format, Error> {
     Ok(format)
 }
 
-/// Reads what both of OpenAI's dialects say of a schema.
+/// Parses the JSON Schema format fields that Chat Completions and Responses share.
 pub(crate) fn schema_format(fields: &mut Fields<'_>) -> Result<Format, Error> {
     fields.ignore(&["description"]);
     let schema = fields.take("schema").ok_or_else(|| fields.missing("schema"))?.to_owned();

@@ -1,10 +1,10 @@
-//! OpenAI chat completions: writes answers, plain and streamed, out of the hub's events.
+//! Writes streaming and non-streaming OpenAI Chat Completions responses from format-independent events.
 
-use crate::build::{Object, object, object_text};
 use crate::chat::{Answer, Block, BlockContent, Event, Stop, Usage};
+use crate::json_writer::{Object, object, object_text};
 use crate::{Meta, sse};
 
-/// What was written of a stream so far.
+/// The state of a Chat Completions stream that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
     meta: Meta,
@@ -33,7 +33,7 @@ impl Writer {
         }
     }
 
-    /// Writes what an event means.
+    /// Writes `event` to `out` as Chat Completions chunks.
     pub(crate) fn event(&mut self, event: Event, out: &mut Vec<u8>) {
         match event {
             Event::Start { .. } => self.begin(out),
@@ -52,7 +52,7 @@ impl Writer {
                 self.chunk(out, |o| {
                     o.array("tool_calls", |array| {
                         array.object(|o| {
-                            // LangChain reads a function in every piece of a call.
+                            // LangChain expects a `function` object in every tool call chunk.
                             o.whole("index", index).object("function", |o| _ = o.text("arguments", ""));
                             extra(o, &text);
                         });
@@ -66,7 +66,7 @@ impl Writer {
         }
     }
 
-    /// Writes the end.
+    /// Writes the end of the stream.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         self.begin(out);
         self.end_block(out);
@@ -94,7 +94,7 @@ impl Writer {
         });
     }
 
-    /// Arguments are JSON, even where there are none.
+    /// Ends the open block. A tool call without arguments gets `{}`, because arguments must be valid JSON.
     fn end_block(&mut self, out: &mut Vec<u8>) {
         if std::mem::replace(&mut self.in_tool, false) && !self.has_arguments {
             self.arguments("{}", out);
@@ -155,14 +155,14 @@ impl Writer {
     }
 }
 
-/// Writes the signature of a call where Google's own OpenAI-compatible route keeps it.
+/// Writes a tool call's signature to the location that Google's OpenAI-compatible endpoint uses.
 pub(crate) fn extra(o: &mut Object<'_>, signature: &str) {
     o.object("extra_content", |o| {
         o.object("google", |o| _ = o.text("thought_signature", signature));
     });
 }
 
-/// Writes an answer in one piece.
+/// Serializes a non-streaming response.
 pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
     let mut out = Vec::new();
     object(&mut out, |o| {

@@ -1,19 +1,19 @@
-//! OpenAI chat completions: reads answers, plain and streamed, into the events of the hub.
+//! Parses streaming and non-streaming OpenAI Chat Completions responses into format-independent events.
 
 use super::usage::{note_citations, served_as, usage_of};
+use crate::block_sequencer::Lanes;
 use crate::chat::{Block, Event, Extras, Failure, Stop};
 use crate::json::{self, soft};
-use crate::lanes::Lanes;
 use crate::tokens::Piece;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// What was read of an answer so far.
+/// The state of a Chat Completions response that is being parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     began: bool,
     open: Option<Kind>,
-    /// Calls in the order in which they began.
+    /// The tool calls, in the order in which they started.
     calls: Vec<Call>,
     lanes: Lanes,
     extras: Extras,
@@ -27,16 +27,16 @@ enum Kind {
     Tool,
 }
 
-/// A call of a tool as far as it is known.
+/// The state of a tool call that is being parsed.
 #[derive(Debug)]
 struct Call {
-    /// The upstream's number for it, which some give to all.
+    /// The upstream's index for the call. Some upstreams use the same index for every call.
     index: u64,
     id: String,
     arguments: Braces,
 }
 
-/// Whether a JSON object that comes in pieces is whole.
+/// A bracket counter that detects when a JSON object that arrives in chunks is complete.
 #[derive(Debug, Default)]
 struct Braces {
     depth: usize,
@@ -90,7 +90,7 @@ struct Choice<'a> {
     message: Option<Delta<'a>>,
     #[serde(default, deserialize_with = "soft")]
     finish_reason: Option<String>,
-    /// Why it ended with an error: openrouter.ai/docs/api/reference/errors-and-debugging.
+    /// The error that ended the choice. Source: openrouter.ai/docs/api/reference/errors-and-debugging.
     #[serde(borrow)]
     error: Option<&'a RawValue>,
 }
@@ -101,7 +101,7 @@ struct Delta<'a> {
     content: Option<&'a RawValue>,
     #[serde(default, deserialize_with = "soft")]
     reasoning_content: Option<String>,
-    /// The same by its other name; some say both.
+    /// An alternative name for `reasoning_content`. Some upstreams send both.
     #[serde(default, deserialize_with = "soft")]
     reasoning: Option<String>,
     #[serde(default, deserialize_with = "soft")]
@@ -112,7 +112,7 @@ struct Delta<'a> {
     tool_calls: Option<Vec<Step<'a>>>,
 }
 
-/// A step of a call.
+/// A chunk of a tool call.
 #[derive(Deserialize)]
 struct Step<'a> {
     #[serde(default, deserialize_with = "soft")]
@@ -133,7 +133,7 @@ struct Function<'a> {
     arguments: Option<&'a RawValue>,
 }
 
-/// A part of a text, or of thoughts.
+/// A content part that contains text or reasoning.
 #[derive(Deserialize)]
 struct Part<'a> {
     #[serde(default, deserialize_with = "soft")]
@@ -143,20 +143,20 @@ struct Part<'a> {
 }
 
 impl Reader {
-    /// Reads a whole answer.
+    /// Parses a non-streaming response.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the body is malformed.
     pub(crate) fn answer(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         self.read(body, out)?;
         self.lanes.end_all(out);
         Ok(())
     }
 
-    /// Reads one event's data.
+    /// Parses the data of one stream event.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the data is malformed.
     pub(crate) fn read(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if data == "[DONE]" {
             self.lanes.end_all(out);
@@ -210,7 +210,8 @@ impl Reader {
         Ok(())
     }
 
-    /// A text, or an array of parts, in which some models say their thoughts too.
+    /// Parses `content`, which is either a string or an array of parts. Some models also put their reasoning in the
+    /// parts.
     fn content(&mut self, raw: &str, out: &mut Vec<Event>) {
         if let Ok(text) = serde_json::from_str(raw) {
             return self.text(Kind::Text, Block::Text, text, out);
@@ -253,16 +254,16 @@ impl Reader {
         let goes_on = known.filter(|at| name.is_none() || is_same(&self.calls[*at]));
         let at = match (goes_on, name) {
             (Some(at), _) if self.lanes.knows(at as u64) => at,
-            // What comes behind the end of a call is none of it.
+            // Ignore chunks that arrive after the call has ended.
             (Some(_), None) => return Ok(()),
             (_, Some(name)) => self.begin(index, id, name, out),
-            (None, None) => return Err("calls a tool without a name"),
+            (None, None) => return Err("contains a tool call without a name"),
         };
         let signature = step.extra_content.as_ref().and_then(|extra| extra["google"]["thought_signature"].as_str());
         if let Some(text) = signature {
             self.lanes.more(at as u64, Event::Signature(text.to_owned()), out);
         }
-        // JSON in a text, as it should be, or as it is.
+        // Arguments should be a string that contains JSON, but accept a raw JSON value too.
         let arguments = function.arguments.map(RawValue::get).filter(|raw| *raw != "null");
         let arguments = arguments.map(|raw| serde_json::from_str(raw).unwrap_or_else(|_| raw.to_owned()));
         if let Some(text) = arguments.filter(|text: &String| !text.is_empty()) {
@@ -280,7 +281,7 @@ impl Reader {
             self.open = Some(Kind::Tool);
         }
         let id = id.unwrap_or_else(|| format!("call_{}", at + 1));
-        // A number that is given anew ends the call that had it.
+        // Reusing an index ends the previous call with that index.
         if let Some(before) = self.calls.iter().rposition(|call| call.index == index) {
             self.lanes.end(before as u64, out);
         }
@@ -289,7 +290,7 @@ impl Reader {
         at
     }
 
-    /// Ends calls that are whole where others wait.
+    /// Ends the open tool call while its arguments are complete and other calls are waiting.
     fn go_on(&mut self, out: &mut Vec<Event>) {
         while let Some(open) = self.lanes.open().filter(|_| self.lanes.has_waiting()) {
             if !self.calls[open as usize].arguments.is_whole() {
@@ -309,7 +310,7 @@ fn stop(reason: &str) -> Stop {
     }
 }
 
-/// Reads an error's envelope.
+/// Parses an OpenAI error body.
 pub(crate) fn failure(status: u16, body: &str) -> Failure {
     #[derive(Default, Deserialize)]
     struct Envelope {
@@ -326,7 +327,7 @@ pub(crate) fn failure(status: u16, body: &str) -> Failure {
         r#type: Option<String>,
     }
     let Envelope { error } = serde_json::from_str(body).unwrap_or_default();
-    // Some repeat the status there.
+    // Some upstreams put the HTTP status in `code`.
     let said = error.code.as_ref().and_then(serde_json::Value::as_u64).and_then(|code| u16::try_from(code).ok());
     let code = match error.code {
         Some(serde_json::Value::String(code)) => Some(code),

@@ -1,4 +1,4 @@
-//! OpenAI chat completions: reads what the gateway needs of an answer, plain or one event of a stream.
+//! Extracts the data that the gateway needs from a Chat Completions response or stream event.
 
 use super::super::json::{self, Field, range_in};
 use super::event;
@@ -43,7 +43,7 @@ impl Field for InChoice {
     }
 }
 
-/// What an event of a stream says beside what the model wrote, as it stands there.
+/// The raw fields of a stream event other than the model's output.
 #[derive(Debug, Default)]
 pub(super) struct Said<'a> {
     pub(super) has_no_choice: bool,
@@ -53,7 +53,7 @@ pub(super) struct Said<'a> {
 }
 
 impl<'a> Said<'a> {
-    /// Notes a member; of several, the last one counts.
+    /// Records a field. The last duplicate wins.
     pub(super) fn note(&mut self, field: Top, raw: &'a str) {
         match field {
             Top::Choices => self.has_no_choice = is_empty_array(raw),
@@ -64,7 +64,7 @@ impl<'a> Said<'a> {
     }
 }
 
-/// Reads a whole answer. Says whether it was one.
+/// Records a non-streaming response in `seen`. Returns whether the body is a JSON object.
 pub fn read(body: &[u8], seen: &mut AnswerSummary) -> bool {
     let members = from_utf8(body).ok().and_then(|text| json::members::<Top>(text).ok());
     let Some(members) = members else { return false };
@@ -79,8 +79,8 @@ pub fn read(body: &[u8], seen: &mut AnswerSummary) -> bool {
     true
 }
 
-/// Reads the data of one event of a stream, and says what of it the client is to see. `injected` says that the usage
-/// was asked for by the gateway alone.
+/// Records one stream event in `seen` and returns which part of the event to forward to the client. `injected`
+/// indicates that only the gateway, and not the client, requested usage.
 pub fn read_event(data: &[u8], injected: bool, seen: &mut AnswerSummary) -> Keep {
     if data == b"[DONE]" {
         seen.done = true;
@@ -101,7 +101,7 @@ pub fn read_event(data: &[u8], injected: bool, seen: &mut AnswerSummary) -> Keep
     }
 }
 
-/// Reads an event member by member, so that one which nobody can read does not hide the others.
+/// Parses an event field by field, so that one malformed field does not hide the others.
 pub(super) fn in_parts<'a>(text: &'a str, seen: &mut AnswerSummary) -> Option<Said<'a>> {
     let mut said = Said::default();
     for member in json::members::<Top>(text).ok()? {
@@ -133,7 +133,7 @@ fn read_choices(raw: &str, seen: &mut AnswerSummary) {
     }
 }
 
-/// The range of the member `"usage": VALUE` with the comma that belongs to it, by the range of its value.
+/// Returns the byte range of `"usage": VALUE` and its separating comma, given the range of the value.
 fn without_member(data: &[u8], value: Range<usize>) -> Option<Range<usize>> {
     let before = data[..value.start].trim_ascii_end().strip_suffix(b":")?;
     let before = before.trim_ascii_end().strip_suffix(b"\"usage\"")?.trim_ascii_end();
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn usage_is_believed_only_where_it_is_numbers() {
+    fn usage_is_accepted_only_if_numeric() {
         for (usage, expected) in [
             (r#"{"prompt_tokens":3,"completion_tokens":4,"total_tokens":7}"#, Some((3, 4))),
             (r#"{"prompt_tokens":3}"#, Some((3, 0))),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_usage_is_counted_here() {
+    fn a_response_without_usage_is_counted_locally() {
         let mut seen = seen();
         let body = br#"{"choices":[{"message":{"role":"assistant","content":"hello world"},"finish_reason":"stop"}]}"#;
         assert!(read(body, &mut seen));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_sees_only_the_usage_it_asked_for() {
+    fn the_client_sees_usage_only_if_requested() {
         let only = br#"{"choices":[],"usage":{"prompt_tokens":1,"completion_tokens":2}}"#;
         assert_eq!(read_event(only, true, &mut seen()), Keep::Nothing);
         assert_eq!(read_event(only, false, &mut seen()), Keep::All);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn deltas_are_counted_and_ends_are_seen() {
+    fn deltas_are_counted_and_ends_are_detected() {
         let mut seen = seen();
         for event in [
             r#"{"choices":[{"delta":{"role":"assistant","content":""},"finish_reason":null}]}"#,

@@ -1,4 +1,4 @@
-//! OpenAI chat completions: what an answer used, in its own words and those of vendors that speak alike.
+//! Parses the usage of a Chat Completions response, including the extensions of OpenAI-compatible providers.
 
 use crate::chat::{Extras, MediaTokens, Usage};
 use crate::json::{self, Field};
@@ -12,11 +12,11 @@ enum InUsage {
     Total,
     PromptDetails,
     CompletionDetails,
-    /// DeepSeek's count of cached tokens.
+    /// The count of cached tokens that `DeepSeek` reports.
     CacheHits,
-    /// Perplexity's: it searches for each request.
+    /// Perplexity's search context size. Perplexity performs a search for every request.
     SearchSize,
-    /// Perplexity's, of a request that searches more than once.
+    /// Perplexity's search count for a request that searches more than once.
     Searches,
 }
 
@@ -60,9 +60,12 @@ impl Field for InDetails {
     }
 }
 
-/// An upstream's usage; one that is no pair of whole numbers is none.
+/// Parses an upstream's `usage` object. Returns `None` if the input count is missing or either token count is not a
+/// non-negative integer.
 pub(crate) fn usage_of(raw: &str) -> Option<Usage> {
-    let (mut prompt, mut completion, mut total) = (None, None, 0);
+    let mut prompt = None;
+    let mut completion = None;
+    let mut total = 0;
     let mut usage = Usage::default();
     for member in json::members::<InUsage>(raw).ok()? {
         match member.field {
@@ -91,7 +94,8 @@ pub(crate) fn usage_of(raw: &str) -> Option<Usage> {
             }
         }
     }
-    let (prompt, completion) = (prompt?, completion.unwrap_or(0));
+    let prompt = prompt?;
+    let completion = completion.unwrap_or(0);
     Some(Usage { prompt, completion: completion + beside(prompt, completion, total, usage.reasoning), ..usage })
 }
 
@@ -106,20 +110,21 @@ pub(crate) fn has_audio(data: &[u8]) -> bool {
     AUDIO.find(data).is_some()
 }
 
-/// Thinking that stands beside what was written, and not in it: xAI says so in the total alone (github.com/vercel/ai/pull/12425).
+/// Returns the reasoning tokens that `completion` does not include. xAI counts these tokens only in the total
+/// (github.com/vercel/ai/pull/12425).
 pub(crate) fn beside(prompt: u64, completion: u64, total: u64, reasoning: u64) -> u64 {
     total.saturating_sub(prompt.saturating_add(completion)).min(reasoning)
 }
 
-/// Takes the class of service by its member as it stands.
+/// Records the service tier from the raw value of `service_tier`.
 pub(crate) fn served_as(raw: &str, extras: &mut Extras) {
     if raw != "null" {
         extras.served_as(raw.trim_matches('"'));
     }
 }
 
-/// Notes that the vendor searched the web, which an answer shows by what it cites: a text never has these bytes, since its quotes are
-/// escaped.
+/// Records a web search if the response contains a URL citation. Text cannot contain the search pattern, because its
+/// quotes are escaped.
 pub(crate) fn note_citations(data: &[u8], extras: &mut Extras) {
     static CITED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"url_citation\""));
     if extras.hosted.web_searches == 0 && CITED.find(data).is_some() {
@@ -127,7 +132,7 @@ pub(crate) fn note_citations(data: &[u8], extras: &mut Extras) {
     }
 }
 
-/// A whole number; one too large for the type becomes its largest.
+/// Parses a non-negative integer, saturating at `u64::MAX`.
 fn whole(raw: &str) -> Option<u64> {
     let is_whole = !raw.is_empty() && raw.bytes().all(|byte| byte.is_ascii_digit());
     is_whole.then(|| raw.parse().unwrap_or(u64::MAX))

@@ -1,22 +1,22 @@
-//! OpenAI chat completions: writes a request out of the hub.
+//! Writes an OpenAI Chat Completions request from the intermediate representation.
 
-use crate::build::{self, Array, Object};
 use crate::chat::{Changes, Choice, Format, Head, Kind, Media, Part, Request, Role, Source, Turn, arguments};
 use crate::error::Error;
 use crate::fields::refused;
+use crate::json_writer::{self, Array, Object};
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
 
-/// The longest name of a user.
+/// The maximum length of the `user` field, in bytes.
 const USER_BYTES_MAX: usize = 64;
 
-/// Writes a request.
+/// Serializes a request in the Chat Completions format.
 ///
 /// # Errors
-/// Names what OpenAI has no word for.
+/// Returns an error that names the field if the format cannot express part of the request.
 pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
     let thoughts_go_back = changes.profile.model.thoughts_go_back;
-    build::request(request.bytes, |o| {
+    json_writer::request(request.bytes, |o| {
         o.text("model", changes.model);
         o.each("messages", &request.turns, |messages, turn| turn_messages(messages, turn, thoughts_go_back))?;
         if let Some(cap) = changes.output_max {
@@ -46,9 +46,10 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
     })
 }
 
-/// Who asks, in the length that OpenAI takes: a longer name stands as its hash.
+/// Returns an end user identifier within OpenAI's length limit. A longer identifier is replaced by its hash.
 ///
-/// Source: what OpenAI's API answers to a longer one, as reported by clients of others; from memory, no page was opened.
+/// Source: third-party reports of the error that OpenAI returns for longer values. The limit has not been checked
+/// against those reports.
 pub(crate) fn short_user(user: &str) -> Cow<'_, str> {
     if user.len() <= USER_BYTES_MAX { user.into() } else { hex::encode(Sha256::digest(user)).into() }
 }
@@ -131,7 +132,7 @@ fn turn_messages(messages: &mut Array<'_>, turn: &Turn, thoughts_go_back: bool) 
     match turn.role {
         Role::System => said(messages, "system", &turn.parts.iter().collect::<Vec<_>>()),
         Role::User => {
-            // What tools answered comes first: it belongs to the calls right before.
+            // Tool results come first because they must directly follow their calls.
             for part in &turn.parts {
                 if let Part::ToolResult { id, parts, .. } = part {
                     result(messages, id, parts)?;
@@ -144,7 +145,7 @@ fn turn_messages(messages: &mut Array<'_>, turn: &Turn, thoughts_go_back: bool) 
     }
 }
 
-/// A tool's answer. A tool message holds texts only.
+/// Writes a tool result. A tool message can contain only text.
 fn result(messages: &mut Array<'_>, id: &str, parts: &[Part]) -> Result<(), Error> {
     if parts.iter().any(|part| !matches!(part, Part::Text(_))) {
         return Err(refused("messages.content.tool_result.content"));
@@ -166,7 +167,7 @@ fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -
     let calls: Vec<_> =
         parts.iter().filter_map(|p| if let Part::ToolUse(call) = p { Some(call) } else { None }).collect();
     if texts.is_empty() && refusal.is_empty() && calls.is_empty() {
-        // A turn of thoughts only, which OpenAI does not take back.
+        // The turn contains only reasoning, which OpenAI does not accept as input.
         return Ok(());
     }
     messages.try_object(|o| {
@@ -202,7 +203,7 @@ fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -
     })
 }
 
-/// One text as it is, nothing as an empty one, anything else as an array of parts.
+/// Writes `content` as a string for a single text, as an empty string for no parts, and as an array otherwise.
 fn content(o: &mut Object<'_>, parts: &[&Part]) -> Result<(), Error> {
     match parts {
         [] => _ = o.text("content", ""),

@@ -1,16 +1,17 @@
-//! The items of a conversation: those of a request as they are kept, and a request with those that came before it.
+//! Handles the items of a Responses conversation. Prepares a request's items for storage and merges stored items into
+//! later requests.
 
-use crate::build::{Array, Object, array_text, object_text};
 use crate::error::Error;
 use crate::fields::{At, Fields, Members, elements, of_type, wrong};
+use crate::json_writer::{Array, Object, array_text, object_text};
 use simdutf8::basic::from_utf8;
 use std::collections::BTreeMap;
 
-/// Puts the items of a conversation before those of the request that goes on from it, which then stands for itself. All other
-/// members stay as they are.
+/// Prepends the items of a conversation to a request's `input` and removes `previous_response_id`, which makes the
+/// request self-contained. All other fields are unchanged.
 ///
 /// # Errors
-/// When the body, or its input, is not what it has to be.
+/// Returns an error if the body or its `input` is malformed.
 pub fn continued(body: &[u8], before: &[String]) -> Result<String, Error> {
     let text = text(body)?;
     let Members(members) = serde_json::from_str(text).map_err(|cause| crate::not_json(&cause))?;
@@ -20,7 +21,7 @@ pub fn continued(body: &[u8], before: &[String]) -> Result<String, Error> {
         for (name, raw) in &members {
             match name.as_ref() {
                 "previous_response_id" => {}
-                // Of repeated members the last one would count.
+                // Drop duplicates, because the last one would override the merged input.
                 "input" if has_input => {}
                 "input" => {
                     has_input = true;
@@ -46,7 +47,7 @@ fn input(array: &mut Array<'_>, raw: &str, before: &[String]) -> Result<(), Erro
     Ok(())
 }
 
-/// The items that a request names by their ids alone.
+/// Returns the IDs of the `item_reference` items in a request.
 pub fn references(body: &[u8]) -> Vec<String> {
     let input = || {
         let raw = Fields::of("", text(body)?)?.take("input").unwrap_or("[]");
@@ -59,17 +60,18 @@ fn is_reference(item: &At<'_>) -> bool {
     of_type(item).as_deref() == Some("item_reference")
 }
 
-/// The response that an item of this gateway's own belongs to, by the item's id.
+/// Derives the response ID from the ID of an item that this gateway generated.
 pub fn response_of(id: &str) -> Option<String> {
     let (_, rest) = id.split_once('_')?;
     let (seed, _) = rest.rsplit_once('_')?;
     Some(format!("resp_{seed}"))
 }
 
-/// Puts items in the places where a request only names them.
+/// Replaces the item references in a request with the items in `known`.
 ///
 /// # Errors
-/// When the body, or its input, is not what it has to be.
+/// Returns an error if the body or its `input` is malformed, or if the referenced items make the request exceed
+/// `bytes_max`.
 pub fn resolved(body: &[u8], known: &BTreeMap<String, String>, bytes_max: usize) -> Result<String, Error> {
     let mut room = bytes_max.saturating_sub(body.len());
     let Members(members) = serde_json::from_str(text(body)?).map_err(|cause| crate::not_json(&cause))?;
@@ -100,10 +102,11 @@ pub fn resolved(body: &[u8], known: &BTreeMap<String, String>, bytes_max: usize)
     failed.map_or(Ok(written), Err)
 }
 
-/// The items of a request as they are kept and listed: each with an id and a type, messages with their content in parts.
+/// Returns the items of a request in the form in which they are stored and listed. Each item has an ID and a type, and
+/// message content is an array of parts.
 ///
 /// # Errors
-/// When the body, or its input, is not what it has to be.
+/// Returns an error if the body or its `input` is malformed.
 pub fn of_request(body: &[u8], seed: &str) -> Result<Vec<String>, Error> {
     let mut top = Fields::of("", text(body)?)?;
     let Some(raw) = top.take("input") else { return Ok(Vec::new()) };
@@ -118,7 +121,7 @@ fn kept(at: &str, raw: &str, seed: &str) -> Result<String, Error> {
     let Members(members) = serde_json::from_str(raw).map_err(|_| wrong(at, "an object"))?;
     let of = |wanted: &str| members.iter().rfind(|(name, _)| name == wanted).map(|(_, raw)| *raw);
     let kind = of("type").unwrap_or("\"message\"");
-    // OpenAI takes an item back under an id that begins as its own do.
+    // OpenAI accepts an item only if its ID has the prefix that OpenAI uses for that type.
     let start = match kind {
         "\"message\"" => "msg",
         "\"function_call\"" => "fc",
@@ -154,7 +157,7 @@ fn message(o: &mut Object<'_>, id: &str, role: &str, text: &str) {
     content(o, role, text);
 }
 
-/// A text as the only part of a message.
+/// Writes `content` as an array with a single text part.
 fn content(o: &mut Object<'_>, role: &str, text: &str) {
     o.array("content", |content| {
         content.object(|o| {
@@ -167,36 +170,36 @@ fn content(o: &mut Object<'_>, role: &str, text: &str) {
     });
 }
 
-/// The items that a response holds.
+/// Returns the output items of a response.
 ///
 /// # Errors
-/// When it is none.
+/// Returns an error if `response` is not a valid response object.
 pub fn of_response(response: &str) -> Result<Vec<String>, Error> {
     let mut top = Fields::of("", response)?;
     Ok(top.array("output")?.into_iter().map(|item| item.raw.to_owned()).collect())
 }
 
-/// Items as one JSON array.
+/// Joins items into a JSON array.
 pub fn joined(items: &[String]) -> String {
     array_text(|array| items.iter().for_each(|item| array.raw(item)))
 }
 
-/// The items of a JSON array.
+/// Splits a JSON array into its items.
 ///
 /// # Errors
-/// When it is none.
+/// Returns an error if `array` is not a JSON array.
 pub fn split(array: &str) -> Result<Vec<String>, Error> {
     Ok(elements("input", array)?.into_iter().map(|item| item.raw.to_owned()).collect())
 }
 
-/// The id of an item.
+/// Returns the ID of an item.
 pub fn id(item: &str) -> Option<String> {
     Fields::of("", item).ok()?.text("id").ok()?
 }
 
 fn text(body: &[u8]) -> Result<&str, Error> {
     from_utf8(body)
-        .map_err(|_| Error::Invalid { message: "the request body is not valid UTF-8".to_owned(), param: None })
+        .map_err(|_| Error::Invalid { message: "The request body is not valid UTF-8.".to_owned(), param: None })
 }
 
 #[cfg(test)]
@@ -205,7 +208,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn a_conversation_comes_before_what_goes_on_from_it() {
+    fn stored_history_precedes_the_new_input() {
         let before = [r#"{"b":1,"a":2}"#.to_owned()];
         for (body, expected) in [
             (
@@ -222,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_item_that_is_only_named_is_put_in_its_place() {
+    fn an_item_reference_is_replaced_by_its_item() {
         let body = br#"{"model":"m","input":[{"type":"item_reference","id":"msg_ab_0"},{"role":"user","content":"hi"},
             {"type":"item_reference","id":"msg_theirs"}]}"#;
         assert_eq!(references(body), ["msg_ab_0", "msg_theirs"]);
@@ -235,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_has_ids_types_and_parts() {
+    fn stored_items_have_ids_types_and_parts() {
         let body = json!({"input": [{"role": "user", "content": "hi"}, {"role": "assistant", "content": "ho"},
             {"type": "function_call_output", "call_id": "c", "output": "o", "id": "fco_1", "status": "incomplete"}]});
         let items = of_request(body.to_string().as_bytes(), "s").unwrap();

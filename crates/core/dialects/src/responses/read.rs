@@ -1,26 +1,26 @@
-//! OpenAI Responses: reads a whole request into the hub, to be translated.
+//! Parses an OpenAI Responses request into the intermediate representation for translation.
 
-use crate::build::object_text;
 use crate::chat::{
     Choice, Effort, Format, Kind, Media, Part, Reasoning, Request, Role, Sampling, Source, Text, Thinking, Tool,
     ToolUse,
 };
 use crate::error::Error;
 use crate::fields::{At, Fields, refused};
+use crate::json_writer::object_text;
 use crate::openai::read::{function_tool, schema_format, word_choice};
 use crate::shape;
 use std::collections::HashSet;
 
-/// What stands before the data of a thought that only its vendor can read.
+/// The prefix that marks `encrypted_content` as redacted reasoning, which only its provider can read.
 pub(super) const REDACTED: &str = "redacted:";
 
-/// What stands between a namespace and the name of a function in it.
+/// The separator between a namespace and the name of a function in it.
 pub(super) const BETWEEN: &str = "__";
 
-/// The argument of a function that stands for a tool whose input is a text.
+/// The argument name of a function that replaces a custom tool with text input.
 pub(super) const TEXT: &str = "input";
 
-/// Steps of tools that OpenAI runs itself.
+/// The item types for steps of tools that OpenAI runs.
 const HOSTED_ITEMS: [&str; 7] = [
     "web_search_call",
     "file_search_call",
@@ -31,10 +31,11 @@ const HOSTED_ITEMS: [&str; 7] = [
     "mcp_list_tools",
 ];
 
-/// Its schema.
+/// The parameter schema of a function that replaces a custom tool with text input.
 const ONE_TEXT: &str = r#"{"type":"object","properties":{"input":{"type":"string"}},"required":["input"]}"#;
 
-/// Members that concern OpenAI's own service, or this gateway's store, and change nothing in the answer.
+/// The fields that concern only OpenAI's own service or the gateway's response store and do not affect the model's
+/// output.
 const OF_THE_SERVICE: [&str; 12] = [
     "client_metadata",
     "image",
@@ -50,14 +51,14 @@ const OF_THE_SERVICE: [&str; 12] = [
     "stream_options",
 ];
 
-/// Reads a request.
+/// Parses a complete request.
 ///
 /// # Errors
-/// Names the first member that cannot be carried.
+/// Returns an error that names the first field that cannot be translated.
 pub(crate) fn request(body: &str) -> Result<Request, Error> {
     let mut top = At::request(body).fields()?;
     top.ignore(&["model", "max_output_tokens"]);
-    // What else can be included is of the vendor's own tools.
+    // The other `include` values concern provider-run tools.
     if top.texts("include")?.iter().any(|wanted| wanted == "message.output_text.logprobs") {
         return Err(top.refused("include"));
     }
@@ -83,7 +84,7 @@ pub(crate) fn request(body: &str) -> Result<Request, Error> {
     }
     request.reasoning = top.object("reasoning")?.map(reasoning).transpose()?;
     request.user = top.text("user")?;
-    // What a program would miss, and what is there for safety or says where things are kept.
+    // Reject fields that the client depends on, that exist for safety, or that control where data is stored.
     for (name, usual) in [
         ("background", "false"),
         ("top_logprobs", "0"),
@@ -104,14 +105,15 @@ fn tool(request: &mut Request, tool: &At<'_>, mut repeat: impl FnMut(usize) -> R
     match fields.need_text("type")?.as_str() {
         "function" => request.tools.push(function(&mut fields)?),
         "custom" => request.tools.push(custom(&mut fields)?),
-        // Their vendor runs them.
+        // These tools are run by OpenAI.
         "web_search" | "web_search_preview" | "tool_search" | "image_generation" => {
             request.left_out.push("tools".into());
             return Ok(());
         }
-        // Functions under one name, which others have no word for: the name becomes a part of theirs.
+        // Other formats have no namespaces, so the namespace becomes a prefix of each function name.
         "namespace" => {
-            let (name, about) = (fields.need_text("name")?, fields.text("description")?);
+            let name = fields.need_text("name")?;
+            let about = fields.text("description")?;
             for inner in fields.array("tools")? {
                 repeat(name.len() + about.as_ref().map_or(0, String::len))?;
                 let mut inner = inner.fields()?;
@@ -131,10 +133,11 @@ fn tool(request: &mut Request, tool: &At<'_>, mut repeat: impl FnMut(usize) -> R
     Ok(())
 }
 
-/// A tool whose input is a text: elsewhere a function with one argument.
+/// Converts a custom tool, which takes text input, to a function with a single argument.
 fn custom(fields: &mut Fields<'_>) -> Result<Tool, Error> {
     fields.ignore(&["defer_loading"]);
-    let (name, about) = (fields.need_text("name")?, fields.text("description")?);
+    let name = fields.need_text("name")?;
+    let about = fields.text("description")?;
     let mut rule = None;
     if let Some(mut format) = fields.object("format")? {
         let syntax = format.text("syntax")?.unwrap_or_default();
@@ -151,12 +154,13 @@ fn paragraphs(texts: [Option<String>; 2]) -> Option<Text> {
 
 fn function(fields: &mut Fields<'_>) -> Result<Tool, Error> {
     fields.refuse_unless("async", "false")?;
-    // Who else may call it, when it is shown; what it gives back goes to the model with its answer.
+    // Allowed callers and deferred loading do not apply. The output schema is not needed, because the model receives
+    // the output in the tool result.
     fields.ignore(&["allowed_callers", "defer_loading", "output_schema"]);
     function_tool(fields)
 }
 
-/// The name of a function that may stand in a namespace.
+/// Returns the function name, prefixed with its namespace if it has one.
 fn spaced(namespace: Option<&str>, name: String) -> String {
     namespace.map_or_else(|| name.clone(), |namespace| format!("{namespace}{BETWEEN}{name}"))
 }
@@ -173,7 +177,7 @@ fn input(request: &mut Request, top: &mut Fields<'_>) -> Result<(), Error> {
 
 fn item(request: &mut Request, item: &At<'_>) -> Result<(), Error> {
     let mut fields = item.fields()?;
-    // Ids and states are the store's; phases only name what a message is.
+    // IDs and statuses matter only to the response store, and `phase` only labels a message.
     fields.ignore(&["id", "status", "phase"]);
     match fields.text("type")?.as_deref() {
         None | Some("message") => message(request, &mut fields)?,
@@ -191,7 +195,8 @@ fn item(request: &mut Request, item: &At<'_>) -> Result<(), Error> {
         }
         Some("custom_tool_call") => {
             fields.ignore(&["caller", "namespace"]);
-            let (id, name) = (fields.need_text("call_id")?, fields.need_text("name")?);
+            let id = fields.need_text("call_id")?;
+            let name = fields.need_text("name")?;
             let text = fields.text("input")?.unwrap_or_default();
             let input = object_text(|o| _ = o.text(TEXT, &text));
             request.say(Role::Assistant, Part::ToolUse(ToolUse { id, name, input, signature: None }));
@@ -203,7 +208,7 @@ fn item(request: &mut Request, item: &At<'_>) -> Result<(), Error> {
             request.say(Role::User, Part::ToolResult { id, parts, is_error: false });
         }
         Some("reasoning") => reasoning_item(request, &mut fields)?,
-        // What OpenAI's own tools did; what came of it stands in the messages.
+        // Skip the steps of tools that OpenAI ran. The messages contain their outcome.
         Some(kind) if HOSTED_ITEMS.contains(&kind) => {
             request.left_out.push("input".into());
             return Ok(());
@@ -219,7 +224,7 @@ fn message(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> 
         "system" | "developer" => Role::System,
         "user" => Role::User,
         "assistant" => Role::Assistant,
-        _ => return Err(fields.refused("role")),
+        _ => return Err(fields.unsupported_role("'system', 'developer', 'user' and 'assistant'")),
     };
     content(fields, "content")?.into_iter().for_each(|part| request.say(role, part));
     Ok(())
@@ -254,13 +259,13 @@ fn content(fields: &mut Fields<'_>, name: &str) -> Result<Vec<Part>, Error> {
 
 fn part(part: &At<'_>) -> Result<Part, Error> {
     let mut fields = part.fields()?;
-    // What the vendor's own cache, tools and sampling said beside a text.
+    // These fields are metadata from the provider's own cache, tools and sampling.
     fields.ignore(&["prompt_cache_breakpoint", "annotations", "logprobs"]);
     let part = match fields.need_text("type")?.as_str() {
         "input_text" | "output_text" | "text" => Part::Text(fields.need_carried("text")?),
         "refusal" => Part::Refusal(fields.need_carried("refusal")?),
         "input_image" => {
-            // How finely an image is looked at is OpenAI's own measure.
+            // The image detail setting is specific to OpenAI.
             fields.ignore(&["detail"]);
             let url = fields.text("image_url")?.ok_or_else(|| fields.refused("file_id"))?;
             Part::Media(Media { kind: Kind::Image, source: Source::of_url(url), name: None })
@@ -336,7 +341,7 @@ fn reasoning(mut fields: Fields<'_>) -> Result<Reasoning, Error> {
     };
     let summaries = [fields.text("summary")?, fields.text("generate_summary")?];
     let is_shown = summaries.iter().any(Option::is_some).then_some(true);
-    // Which thoughts of earlier turns OpenAI's own models see again.
+    // `context` selects the earlier reasoning that OpenAI's own models see again.
     fields.ignore(&["context"]);
     fields.leave_rest();
     Ok(Reasoning { how, is_shown })

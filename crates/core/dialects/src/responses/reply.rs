@@ -1,36 +1,36 @@
-//! OpenAI Responses: writes answers, plain and streamed, out of the hub's events. Every block becomes an item of its own, and
-//! every event has a number.
+//! Writes streaming and non-streaming OpenAI Responses output from format-independent events. Each block becomes a
+//! separate item, and each event has a sequence number.
 
 use super::read::{BETWEEN, REDACTED, TEXT};
-use crate::build::{Object, array_text, object_text};
 use crate::chat::{Answer, Block, BlockContent, Event, Failure, Stop, Usage};
 use crate::fields::{Fields, Members};
+use crate::json_writer::{Object, array_text, object_text};
 use crate::{Meta, sse};
 use serde::Deserialize;
 
-/// What was written of a stream so far.
+/// The state of a Responses stream that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
     meta: Meta,
-    /// Events so far.
+    /// The number of events written so far.
     sequence: u64,
-    /// Items that are whole, as they come at the end.
+    /// The completed items, which the final event repeats.
     items: Vec<String>,
-    /// Their bytes.
+    /// The total size of `items`, in bytes.
     items_bytes: usize,
     open: Option<BlockContent>,
     stop: Option<Stop>,
     usage: Option<Usage>,
-    /// The whole response, once it is.
+    /// The complete response object, set when the stream ends.
     pub(crate) whole: Option<String>,
 }
 
-/// How far an item is.
+/// The status of an output item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Begun,
     Whole,
-    /// The answer ended in it.
+    /// The response ended before the item was complete.
     Cut,
 }
 
@@ -49,7 +49,7 @@ impl Writer {
         Self { meta, sequence: 0, items: Vec::new(), items_bytes: 0, open: None, stop: None, usage: None, whole: None }
     }
 
-    /// Writes what an event means.
+    /// Writes `event` to `out` as Responses stream events.
     pub(crate) fn event(&mut self, event: Event, out: &mut Vec<u8>) {
         match event {
             Event::Start { .. } => self.begin(out),
@@ -66,7 +66,7 @@ impl Writer {
         }
     }
 
-    /// Writes the end.
+    /// Writes the end of the stream.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         self.begin(out);
         let status = Status::of(self.stop.as_ref());
@@ -76,7 +76,7 @@ impl Writer {
         self.whole = Some(response);
     }
 
-    /// Writes the end of a stream that broke.
+    /// Writes the end of a failed stream.
     pub(crate) fn fail(&mut self, failure: &Failure, out: &mut Vec<u8>) {
         self.begin(out);
         let code = failure.code.as_deref().unwrap_or("server_error");
@@ -93,7 +93,7 @@ impl Writer {
         self.send("response.failed", |o| _ = o.raw("response", &response), out);
     }
 
-    /// Bytes of the answer that are held: its end has all of it again.
+    /// Returns the number of buffered bytes. The final event repeats the entire response, so all output is buffered.
     pub(crate) fn held_bytes(&self) -> usize {
         self.items_bytes + self.open.as_ref().map_or(0, |said| said.text.len())
     }
@@ -135,11 +135,11 @@ impl Writer {
         self.open = Some(said);
     }
 
-    /// Ends the open item.
+    /// Closes the open item.
     fn close(&mut self, progress: Progress, out: &mut Vec<u8>) {
         let Some(said) = self.open.take() else { return };
         if self.meta.is_custom(&said.block) {
-            // Its text stands within JSON, which is read once it is whole.
+            // The text input is wrapped in JSON arguments, which can be parsed only when they are complete.
             let input = input(&said);
             let name = "response.custom_tool_call_input";
             self.send_part(&format!("{name}.delta"), &said.block, |o| _ = o.text("delta", &input), out);
@@ -177,7 +177,8 @@ impl Writer {
     }
 
     fn send_part(&mut self, event: &str, block: &Block, more: impl FnOnce(&mut Object<'_>), out: &mut Vec<u8>) {
-        let (index, id) = (self.index(), item_id(block, &self.meta.id, self.index()));
+        let index = self.index();
+        let id = item_id(block, &self.meta.id, self.index());
         let members = |o: &mut Object<'_>| {
             o.text("item_id", &id).whole("output_index", index);
             match block {
@@ -209,16 +210,16 @@ impl Writer {
     }
 }
 
-/// How a response stands.
+/// The status of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     InProgress,
     Completed,
-    /// The cap was reached, or the context is full.
+    /// The output token limit was reached or the context window is full.
     TooLong,
-    /// A filter took the rest.
+    /// A content filter blocked the rest of the response.
     Filtered,
-    /// The model wrote a call that nobody can read.
+    /// The model generated a tool call that cannot be parsed.
     Malformed,
 }
 
@@ -258,7 +259,7 @@ fn outcome(o: &mut Object<'_>, status: Status) {
         _ => None,
     };
     if status == Status::Malformed {
-        let message = "the model wrote a tool call that cannot be read";
+        let message = "The model generated a malformed tool call.";
         o.object("error", |o| _ = o.text("code", "server_error").text("message", message));
     } else {
         o.null("error");
@@ -269,7 +270,7 @@ fn outcome(o: &mut Object<'_>, status: Status) {
     };
 }
 
-/// Writes an answer in one piece.
+/// Serializes a non-streaming response.
 pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
     let status = Status::of(answer.stop.as_ref());
     let last = answer.blocks.len().saturating_sub(1);
@@ -303,7 +304,7 @@ fn response(
     };
 }
 
-/// What a response repeats of its request, and what it says where that said nothing.
+/// The request fields that a response echoes, with their default values.
 const ECHO: [(&str, &str); 13] = [
     ("instructions", "null"),
     ("max_output_tokens", "null"),
@@ -320,16 +321,16 @@ const ECHO: [(&str, &str); 13] = [
     ("user", "null"),
 ];
 
-/// What a response repeats of its request.
+/// Returns the request fields that the response echoes, as names and JSON values.
 pub fn echo(body: &[u8], previous: Option<&str>, is_kept: bool) -> Vec<(&'static str, String)> {
     let Members(members) = serde_json::from_slice(body).unwrap_or(Members(Vec::new()));
     let said = |name: &str| members.iter().rfind(|(other, raw)| other == name && *raw != "null").map(|(_, raw)| *raw);
     let echo = ECHO.iter().map(|(name, usual)| (*name, said(name).unwrap_or(usual).to_owned()));
-    let previous = previous.map_or_else(|| "null".to_owned(), crate::build::quoted);
+    let previous = previous.map_or_else(|| "null".to_owned(), crate::json_writer::quoted);
     echo.chain([("previous_response_id", previous), ("store", is_kept.to_string())]).collect()
 }
 
-/// What the tools of a request are beside functions: the names of namespaces, and of tools whose input is a text.
+/// Returns the names of a request's tool namespaces and the names of its custom tools.
 pub fn tools(body: &[u8]) -> (Vec<String>, Vec<String>) {
     #[derive(Deserialize)]
     struct ToolsField {
@@ -403,7 +404,8 @@ fn item(o: &mut Object<'_>, said: &BlockContent, meta: &Meta, index: u64, progre
     }
 }
 
-/// The text that a model wrote for a tool that takes one; all that it wrote where that is no object with it.
+/// Returns the text input of a custom tool call. Falls back to the raw arguments if they are not an object that
+/// contains the input.
 fn input(said: &BlockContent) -> String {
     let mut fields = Fields::of("", said.arguments()).ok();
     fields.as_mut().and_then(|fields| fields.text(TEXT).ok()?).unwrap_or_else(|| said.text.clone())
@@ -430,7 +432,7 @@ fn part_event(block: &Block, how: &str) -> Option<&'static str> {
     }
 }
 
-/// The events of a block's text, and what the last of them calls it.
+/// Returns the event name prefix for a block's text, and the field that contains the text in the `done` event.
 fn text_event(block: &Block) -> Option<(&'static str, &'static str)> {
     match block {
         Block::Text => Some(("response.output_text", "text")),
@@ -445,7 +447,7 @@ fn error(o: &mut Object<'_>, code: &str, message: &str) {
     o.text("type", code).text("code", code).text("message", message).null("param");
 }
 
-/// The event that ends a stream which passed as it was and broke.
+/// Returns the error event that ends a failed passthrough stream.
 pub fn error_event(failure: &Failure, sequence: u64) -> String {
     let code = failure.code.as_deref().unwrap_or("server_error");
     let text = object_text(|o| {

@@ -1,45 +1,49 @@
-//! Responses over a WebSocket: an event that asks for one as the request that it would be over HTTP, and what a connection remembers.
+//! The Responses API over WebSocket. Converts a client event to the equivalent HTTP request and extracts the
+//! conversation state that a connection keeps.
 //!
-//! Sources: OpenAI, "WebSocket Mode" (2026-12); `types/responses/responses_client_event.py` of its SDK.
+//! Sources: OpenAI, "WebSocket Mode" (2026-12); `types/responses/responses_client_event.py` in OpenAI's SDK.
 
 use super::items;
-use crate::build::{object_text, quoted};
 use crate::error::Error;
 use crate::fields::{Fields, Members};
+use crate::json_writer::{object_text, quoted};
 use simdutf8::basic::from_utf8;
 
 /// The longest `stream_id`. Every event of a response repeats it.
 const STREAM_ID_BYTES_MAX: usize = 1_024;
 
-/// A `response.create`.
+/// A parsed `response.create` event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Create {
-    /// Its lane, whose events bear that name.
+    /// The `stream_id`, which is repeated in every event of the response.
     pub lane: Option<String>,
-    /// The model.
+    /// The requested model.
     pub model: String,
-    /// The response that it goes on from.
+    /// The ID of the response that the request continues.
     pub previous: Option<String>,
-    /// Whether the response is to be kept beyond the connection.
+    /// Whether the response should be stored beyond the lifetime of the connection.
     pub store: bool,
-    /// Whether a model is asked at all; else it only says what the next one goes on from.
+    /// Whether to call the model. If `false`, the event only sets up the state that the next request continues from.
     pub generates: bool,
-    /// The request, which asks for a stream.
+    /// The equivalent HTTP request body, with streaming enabled.
     pub body: String,
 }
 
 impl Create {
-    /// Reads a client's event.
+    /// Parses a client event.
     ///
     /// # Errors
-    /// [`Error::Invalid`] where it is no JSON, or another event.
+    /// Returns [`Error::Invalid`] if the event is not valid JSON or is not a valid `response.create` event.
     pub fn read(event: &[u8]) -> Result<Self, Error> {
-        let text = from_utf8(event).map_err(|_| Error::invalid("type", "an event is JSON in UTF-8"))?;
+        let text = from_utf8(event).map_err(|_| Error::invalid("type", "Each event must be UTF-8 encoded JSON."))?;
         let Members(members) = serde_json::from_str(text).map_err(|cause| crate::not_json(&cause))?;
         let raw = |wanted: &str| members.iter().rfind(|(name, _)| name == wanted).map(|(_, raw)| *raw);
         let word = |name: &str| serde_json::from_str::<String>(raw(name)?).ok();
         if word("type").as_deref() != Some("response.create") {
-            return Err(Error::invalid("type", "of the events of a client, only `response.create` is served here"));
+            return Err(Error::invalid(
+                "type",
+                "This event type is not supported. Only `response.create` events are accepted.",
+            ));
         }
         let lane = word("stream_id");
         if lane.as_ref().is_some_and(|lane| lane.len() > STREAM_ID_BYTES_MAX) {
@@ -52,14 +56,16 @@ impl Create {
             o.flag("stream", true);
         });
         let super::Wishes { store, previous } = super::wishes(body.as_bytes())?;
-        let (model, generates) = (word("model").unwrap_or_default(), raw("generate") != Some("false"));
+        let model = word("model").unwrap_or_default();
+        let generates = raw("generate") != Some("false");
         Ok(Self { lane, model, previous, store, generates, body })
     }
 
-    /// Puts what the connection remembers before its input: the `items` of a conversation, which may go on from a response that is `kept`.
+    /// Prepends the conversation `items` that the connection keeps to the request's input. `kept` is the stored
+    /// response that these items continue, if any.
     ///
     /// # Errors
-    /// When its input is not what it has to be.
+    /// Returns an error if the request's input is malformed.
     pub fn go_on_from(&mut self, items: &[u8], kept: Option<String>) -> Result<(), Error> {
         let before = items::split(from_utf8(items).unwrap_or("[]"))?;
         self.body = items::continued(self.body.as_bytes(), &before)?;
@@ -71,7 +77,7 @@ impl Create {
     }
 }
 
-/// The items of a request and of its response, as one JSON array.
+/// Returns the items of a request and its response as one JSON array.
 pub fn conversation(request: &[u8], output: &[String]) -> Option<String> {
     let whole = items::continued(request, &[]).ok()?;
     let mut all = items::split(Fields::of("", &whole).ok()?.take("input")?).ok()?;
@@ -79,20 +85,20 @@ pub fn conversation(request: &[u8], output: &[String]) -> Option<String> {
     Some(items::joined(&all))
 }
 
-/// What an event of a stream means to a connection.
+/// The effect of a stream event on the connection's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Meaning {
-    /// An item is whole.
+    /// An output item is complete.
     Item(String),
-    /// The response is: its id, and its items where it repeats them.
+    /// The response is complete. Contains the response ID and any output items that the event repeats.
     End(String, Vec<String>),
-    /// It has failed, and does not say with which status.
+    /// The response failed, and the event has no HTTP status.
     Error,
-    /// Nothing.
+    /// The event does not affect the state.
     Other,
 }
 
-/// Reads an event of a stream.
+/// Classifies a stream event.
 pub fn meaning(event: &str) -> Meaning {
     let read = || {
         let mut top = Fields::of("", event).ok()?;
@@ -109,7 +115,7 @@ pub fn meaning(event: &str) -> Meaning {
     read().unwrap_or(Meaning::Other)
 }
 
-/// An event with the name of its lane, if that has one.
+/// Adds the `stream_id` to an event if `lane` is set.
 pub fn in_lane(mut event: String, lane: Option<&str>) -> String {
     if let Some(lane) = lane {
         event.insert_str(1, &format!("\"stream_id\":{},", quoted(lane)));
@@ -117,7 +123,7 @@ pub fn in_lane(mut event: String, lane: Option<&str>) -> String {
     event
 }
 
-/// The events of a response for which no model was asked.
+/// Returns the stream events for a response that does not call a model.
 pub fn without_output(id: &str, model: &str, created_s: u64) -> [String; 2] {
     [(0, "response.created", "in_progress"), (1, "response.completed", "completed")].map(|(number, name, status)| {
         object_text(|o| {

@@ -1,4 +1,4 @@
-//! OpenAI Responses: reads answers, plain and streamed, into the events of the hub.
+//! Parses streaming and non-streaming OpenAI Responses output into format-independent events.
 
 use super::read::REDACTED;
 use super::usage::{Counts, HostedTools, ToolUsage};
@@ -7,22 +7,22 @@ use crate::json::{self, soft};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// What was read of an answer so far.
+/// The state of a Responses API response that is being parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Reader {
     began: bool,
-    /// The item whose block is open, and what that is.
+    /// The output index and type of the open block.
     open: Option<(u64, Kind)>,
-    /// The part of the open thoughts that was read last.
+    /// The index of the most recent part of the open reasoning block.
     part: u64,
-    /// Whether anything of the open block was read.
+    /// Whether the open block has any content yet.
     has_text: bool,
     has_tools: bool,
     has_refused: bool,
     hosted: HostedTools,
-    /// The number of the last event.
+    /// The sequence number of the last event.
     pub(crate) sequence: u64,
-    /// The whole response as the upstream sent it, once it did.
+    /// The complete response object, once the upstream has sent it.
     pub(crate) whole: Option<String>,
 }
 
@@ -117,10 +117,10 @@ struct Part {
 }
 
 impl Reader {
-    /// Reads a whole answer.
+    /// Parses a non-streaming response.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the body is malformed.
     pub(crate) fn answer(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let mut mended = String::new();
         let response: Response<'_> = json::read(body, &mut mended).ok_or("cannot be read")?;
@@ -139,10 +139,10 @@ impl Reader {
         Ok(())
     }
 
-    /// Reads one event's data.
+    /// Parses the data of one stream event.
     ///
     /// # Errors
-    /// Says what is wrong with it.
+    /// Returns a description of the problem if the data is malformed.
     pub(crate) fn event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
         if data == "[DONE]" {
             out.push(Event::Done);
@@ -167,7 +167,7 @@ impl Reader {
             }
             "response.completed" | "response.incomplete" | "response.failed" => self.finish(step.response, out)?,
             "error" => out.push(Event::Failed(super::super::openai::stream::failure(0, &enveloped(data)))),
-            // Steps of the vendor's own tools, and what it may add.
+            // Ignore the steps of provider-run tools and future event types.
             _ => {}
         }
         Ok(())
@@ -228,7 +228,9 @@ impl Reader {
     }
 
     fn open_call(&mut self, index: u64, item: &Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        let (Some(id), Some(name)) = (&item.call_id, &item.name) else { return Err("calls a tool without a name") };
+        let (Some(id), Some(name)) = (&item.call_id, &item.name) else {
+            return Err("contains a tool call without a name");
+        };
         self.has_tools = true;
         self.open_block(index, Kind::Tool, Block::Tool { id: id.clone(), name: name.clone() }, out);
         Ok(())
@@ -247,7 +249,7 @@ impl Reader {
         self.text(index, kind, step.summary_index, &text.map_err(|_| "cannot be read")?, out)
     }
 
-    /// Takes more of a block, which it opens where that is not done yet.
+    /// Appends text to a block, opening the block first if necessary.
     fn text(
         &mut self,
         index: u64,
@@ -261,7 +263,7 @@ impl Reader {
         }
         if self.open != Some((index, kind)) {
             if self.open.is_some_and(|(open, _)| open > index) || kind == Kind::Tool {
-                return Err("mixes up its items");
+                return Err("contains output items in an inconsistent order");
             }
             let block = match kind {
                 Kind::Refusal => Block::Refusal,
@@ -279,7 +281,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Takes an item that is whole: what of it did not come in pieces.
+    /// Handles a completed item and emits any content that did not arrive as deltas.
     fn whole_item(&mut self, index: u64, item: Item, out: &mut Vec<Event>) -> Result<(), &'static str> {
         let is_open = self.open.is_some_and(|(open, _)| open == index);
         let is_written = is_open && self.has_text;
@@ -333,11 +335,11 @@ impl Reader {
 }
 
 fn item(raw: Option<&RawValue>) -> Result<Item, &'static str> {
-    serde_json::from_str(raw.ok_or("has an item of nothing")?.get()).map_err(|_| "cannot be read")
+    serde_json::from_str(raw.ok_or("contains an empty output item")?.get()).map_err(|_| "cannot be read")
 }
 
 fn parsed(raw: Option<&RawValue>) -> Result<Response<'_>, &'static str> {
-    serde_json::from_str(raw.ok_or("has no response")?.get()).map_err(|_| "cannot be read")
+    serde_json::from_str(raw.ok_or("is missing the `response` object")?.get()).map_err(|_| "cannot be read")
 }
 
 fn failure(error: ErrorDetails) -> Failure {
@@ -349,7 +351,7 @@ fn failure(error: ErrorDetails) -> Failure {
     Failure { status, message: error.message.unwrap_or_default(), code: error.code, ..Failure::default() }
 }
 
-/// An event that has an error, in the form that errors have elsewhere.
+/// Wraps an error event in the standard `error` object, unless the event already has one.
 fn enveloped(data: &str) -> String {
     if crate::shape::tree(data).is_some_and(|event| event["error"].is_object()) {
         return data.to_owned();

@@ -1,4 +1,5 @@
-//! OpenAI Responses: what an answer used, the vendor's own tools included (developers.openai.com, API reference of responses).
+//! Parses the usage of an OpenAI Responses API response, including provider-run tools. Source: developers.openai.com,
+//! Responses API reference.
 
 use crate::chat::{Extras, MediaTokens, SubCall, ToolKind, Usage, model_name};
 use crate::json::soft;
@@ -33,7 +34,7 @@ struct InDetails {
     image_tokens: Option<u64>,
 }
 
-/// What was put into the cache, by how long it stays there.
+/// The tokens written to the cache, broken down by cache lifetime.
 #[derive(Clone, Copy, Default, Deserialize)]
 struct CacheWrites {
     #[serde(default, deserialize_with = "soft")]
@@ -50,7 +51,7 @@ struct OutDetails {
     image_tokens: Option<u64>,
 }
 
-/// What the vendor's own tools used, where it says so.
+/// The usage of provider-run tools, if the provider reports it.
 #[derive(Clone, Copy, Default, Deserialize)]
 pub(super) struct ToolUsage {
     #[serde(default, deserialize_with = "soft")]
@@ -110,12 +111,12 @@ struct SvgUsage {
 
 #[derive(Clone, Copy, Deserialize)]
 struct Searches {
-    /// Those that are billed.
+    /// The number of billed searches.
     #[serde(default, deserialize_with = "soft")]
     num_requests: Option<u32>,
 }
 
-/// What an item says of a call of the vendor's own tools.
+/// The billing details in an output item for a provider-run tool call.
 #[derive(Default, Deserialize)]
 pub(super) struct HostedCall {
     #[serde(default)]
@@ -138,28 +139,28 @@ struct Action {
     r#type: String,
 }
 
-/// Where a shell ran; one of the client's own has no container.
+/// The environment in which a shell command ran. A client-side shell has no container.
 #[derive(Deserialize)]
 struct Environment {
     #[serde(default, deserialize_with = "soft")]
     container_id: Option<String>,
 }
 
-/// The calls of the vendor's own tools that were seen in an answer.
+/// The calls to provider-run tools seen in a response.
 #[derive(Debug, Default)]
 pub(super) struct HostedTools {
     extras: Extras,
     containers: Vec<String>,
-    /// Holds the calls of models that wrote SVG images.
+    /// The calls to the models that generated SVG images.
     svg_authors: Usage,
 }
 
 impl HostedTools {
-    /// Takes note of an item that is whole.
+    /// Records a completed output item.
     pub(super) fn note(&mut self, call: HostedCall) {
         let hosted = &mut self.extras.hosted;
         match call.r#type.as_str() {
-            // To open a page that was found costs nothing.
+            // Only searches are billed. Opening a page from the results is free.
             "web_search_call" if call.action.is_none_or(|action| matches!(action.r#type.as_str(), "" | "search")) => {
                 hosted.web_searches = hosted.web_searches.saturating_add(1);
             }
@@ -194,16 +195,19 @@ impl HostedTools {
         }
     }
 
-    /// Everything that was used, as far as the vendor says; `class` is the class of service.
+    /// Returns the total usage that the provider reported. `class` is the service tier.
     pub(super) fn usage(&self, counts: Option<Counts>, tools: Option<ToolUsage>, class: Option<&str>) -> Option<Usage> {
-        let (counts, tools, mut extras) = (counts?, tools.unwrap_or_default(), self.extras);
-        let (input, output) =
-            (counts.input_tokens_details.unwrap_or_default(), counts.output_tokens_details.unwrap_or_default());
+        let counts = counts?;
+        let tools = tools.unwrap_or_default();
+        let mut extras = self.extras;
+        let input = counts.input_tokens_details.unwrap_or_default();
+        let output = counts.output_tokens_details.unwrap_or_default();
         if let Some(billed) = tools.web_search.and_then(|searches| searches.num_requests) {
             extras.hosted.web_searches = billed;
         }
         class.into_iter().for_each(|word| extras.served_as(word));
-        let (prompt, completion) = (counts.input_tokens?, counts.output_tokens.unwrap_or(0));
+        let prompt = counts.input_tokens?;
+        let completion = counts.output_tokens.unwrap_or(0);
         let reasoning = output.reasoning_tokens.unwrap_or(0);
         let thought_beside = beside(prompt, completion, counts.total_tokens.unwrap_or(0), reasoning);
         let mut usage = extras.with(Usage {

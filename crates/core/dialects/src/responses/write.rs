@@ -1,25 +1,25 @@
-//! OpenAI Responses: writes a request out of the hub. The whole conversation goes with it, and the upstream is asked to keep
-//! nothing.
+//! Writes an OpenAI Responses request from the intermediate representation. The request contains the complete
+//! conversation and tells the upstream not to store it.
 
 use super::read::REDACTED;
-use crate::build::{self, Array, Object};
 use crate::chat::{
     Changes, Choice, Format, Head, Kind, Media, Part, Request, Role, Source, Tool, ToolUse, Turn, arguments,
 };
 use crate::error::Error;
 use crate::fields::refused;
+use crate::json_writer::{self, Array, Object};
 use crate::openai::write::short_user;
 
-/// Writes a request.
+/// Serializes a request in the Responses format.
 ///
 /// # Errors
-/// Names what OpenAI's Responses have no word for.
+/// Returns an error that names the field if the format cannot express part of the request.
 pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> Result<Vec<u8>, Error> {
     let s = &request.sampling;
     if !request.stop.is_empty() {
         return Err(refused("stop"));
     }
-    build::request(request.bytes, |o| {
+    json_writer::request(request.bytes, |o| {
         o.text("model", changes.model).each("input", &request.turns, turn_items)?;
         if let Some(cap) = changes.output_max {
             o.whole("max_output_tokens", cap);
@@ -36,7 +36,7 @@ pub(crate) fn request(request: &Request, head: &Head, changes: Changes<'_>) -> R
         tools(o, request);
         text(o, request);
         if let Some(reasoning) = request.reasoning {
-            // Thoughts come back sealed, so that the client can show them again.
+            // Request encrypted reasoning so that the client can send it back in later turns.
             o.texts("include", &["reasoning.encrypted_content".to_owned()]).object("reasoning", |o| {
                 if let Some(word) = changes.profile.model.effort(reasoning.how) {
                     o.text("effort", word);
@@ -78,7 +78,7 @@ fn function(o: &mut Object<'_>, tool: &Tool) {
         o.raw("description", description.written());
     }
     o.raw("parameters", tool.schema.as_deref().unwrap_or(r#"{"type":"object","properties":{}}"#));
-    // Strict is what this API takes where nothing is said.
+    // The Responses API defaults to strict mode, so always set the flag explicitly.
     o.flag("strict", tool.strict.unwrap_or(false));
 }
 
@@ -106,7 +106,8 @@ fn text(o: &mut Object<'_>, request: &Request) {
     });
 }
 
-/// Items of one turn: what is said together is one message, calls and their answers are items of their own.
+/// Writes the items of one turn. Consecutive content parts form one message, and tool calls and results are separate
+/// items.
 fn turn_items(items: &mut Array<'_>, turn: &Turn) -> Result<(), Error> {
     let mut said = Vec::new();
     for part in &turn.parts {
@@ -149,7 +150,7 @@ fn item(items: &mut Array<'_>, part: &Part) -> Result<(), Error> {
         })?,
         Part::Thinking { text, signature: Some(signature) } => items.object(|o| thought(o, text, signature)),
         Part::Redacted(data) => items.object(|o| thought(o, "", &format!("{REDACTED}{data}"))),
-        // Without their seal OpenAI does not take thoughts back.
+        // OpenAI does not accept reasoning without its encrypted content.
         Part::Thinking { signature: None, .. } | Part::Text(_) | Part::Media(_) | Part::Refusal(_) | Part::Mark(_) => {}
     }
     Ok(())

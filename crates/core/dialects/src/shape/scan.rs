@@ -2,13 +2,13 @@
 
 use super::{Input, Item, Shape};
 
-/// Lists with their own limit are at most this deep, as in `messages[].content` and `tools[].functionDeclarations`.
+/// The maximum depth of a list that has its own limit, as in `messages[].content` and `tools[].functionDeclarations`.
 const LISTS_DEPTH: usize = 4;
 
-/// Token IDs have at most six digits. The firewall scans longer numbers, so they cost as much as other values.
+/// The maximum number of digits in a token ID. The firewall scans longer numbers, so they cost as much as other values.
 const TOKEN_ID_DIGITS: usize = 6;
 
-/// No known field name is longer, even if every letter is escaped.
+/// The maximum length of a known field name, even if every letter is escaped.
 const NAME_BYTES_MAX: usize = 128;
 
 /// An item that exceeds its limit, and the field that holds it.
@@ -101,7 +101,7 @@ fn string_end(text: &[u8], mut at: usize) -> usize {
         if text[at] == b'"' {
             return at;
         }
-        if is_valid && let Some(length) = escapes::end(&text[at..]) {
+        if is_valid && let Some(length) = json_string::end(&text[at..]) {
             return at + length;
         }
         // A parser that reads the text lossily may accept this string, so the values after it still count.
@@ -154,7 +154,7 @@ impl Scan {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
             return None;
         }
-        let unescaped = name.contains(&b'\\').then(|| escapes::read(str::from_utf8(name).ok()?)).flatten();
+        let unescaped = name.contains(&b'\\').then(|| json_string::read(str::from_utf8(name).ok()?)).flatten();
         let name = unescaped.as_ref().map_or(name, String::as_bytes);
         let (field, item, is_top_only) = LISTS.into_iter().find(|(field, ..)| field.as_bytes() == name)?;
         let item = if field == "input" && self.input == Input::Conversation { Item::Messages } else { item };

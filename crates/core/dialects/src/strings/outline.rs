@@ -1,12 +1,12 @@
-//! Where the texts of a JSON body stand, and what stands around them. One pass, without a tree.
+//! Locates the texts in a JSON body and records their context, in one pass and without building a tree.
 
 use super::is_data;
 use std::ops::Range;
 
-/// Units: digits.
+/// The minimum number of digits in a number that is scanned.
 const DIGITS_MIN: usize = 7;
 
-/// The texts of a body in their order, with the objects and arrays that they stand in.
+/// The texts of a body in order, with the objects and arrays that contain them.
 #[derive(Debug)]
 pub(super) struct Outline {
     pub(super) tokens: Vec<Token>,
@@ -16,11 +16,11 @@ pub(super) struct Outline {
 /// A string or a number.
 #[derive(Debug)]
 pub(super) struct Token {
-    /// With its quotes.
+    /// The byte range of the token, including any quotes.
     pub(super) at: Range<usize>,
     pub(super) value: Value,
     pub(super) frame: usize,
-    /// The name of the member that it is the value of; in an array, that of the array.
+    /// The byte range of the name of the token's field. For an array element, this is the array's field.
     pub(super) member: Option<Range<usize>>,
 }
 
@@ -31,33 +31,35 @@ pub(super) enum Value {
     Number,
 }
 
-/// An object or an array, with what its members say of each other. An array has what its object has.
+/// An object or array, with the context that its fields provide. An array inherits the context of its enclosing object.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frame {
     parent: usize,
     is_object: bool,
-    /// The member that it is.
+    /// The byte range of the name of the field that contains this frame.
     member: Option<Range<usize>>,
-    /// Somebody's data, not a vendor's.
+    /// Whether the frame is application data rather than provider-defined structure.
     pub(super) is_data: bool,
-    /// A picture or a file.
+    /// Whether the frame describes an image or a file.
     pub(super) is_picture: bool,
-    /// It, or what it stands in, is a thought.
+    /// Whether the frame or one of its ancestors is model reasoning.
     pub(super) is_thought: bool,
     pub(super) has_seal: bool,
     pub(super) of_type: Option<Range<usize>>,
     pub(super) media_type: Option<Range<usize>>,
     pub(super) name: Option<Range<usize>>,
-    /// The name of the tool whose arguments it stands in.
+    /// The byte range of the tool name, if the frame is part of a tool call's arguments.
     pub(super) tool: Option<Range<usize>>,
 }
 
 impl Outline {
-    /// `is_data`: all of it is somebody's data.
+    /// Builds the outline of `body`. If `is_data` is set, the entire body is treated as application data.
     pub(super) fn of(body: &str, is_data: bool) -> Self {
         let bytes = body.as_bytes();
         let mut outline = Self { tokens: Vec::new(), frames: vec![Frame { is_data, ..Frame::default() }] };
-        let (mut here, mut name, mut at) = (0, None::<Range<usize>>, 0);
+        let mut here = 0;
+        let mut name = None::<Range<usize>>;
+        let mut at = 0;
         while let Some(&byte) = bytes.get(at) {
             match byte {
                 b'"' => {
@@ -88,7 +90,7 @@ impl Outline {
                 b'-' | b'0'..=b'9' => {
                     let is_of_number = |byte: &u8| byte.is_ascii_digit() || b"+-.eE".contains(byte);
                     let end = at + bytes[at..].iter().position(|byte| !is_of_number(byte)).unwrap_or(bytes.len() - at);
-                    // Shorter ones say nothing of anybody, nor do fractions: embeddings have thousands.
+                    // Short integers and fractions cannot identify anyone, and embeddings contain thousands of them.
                     let is_whole = bytes[at..end].iter().all(|byte| byte.is_ascii_digit() || *byte == b'-');
                     if is_whole && end - at >= DIGITS_MIN {
                         outline.token(body, at..end, Value::Number, here, &name);
@@ -124,7 +126,7 @@ impl Outline {
         self.tokens.push(Token { at, value, frame, member });
     }
 
-    /// Gives each frame what holds for all that stands in its parent.
+    /// Propagates the context of each frame to its children.
     fn inherit(&mut self, body: &str) {
         for at in 1..self.frames.len() {
             let parent = self.frames[self.frames[at].parent].clone();
@@ -144,7 +146,7 @@ impl Outline {
     }
 }
 
-/// Where a string ends, with its quote; nothing where it does not.
+/// Returns the offset just after a string's closing quote, or `None` if the string is unterminated.
 fn end_of_string(bytes: &[u8], start: usize) -> Option<usize> {
     let mut at = start + 1;
     loop {

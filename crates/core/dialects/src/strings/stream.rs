@@ -1,60 +1,60 @@
-//! Texts that a stream brings piece by piece: which member of an event has the next piece of which text, and where texts end.
+//! Locates the chunks of streamed text in events. Determines which text each chunk belongs to and when each text ends.
 
 use crate::Wire;
-use crate::build::{object_text, quoted};
 use crate::json::{range_in, soft};
+use crate::json_writer::{object_text, quoted};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::ops::Range;
 
-/// One of the texts that a stream brings, by its places in the answer.
+/// The identity of one streamed text, based on its position in the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lane {
-    /// Which of several answers, or which item.
+    /// The index of the choice or output item.
     pub choice: u64,
-    /// Which part of it.
+    /// The index of the part within the choice or item.
     pub part: u64,
-    /// What it is.
+    /// The type of the text.
     pub what: What,
 }
 
-/// What a text of an answer is.
+/// The type of a text in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum What {
-    /// What the model says.
+    /// The model's text output.
     Text,
-    /// Why it says nothing.
+    /// The model's explanation for declining to respond.
     Refusal,
-    /// What it thinks.
+    /// The model's reasoning.
     Thought,
-    /// The arguments of a tool, as JSON.
+    /// The JSON arguments of a tool call.
     Arguments,
-    /// What a tool gets as it stands.
+    /// The free-form input of a tool call.
     Input,
 }
 
-/// The texts of one event.
+/// The text chunks in one stream event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pieces {
-    /// Pieces, by where they stand, with their quotes.
+    /// The byte range of each chunk, including its quotes, and the text that it belongs to.
     pub pieces: Vec<(Range<usize>, Lane)>,
-    /// Tools whose calls begin: their arguments' place, and their name.
+    /// The tool calls that start in this event, as the choice index, the part index and the tool name.
     pub tools: Vec<(u64, u64, String)>,
-    /// What ends with this event.
+    /// The texts that end with this event.
     pub ends: Ends,
-    /// The block that it begins, or ends, where the dialect has those.
+    /// The index of the block that the event starts (`true`) or ends (`false`), in formats that have blocks.
     pub block: Option<(u64, bool)>,
 }
 
-/// Which texts get no more after an event.
+/// The texts that receive no more chunks after an event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Ends {
-    /// Those go on that it has pieces of, and all where it has none.
+    /// All texts without a chunk in this event end. If the event has no chunks, all texts continue.
     #[default]
     Others,
-    /// All of a choice.
+    /// All texts of the given choice end.
     Choice(u64),
-    /// All.
+    /// All texts end.
     All,
 }
 
@@ -95,7 +95,7 @@ struct Choice<'a> {
     index: u64,
     #[serde(default, borrow, deserialize_with = "soft")]
     delta: Option<Delta<'a>>,
-    /// Of an old completion.
+    /// The text of a legacy completion.
     #[serde(default, borrow)]
     text: Option<&'a RawValue>,
     #[serde(default, borrow, deserialize_with = "soft")]
@@ -178,7 +178,7 @@ struct Part<'a> {
     thought: bool,
 }
 
-/// Finds the pieces of an event of this form. One that cannot be read has none.
+/// Finds the text chunks in an event of the format `wire`. A malformed event has no chunks.
 pub fn pieces(wire: Wire, event: &str) -> Pieces {
     let mut found = Pieces::default();
     match wire {
@@ -222,7 +222,7 @@ fn of_chat(event: &str, found: &mut Pieces) {
     }
 }
 
-/// OpenAI has events of its own for what it hears; vLLM has those of a chat.
+/// Finds the chunks in a transcription event. OpenAI uses dedicated event types, and vLLM uses chat events.
 fn of_transcript(event: &str, found: &mut Pieces) {
     match serde_json::from_str::<Numbered<'_>>(event) {
         Ok(Numbered { r#type: Some("transcript.text.delta"), delta, .. }) => {
@@ -233,7 +233,7 @@ fn of_transcript(event: &str, found: &mut Pieces) {
     }
 }
 
-/// Whether an event is of an old completion, whose choices have a `text` in the place of a `delta`.
+/// Returns whether an event is from a legacy completion, whose choices have `text` instead of `delta`.
 fn is_completion(event: &str) -> bool {
     let choices = serde_json::from_str::<Choices<'_>>(event).ok().and_then(|event| event.choices);
     choices.is_some_and(|choices| choices.iter().any(|choice| choice.text.is_some() && choice.delta.is_none()))
@@ -279,7 +279,7 @@ fn of_responses(event: &str, found: &mut Pieces) {
         Some(_) => What::Input,
         None => {
             found.tools.extend(read.item.and_then(|item| Some((choice, 0, item.name?))));
-            // They come with what they end, as a whole.
+            // The events that end a text repeat it in full.
             found.ends = Ends::All;
             return;
         }
@@ -301,7 +301,8 @@ fn of_gemini(event: &str, found: &mut Pieces) {
     }
 }
 
-/// Writes an event with the rest of a text, like `last`, the one that had a piece of it before.
+/// Builds an event that contains the remainder of a text. The event is modeled on `last`, the previous event with a
+/// chunk of that text.
 pub fn rest(wire: Wire, last: &str, lane: Lane, text: &str) -> String {
     let Lane { choice, part, what } = lane;
     match wire {
@@ -366,8 +367,8 @@ fn chat_delta(call: u64, what: What, text: &str) -> String {
     }
 }
 
-/// The members at the top of an event, but for what it says and what it used; with others in their place.
-fn with(last: &str, but: &str, write: impl FnOnce(&mut crate::build::Object<'_>)) -> String {
+/// Copies the top-level fields of `last` except `but` and the usage, and then calls `write` to add new fields.
+fn with(last: &str, but: &str, write: impl FnOnce(&mut crate::json_writer::Object<'_>)) -> String {
     let members = serde_json::from_str::<crate::fields::Members<'_>>(last).map(|members| members.0).unwrap_or_default();
     object_text(|o| {
         for (name, raw) in members.iter().filter(|(name, _)| name != but && !name.to_lowercase().starts_with("usage")) {
@@ -377,9 +378,10 @@ fn with(last: &str, but: &str, write: impl FnOnce(&mut crate::build::Object<'_>)
     })
 }
 
-/// The events with which a stream ends that has to say no more, in the words of its dialect, as event names and data. `last` is the last
-/// event that went to the client, `open` the block that is open, `choices` the answers that are not over, `response` the response as it
-/// began, `written` the tokens of the answer so far.
+/// Returns the events that end a blocked stream in the format `wire`, as pairs of event name and data.
+///
+/// `last` is the last event sent to the client, and `open` is the index of the open block. `choices` lists the
+/// unfinished choices. `response` is the initial response object, and `written` is the number of output tokens so far.
 pub fn filtered(
     wire: Wire,
     last: &str,
@@ -430,10 +432,11 @@ pub fn filtered(
             });
             vec![("", event)]
         }
-        // A transcript has no word for it.
+        // Transcription streams have no finish reason for blocked content, so send an error.
         Wire::Embeddings => {
-            let said = "firewall_blocked: a rule withholds the rest of this answer";
-            let error = |o: &mut crate::build::Object<'_>| _ = o.text("message", said).text("code", "firewall_blocked");
+            let said = "firewall_blocked: A guardrail blocked the rest of this response.";
+            let error =
+                |o: &mut crate::json_writer::Object<'_>| _ = o.text("message", said).text("code", "firewall_blocked");
             vec![("", object_text(|o| _ = o.object("error", error)))]
         }
         Wire::Chat | Wire::GeminiEmbed | Wire::GeminiEmbedBatch => {
@@ -462,7 +465,7 @@ struct Sequence {
     sequence_number: u64,
 }
 
-/// Where an event says its number, and which.
+/// Returns the byte range and value of an event's sequence number.
 pub fn number(wire: Wire, event: &str) -> Option<(Range<usize>, u64)> {
     #[derive(Deserialize)]
     struct Raw<'a> {
@@ -476,7 +479,7 @@ pub fn number(wire: Wire, event: &str) -> Option<(Range<usize>, u64)> {
     Some((range_in(event, raw), raw.parse().ok()?))
 }
 
-/// The response with which a stream of OpenAI's responses begins.
+/// Returns the initial response object if `event` is the `response.created` event of a Responses stream.
 pub fn begun(wire: Wire, event: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Begun<'a> {
@@ -491,7 +494,7 @@ pub fn begun(wire: Wire, event: &str) -> Option<String> {
     (begun.r#type == "response.created").then(|| begun.response.get().to_owned())
 }
 
-/// An event without the probabilities of its tokens, which repeat what it says; none where it has none.
+/// Removes the log probabilities from an event, because they repeat its text. Returns `None` if the event has none.
 pub fn without_probabilities(wire: Wire, event: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Choices<'a> {

@@ -1,9 +1,9 @@
-//! What is seen of bodies in every dialect, and what is not.
+//! Tests which texts the visitor sees and skips in each API format.
 
 use super::*;
 use serde_json::{Value as Json, json};
 
-/// Notes what it sees, and replaces `secret`.
+/// A visitor that records every text and replaces the word `secret`.
 #[derive(Default)]
 struct Notes {
     seen: Vec<String>,
@@ -35,7 +35,7 @@ fn run(body: &Json) -> (Vec<String>, usize, Option<Json>) {
 }
 
 #[test]
-fn texts_are_seen_wherever_they_stand() {
+fn texts_are_visited_in_every_position() {
     let arguments = r#"{"to":"a\u0040b secret","card":4111111111111111,"id":"x1","secret":[true,12]}"#;
     let (seen, unreadable, changed) = run(&json!({
         "model": "m",
@@ -79,7 +79,7 @@ fn texts_are_seen_wherever_they_stand() {
 }
 
 #[test]
-fn files_of_text_are_read_and_others_are_counted() {
+fn text_files_are_read_and_other_files_are_counted() {
     let encoded = STANDARD.encode("a secret");
     let png = "iVBORw0KGgo=";
     let url = |media_type: &str, data: &str| format!("data:{media_type};base64,{data}");
@@ -116,7 +116,7 @@ fn files_of_text_are_read_and_others_are_counted() {
 }
 
 #[test]
-fn thoughts_are_known_and_seals_are_left_alone() {
+fn reasoning_is_recognized_and_signatures_are_untouched() {
     let body = json!([
         {"type": "thinking", "thinking": "a", "signature": "c2VjcmV0"},
         {"type": "thinking", "thinking": "b"},
@@ -141,7 +141,7 @@ fn thoughts_are_known_and_seals_are_left_alone() {
 }
 
 #[test]
-fn what_is_no_json_does_no_harm() {
+fn invalid_json_is_harmless() {
     for text in
         ["", "\"", "{\"a\":\"", "{\"a\":\"b\\", "[[[", "]]}", "\"a\"\"", "{\"é\":\"é", "tru", "{\"thought\":t", "-"]
     {
@@ -149,7 +149,7 @@ fn what_is_no_json_does_no_harm() {
     }
 }
 
-/// Members that hold no text: seals, and names of what stands elsewhere.
+/// The fields that contain no text: signatures and references to external content.
 const NO_TEXT: [&str; 8] = [
     "signature",
     "thoughtSignature",
@@ -161,7 +161,7 @@ const NO_TEXT: [&str; 8] = [
     "file_uri",
 ];
 
-/// Puts a text into every place of a value in turn, and has it looked at.
+/// Inserts a marker text at each string position of a value in turn, and checks that the visitor sees it.
 fn plant(whole: &Json, path: &str, seen: &dyn Fn(&Json) -> Vec<String>) {
     const MARK: &str = "a planted text, 1";
     let member = path.rsplit('/').find(|part| part.parse::<usize>().is_err()).unwrap_or_default();
@@ -176,7 +176,7 @@ fn plant(whole: &Json, path: &str, seen: &dyn Fn(&Json) -> Vec<String>) {
             let mut planted = whole.clone();
             *planted.pointer_mut(path).unwrap() = MARK.into();
             let is_seen = seen(&planted).iter().any(|text| text.contains(MARK));
-            // A file of another type than before is in base64, which this is not.
+            // File data is expected to be base64, which the marker is not.
             let is_file = member == "data" || member == "file_data";
             assert!(is_seen || is_file, "{path} is not seen in {whole}");
         }
@@ -185,7 +185,7 @@ fn plant(whole: &Json, path: &str, seen: &dyn Fn(&Json) -> Vec<String>) {
 }
 
 #[test]
-fn no_text_of_any_dialect_is_missed() {
+fn no_text_is_missed_in_any_format() {
     let whole = |body: &Json| run(body).0;
     for (name, wire) in crate::fuzzing::NAMES {
         for folder in ["requests", "answers"] {
@@ -194,7 +194,8 @@ fn no_text_of_any_dialect_is_missed() {
             }
         }
         let event = |event: &Json| {
-            let (mut notes, event) = (Notes::default(), event.to_string());
+            let mut notes = Notes::default();
+            let event = event.to_string();
             look_at_event(&event, &stream::pieces(wire, &event).pieces, &mut notes);
             notes.seen
         };
@@ -214,8 +215,8 @@ fn no_text_of_any_dialect_is_missed() {
 }
 
 #[test]
-fn no_member_that_the_vendors_sdks_know_is_missed() {
-    let fields = include_str!("../../../tests/sdk/fields.txt");
+fn no_field_of_the_provider_sdks_is_missed() {
+    let fields = include_str!("../../../../../tests/sdk/fields.txt");
     let names = fields.lines().filter_map(|line| line.rsplit_once('.').map(|(_, name)| name));
     let names: std::collections::BTreeSet<&str> = names.filter(|name| !NO_TEXT.contains(name)).collect();
     assert!(names.len() > 200);

@@ -1,9 +1,11 @@
-//! Requests in front of models that take this and not that: what goes out, what is left out, and what comes back.
+//! Tests how requests are adapted to models with different capabilities: what is sent, what is omitted and what is
+//! returned.
 
 use super::*;
 use crate::models::Profile;
 
-/// A request of one dialect as a model gets it that is asked in another, at a server of one's own or of OpenAI's.
+/// Translates a request for `model`, which is served by OpenAI or by a self-hosted server, and returns the upstream
+/// request.
 pub(super) fn sent(from: Wire, to: Wire, model: &str, body: &Value) -> (Value, UpstreamBody) {
     cached(from, to, model, body, Caching::Off)
 }
@@ -11,14 +13,15 @@ pub(super) fn sent(from: Wire, to: Wire, model: &str, body: &Value) -> (Value, U
 fn cached(from: Wire, to: Wire, model: &str, body: &Value, caching: Caching<'_>) -> (Value, UpstreamBody) {
     let (asked, body) = asked(from, body).unwrap();
     let host = (model.starts_with("gpt") || model.starts_with('o')).then_some("api.openai.com");
-    let (profile, output_max) = (Profile::of(to, host, model), Some(9_000));
+    let profile = Profile::of(to, host, model);
+    let output_max = Some(9_000);
     let changes = Changes { model, output_max, output_field: "max_tokens", profile, caching };
     let written = outgoing(&asked, &body, to, changes).unwrap();
     (serde_json::from_slice(&written.body.joined()).unwrap(), written)
 }
 
 #[test]
-fn each_claude_is_told_to_think_in_the_form_that_it_takes() {
+fn each_claude_model_gets_thinking_settings_in_the_form_it_accepts() {
     for (model, effort, thinking, config) in [
         ("claude-haiku-4-5", "high", json!({"type": "enabled", "budget_tokens": 8_999}), Value::Null),
         ("claude-sonnet-4-6", "xhigh", json!({"type": "adaptive"}), json!({"effort": "high"})),
@@ -33,7 +36,7 @@ fn each_claude_is_told_to_think_in_the_form_that_it_takes() {
 }
 
 #[test]
-fn each_gemini_and_each_gpt_is_told_in_its_own() {
+fn each_gemini_and_gpt_model_gets_thinking_settings_in_its_own_form() {
     let asked = openai(json!({"reasoning_effort": "high"}));
     for (model, expected) in [
         ("gemini-2.5-pro", json!({"thinkingBudget": 24_576, "includeThoughts": true})),
@@ -54,7 +57,7 @@ fn each_gemini_and_each_gpt_is_told_in_its_own() {
 }
 
 #[test]
-fn settings_that_only_help_are_left_out_and_named() {
+fn advisory_settings_are_omitted_and_reported() {
     let body =
         openai(json!({"temperature": 0.2, "top_p": 0.9, "seed": 7, "presence_penalty": 0.5, "frequency_penalty": 0}));
     for (model, expected) in [
@@ -66,14 +69,14 @@ fn settings_that_only_help_are_left_out_and_named() {
         assert_eq!(written.left_out, expected, "{model}");
         assert!(expected.iter().all(|name| got.get(name).is_none()), "{got}");
     }
-    // What holds anyway is no loss.
+    // Parameters set to their defaults are not reported as omitted.
     let (_, written) =
         sent(Wire::Chat, Wire::Anthropic, "claude-sonnet-5", &openai(json!({"temperature": 1, "top_p": 1})));
     assert!(written.left_out.is_empty());
 }
 
 #[test]
-fn what_only_the_clients_own_vendor_knows_is_left_out_and_named_by_its_path() {
+fn provider_specific_fields_are_omitted_and_reported_by_path() {
     use Wire::{Anthropic as A, Chat as C, Gemini as G, Responses as R};
     let hosted = json!([{"type": "text", "text": "a"}, {"type": "server_tool_use", "id": "s", "name": "web_search", "input": {}},
         {"type": "web_search_tool_result", "tool_use_id": "s", "content": []}, {"type": "text", "text": "b"}]);
@@ -123,7 +126,7 @@ fn what_only_the_clients_own_vendor_knows_is_left_out_and_named_by_its_path() {
 }
 
 #[test]
-fn no_cap_is_written_that_nobody_chose_but_where_the_api_wants_one() {
+fn no_default_cap_is_written_unless_the_api_requires_one() {
     let (asked, body) = asked(Wire::Chat, &openai(json!({}))).unwrap();
     for (to, model, expected) in [
         (Wire::Chat, "any", None),
@@ -147,7 +150,7 @@ fn no_cap_is_written_that_nobody_chose_but_where_the_api_wants_one() {
 }
 
 #[test]
-fn how_much_is_said_goes_to_models_that_hear_it() {
+fn verbosity_is_sent_to_models_that_support_it() {
     let low = json!({"model": "m", "input": "hi", "text": {"verbosity": "low"}});
     for (to, model, expected, left_out) in [
         (Wire::Chat, "gpt-5.4", json!("low"), vec![]),
@@ -166,12 +169,12 @@ fn how_much_is_said_goes_to_models_that_hear_it() {
 }
 
 #[test]
-fn forms_that_frameworks_use_are_understood() {
+fn request_shapes_used_by_frameworks_are_parsed() {
     let schema = json!({"type": "object", "properties": {"a": {"type": "string"}}});
     let older = anthropic(json!({"output_format": {"type": "json_schema", "schema": schema}}));
     let (got, _) = sent(Wire::Anthropic, Wire::Chat, "any", &older);
     assert_eq!(got["response_format"]["json_schema"]["schema"], schema);
-    // A result without an id belongs to the call before it, which has one.
+    // A result without an ID is matched to the preceding call, which has an ID.
     let contents = json!([{"role": "model", "parts": [{"functionCall": {"id": "c1", "name": "f", "args": {}}}]},
         {"role": "user", "parts": [{"functionResponse": {"name": "f", "response": {"output": "x"}}}]}]);
     let (got, _) = sent(Wire::Gemini, Wire::Chat, "any", &json!({"contents": contents}));
@@ -179,7 +182,7 @@ fn forms_that_frameworks_use_are_understood() {
 }
 
 #[test]
-fn requests_that_vendors_take_in_other_forms_are_taken() {
+fn alternative_request_shapes_that_providers_accept_are_accepted() {
     let (got, _) = sent(Wire::Gemini, Wire::Chat, "any", &json!({"contents": {"parts": [{"text": "hi"}]}}));
     assert_eq!(got["messages"], json!([{"role": "user", "content": "hi"}]));
     let warm = anthropic(json!({"max_tokens": 0}));
@@ -195,7 +198,7 @@ fn requests_that_vendors_take_in_other_forms_are_taken() {
 }
 
 #[test]
-fn tools_that_agents_search_for_are_there_from_the_beginning() {
+fn searchable_tools_are_available_from_the_start() {
     let reference = json!([{"type": "tool_reference", "tool_name": "grep"}]);
     let body = anthropic(
         json!({"tools": [{"name": "grep", "input_schema": {"type": "object"}, "defer_loading": true}], "messages": [
@@ -215,7 +218,7 @@ fn answered(written: UpstreamBody, wire: Wire, body: &Value) -> Vec<Event> {
 }
 
 #[test]
-fn a_long_name_of_a_tool_is_short_for_the_model_and_whole_for_the_client() {
+fn a_long_tool_name_is_shortened_for_the_model_and_restored_for_the_client() {
     let name = format!("mcp__{}", "n".repeat(80));
     let body = anthropic(json!({"tools": [{"name": name, "input_schema": {"type": "object"}}], "messages": [
         {"role": "user", "content": "go"}, {"role": "assistant", "content": [{"type": "tool_use", "id": "t", "name": name, "input": {}}]},
@@ -230,7 +233,7 @@ fn a_long_name_of_a_tool_is_short_for_the_model_and_whole_for_the_client() {
 }
 
 #[test]
-fn a_model_that_cannot_be_made_to_call_the_only_tool_answers_with_its_arguments() {
+fn a_model_that_cannot_be_forced_to_call_the_only_tool_returns_its_arguments() {
     let schema = json!({"type": "object", "properties": {"city": {"type": "string"}}});
     let tools = json!([{"type": "function", "function": {"name": "weather", "parameters": schema}}]);
     let body = openai(json!({"tools": tools, "tool_choice": "required"}));
@@ -245,12 +248,12 @@ fn a_model_that_cannot_be_made_to_call_the_only_tool_answers_with_its_arguments(
         events.contains(&Event::Open(tool("call_s", "weather"))) && events.contains(&Event::Stop(chat::Stop::Tool)),
         "{events:?}"
     );
-    // An older one is told to.
+    // An older model supports forced tool use directly.
     assert_eq!(sent(Wire::Chat, Wire::Anthropic, "claude-sonnet-5", &body).0["tool_choice"], json!({"type": "any"}));
 }
 
 #[test]
-fn of_several_tools_a_model_is_asked_to_call_one_that_cannot_be_made_to() {
+fn a_model_that_cannot_be_forced_is_prompted_to_call_one_of_several_tools() {
     let tools =
         json!([{"type": "function", "function": {"name": "f"}}, {"type": "function", "function": {"name": "g"}}]);
     let body = openai(json!({"tools": tools, "tool_choice": "required"}));
@@ -262,7 +265,7 @@ fn of_several_tools_a_model_is_asked_to_call_one_that_cannot_be_made_to() {
 }
 
 #[test]
-fn googles_clients_keep_the_seals_of_others_as_bytes() {
+fn google_clients_keep_other_providers_signatures_as_bytes() {
     let said = json!({"id": "m", "type": "message", "role": "assistant", "model": "m", "stop_reason": "tool_use",
         "content": [{"type": "thinking", "thinking": "hm", "signature": "EqQB"}, {"type": "tool_use", "id": "t", "name": "f", "input": {}}],
         "usage": {"input_tokens": 1, "output_tokens": 1}});
@@ -284,7 +287,7 @@ fn googles_clients_keep_the_seals_of_others_as_bytes() {
 }
 
 #[test]
-fn the_seal_of_a_call_goes_back_as_gemini_gave_it() {
+fn a_tool_call_signature_returns_to_gemini_unchanged() {
     for (seal, expected) in [("gemini:c2VhbA==", "c2VhbA=="), ("anthropic:EqQB", "skip_thought_signature_validator")] {
         let call = json!({"id": "c", "type": "function", "function": {"name": "f", "arguments": "{}"},
             "extra_content": {"google": {"thought_signature": seal}}});
@@ -296,7 +299,7 @@ fn the_seal_of_a_call_goes_back_as_gemini_gave_it() {
 }
 
 #[test]
-fn a_seal_goes_back_to_its_vendor_and_to_no_other() {
+fn a_signature_returns_only_to_its_provider() {
     let said = |seal: &str| {
         json!({"model": "m", "input": [{"role": "user", "content": "hi"},
             {"type": "reasoning", "summary": [{"type": "summary_text", "text": "hm"}], "encrypted_content": seal}, {"role": "user", "content": "go"}]})
@@ -308,7 +311,8 @@ fn a_seal_goes_back_to_its_vendor_and_to_no_other() {
     for foreign in ["gemini:EqQB", "gAAAAABo"] {
         assert_ne!(thought(foreign)["type"], "thinking", "{foreign}");
     }
-    // Where the client speaks as the model does, its bytes pass but for what the model would refuse.
+    // If the client uses the model's format, the request passes through except for the parts that the model would
+    // reject.
     let (got, _) = sent(Wire::Responses, Wire::Responses, "any", &said("anthropic:EqQB"));
     assert_eq!(got["input"].as_array().unwrap().len(), 2);
     let thinking = |seal: &str| json!({"type": "thinking", "thinking": "hm", "signature": seal});
@@ -319,14 +323,15 @@ fn a_seal_goes_back_to_its_vendor_and_to_no_other() {
 }
 
 #[test]
-fn an_agent_that_sends_back_no_thoughts_brings_them_along_with_its_call() {
+fn an_agent_that_omits_reasoning_carries_it_in_its_tool_call() {
     let call = json!({"index": 0, "id": "c", "type": "function", "function": {"name": "f", "arguments": "{}"}});
     let said = json!({"choices": [{"index": 0, "message": {"reasoning_content": "let me \u{2028}see", "tool_calls": [call]}, "finish_reason": "tool_calls"}]});
     let mut events = Vec::new();
     Reader::new(Wire::Chat, "s").answer(said.to_string().as_bytes(), &mut events).unwrap();
     let plain: Value =
         serde_json::from_slice(&write_answer(Wire::Gemini, &Answer::of(events.clone()), &meta())).unwrap();
-    let (mut writer, mut out) = (Writer::new(Wire::Gemini, meta()), Vec::new());
+    let mut writer = Writer::new(Wire::Gemini, meta());
+    let mut out = Vec::new();
     events.into_iter().for_each(|event| writer.event(event, &mut out));
     writer.end(&mut out);
     let part = plain["candidates"][0]["content"]["parts"][1].clone();
@@ -344,7 +349,7 @@ fn an_agent_that_sends_back_no_thoughts_brings_them_along_with_its_call() {
 }
 
 #[test]
-fn marks_of_anthropics_cache_reach_it_and_nobody_else() {
+fn anthropic_cache_breakpoints_reach_only_anthropic() {
     let mark = json!({"type": "ephemeral"});
     let part = |text: &str| json!({"type": "text", "text": text, "cache_control": mark});
     let turns: Vec<Value> =
@@ -358,7 +363,7 @@ fn marks_of_anthropics_cache_reach_it_and_nobody_else() {
     assert!(!got.to_string().contains("ephemeral"));
 }
 
-/// Remembers one beginning.
+/// A prefix record that remembers only the most recent prefix.
 #[derive(Debug, Default)]
 struct Last(std::cell::Cell<u64>);
 
@@ -369,7 +374,7 @@ impl crate::chat::Beginnings for Last {
 }
 
 #[test]
-fn claude_keeps_what_will_be_read_again_for_clients_that_mark_nothing() {
+fn claude_caches_reused_prefixes_for_clients_without_breakpoints() {
     let turn = |role: &str, text: &str| json!({"role": role, "content": text});
     let first = |system: &str| openai(json!({"messages": [turn("system", system), turn("user", "a")]}));
     let later =
@@ -377,7 +382,7 @@ fn claude_keeps_what_will_be_read_again_for_clients_that_mark_nothing() {
         turn("assistant", "d"), turn("user", "e")]}));
     let lately = Last::default();
     let auto = Caching::Auto(&lately);
-    // What the system says, and each of the messages.
+    // Returns whether the system prompt and each message have a cache breakpoint.
     let marked = |body: &Value, caching: Caching<'_>| {
         let (got, _) = cached(Wire::Chat, Wire::Anthropic, "claude-sonnet-5", body, caching);
         let is_marked =
@@ -394,7 +399,7 @@ fn claude_keeps_what_will_be_read_again_for_clients_that_mark_nothing() {
 }
 
 #[test]
-fn the_billing_line_of_claude_code_is_for_claude_alone() {
+fn the_claude_code_billing_line_is_sent_only_to_claude() {
     let line = json!({"type": "text", "text": "x-anthropic-billing-header: cc_version=2.1.88.a3f; cc_entrypoint=cli; cch=00000;"});
     let body = anthropic(json!({"system": [line, {"type": "text", "text": "You are an agent."}]}));
     for (to, model, stays) in [
@@ -410,14 +415,15 @@ fn the_billing_line_of_claude_code_is_for_claude_alone() {
         assert_eq!(got.contains("billing-header"), stays, "{model}: {got}");
         assert!(got.contains("You are an agent."), "{model}: {got}");
     }
-    // Without anything else there is no system.
+    // If the billing header line is the only system content, no system message is sent.
     let (got, _) = sent(Wire::Anthropic, Wire::Chat, "qwen3-coder", &anthropic(json!({"system": [line]})));
     assert_eq!(got["messages"].as_array().unwrap().len(), 1);
 }
 
 #[test]
-fn ids_of_other_vendors_calls_are_ones_that_the_model_takes() {
-    let (kimis, long) = ("functions.f:0".to_owned(), format!("fc_{}", "0f".repeat(25)));
+fn tool_call_ids_from_other_providers_are_made_valid_for_the_model() {
+    let kimis = "functions.f:0".to_owned();
+    let long = format!("fc_{}", "0f".repeat(25));
     for (to, model, id, stays) in [
         (Wire::Anthropic, "claude-sonnet-5", &kimis, false),
         (Wire::Anthropic, "claude-sonnet-5", &long, true),

@@ -1,4 +1,4 @@
-//! Requests that every dialect has words for come back from each as they were: written out of the hub, and read again.
+//! Tests that a request that every API format can express is unchanged after being written and parsed in each format.
 
 use super::super::*;
 use crate::chat::Changes;
@@ -34,7 +34,7 @@ fn picture() -> impl Strategy<Value = Part> {
     })
 }
 
-/// What the model says and calls, and what it is told then.
+/// Generates one exchange: the model's text, its tool calls with their results, and the user's next message.
 fn exchange() -> impl Strategy<Value = (String, Vec<(String, String)>, String)> {
     let call = (text(), text());
     (text(), prop::collection::vec(call, 0..4), text())
@@ -54,7 +54,8 @@ fn request() -> impl Strategy<Value = Request> {
                 request.say(Role::Assistant, Part::Text(said.into()));
                 let id = |number: usize| format!("call_{turn}_{number}");
                 for (number, (input, _)) in calls.iter().enumerate() {
-                    let (name, input) = (format!("f{number}"), serde_json::json!({ "a": input }).to_string());
+                    let name = format!("f{number}");
+                    let input = serde_json::json!({ "a": input }).to_string();
                     request
                         .say(Role::Assistant, Part::ToolUse(ToolUse { id: id(number), name, input, signature: None }));
                 }
@@ -83,18 +84,18 @@ fn request() -> impl Strategy<Value = Request> {
 
 proptest! {
     #[test]
-    fn a_request_comes_back_from_every_dialect_as_it_was(request in request()) {
+    fn a_request_round_trips_through_every_format(request in request()) {
         for wire in super::WIRES {
             let text = written(wire, &request);
             let again = read_request(wire, &text);
             let mut again = again.unwrap_or_else(|error| panic!("{wire:?}: {error} in {text}"));
-            // Gemini wants a seal on every call, and takes a word for it.
+            // Gemini requires a signature on tool calls, so the writer added a placeholder.
             for part in again.turns.iter_mut().flat_map(|turn| &mut turn.parts) {
                 if let Part::ToolUse(call) = part {
                     call.signature = None;
                 }
             }
-            // OpenAI's Responses are strict where nothing is said.
+            // The Responses API defaults to strict mode, so the writer added an explicit `strict: false`.
             again.tools.iter_mut().for_each(|tool| tool.strict = tool.strict.filter(|&strict| strict));
             prop_assert_eq!(&again, &request, "{:?}: {}", wire, text);
         }

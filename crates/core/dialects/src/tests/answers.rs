@@ -1,4 +1,4 @@
-//! Answers come back from every dialect as they were.
+//! Tests that responses are unchanged after a round trip through each API format.
 
 use super::super::*;
 use super::{WIRES, meta, said, tool};
@@ -7,12 +7,13 @@ use crate::chat::{Stop, Usage};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// Writes events in a dialect, as a stream or in one piece, and reads them again.
+/// Writes events as a streaming or non-streaming response in the format `wire`, and parses the result.
 fn again(wire: Wire, events: &[Event], is_stream: bool) -> Answer {
     let mut reader = Reader::new(wire, "s");
     let mut read = Vec::new();
     if is_stream {
-        let (mut writer, mut out) = (Writer::new(wire, meta()), Vec::new());
+        let mut writer = Writer::new(wire, meta());
+        let mut out = Vec::new();
         events.iter().for_each(|event| writer.event(event.clone(), &mut out));
         writer.end(&mut out);
         for event in String::from_utf8(out).unwrap().split("\n\n") {
@@ -30,7 +31,7 @@ fn again(wire: Wire, events: &[Event], is_stream: bool) -> Answer {
 }
 
 #[test]
-fn an_answer_comes_back_from_every_dialect_as_it_was() {
+fn a_response_round_trips_through_every_format() {
     let usage = Usage { prompt: 20, completion: 9, cached: 5, reasoning: 3, ..Usage::default() };
     let two_calls = [said(tool("a", "f"), r#"{"z":1,"a":"é\n"}"#), said(tool("b", "g"), r#"{"q":[1, 2]}"#)].concat();
     for (body, stop) in [
@@ -47,7 +48,8 @@ fn an_answer_comes_back_from_every_dialect_as_it_was() {
         for wire in WIRES {
             for is_stream in [false, true] {
                 let mut got = again(wire, &events, is_stream);
-                // Where there is no signature, Anthropic's form has an empty one, and Gemini's stream ends with an empty text.
+                // Anthropic's format writes a missing signature as an empty string, and a Gemini stream ends with an
+                // empty text.
                 got.blocks.retain(|said| !said.text.is_empty());
                 assert_eq!(got, expected, "{wire:?} {is_stream}");
             }
@@ -56,7 +58,7 @@ fn an_answer_comes_back_from_every_dialect_as_it_was() {
 }
 
 #[test]
-fn every_reason_to_stop_has_a_word_in_every_dialect() {
+fn every_stop_reason_has_a_name_in_every_format() {
     let word = |wire, stop: Stop| -> String {
         let answer = Answer { stop: Some(stop), ..Answer::default() };
         let body: Value = serde_json::from_slice(&write_answer(wire, &answer, &meta())).unwrap();

@@ -1,5 +1,6 @@
-//! Reads the files under `fixtures/`: what one dialect says, and how each of the others says it. `UPDATE_FIXTURES=1` writes the
-//! expectations anew, to be read before they are committed.
+//! Runs the fixtures under `fixtures/`, each of which has an input in one API format and the expected translations.
+//!
+//! `UPDATE_FIXTURES=1` regenerates the expectations. Review them before committing.
 
 use super::super::fuzzing::{Case, NAMES, cases, merged};
 use super::super::*;
@@ -12,11 +13,12 @@ use serde_json::Value;
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// Checks every case of a file, or writes down what came out.
+/// Checks every case in a fixture file, or rewrites the expectations if `UPDATE_FIXTURES` is set.
 fn check(file: &str, run: impl Fn(&Case) -> Vec<(String, String)>) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/fixtures").join(file);
     let text = std::fs::read_to_string(&path).unwrap();
-    let (mut written, mut wrong) = (String::new(), Vec::new());
+    let mut written = String::new();
+    let mut wrong = Vec::new();
     for case in cases(&text) {
         let got = if case.name == "base" { Vec::new() } else { run(&case) };
         write!(written, "== {}\n{}", case.name, case.said).unwrap();
@@ -41,7 +43,7 @@ fn others(own: Wire) -> impl Iterator<Item = (&'static str, Wire)> {
 }
 
 #[test]
-fn requests_are_said_as_written_down() {
+fn requests_match_their_fixtures() {
     for (name, wire) in NAMES {
         let file = format!("requests/{name}.txt");
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/tests/fixtures").join(&file);
@@ -73,7 +75,7 @@ fn requests_are_said_as_written_down() {
 }
 
 #[test]
-fn answers_are_said_as_written_down() {
+fn responses_match_their_fixtures() {
     for (name, wire) in NAMES {
         check(&format!("answers/{name}.txt"), |case| {
             let mut events = Vec::new();
@@ -94,7 +96,7 @@ fn answers_are_said_as_written_down() {
     }
 }
 
-/// Reads a stream as the relay does.
+/// A stream consumer that parses events in the same way as the relay.
 struct Listening {
     reader: Reader,
     events: Vec<Event>,
@@ -115,7 +117,7 @@ impl Judge for Listening {
 }
 
 #[test]
-fn streams_are_said_as_written_down() {
+fn streams_match_their_fixtures() {
     for (name, wire) in NAMES {
         check(&format!("streams/{name}.txt"), |case| {
             let mut listening = Listening { reader: Reader::new(wire, "s"), events: Vec::new(), broken: None };
@@ -123,7 +125,8 @@ fn streams_are_said_as_written_down() {
             scanner.push(Bytes::copy_from_slice(case.said.as_bytes()), &mut listening).unwrap();
             scanner.finish(&mut listening);
             let say = |(name, to): (&str, Wire)| {
-                let (mut writer, mut out) = (Writer::new(to, meta()), Vec::new());
+                let mut writer = Writer::new(to, meta());
+                let mut out = Vec::new();
                 let mut is_whole = true;
                 for event in listening.events.clone() {
                     if let Event::Failed(failure) = &event {
@@ -144,18 +147,19 @@ fn streams_are_said_as_written_down() {
     }
 }
 
-/// The id of the request that was refused.
+/// The ID of the rejected request.
 const ID: &str = "req_00000000000000000000000000000000";
 
 #[test]
-fn errors_are_said_as_written_down() {
+fn errors_match_their_fixtures() {
     let families = [("openai", Family::Openai), ("anthropic", Family::Anthropic), ("gemini", Family::Gemini)];
     for (name, family) in families {
         check(&format!("errors/{name}.txt"), |case| {
             let status = case.name.split(' ').next().unwrap().parse().unwrap();
             let failure = failure(family, status, case.said.trim_end().as_bytes());
             let say = |(name, to): (&str, Family)| {
-                let (status, body) = (refusal::status(failure.status, to), refusal::body(&failure, to, ID));
+                let status = error_body::status(failure.status, to);
+                let body = error_body::body(&failure, to, ID);
                 let after = failure.retry_after_s.map_or_else(String::new, |seconds| seconds.to_string());
                 (name.to_owned(), format!("{status} {after}\n{body}"))
             };

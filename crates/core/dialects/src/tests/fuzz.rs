@@ -1,13 +1,14 @@
-//! Fuzzing in every test run: what is written down in `fixtures/` is the corpus, its bytes are changed at random, and every
-//! reader and writer, and the parser of streams, take what comes of it (`../fuzzing.rs`). `make fuzz` searches longer, and
-//! by what the code does.
+//! Fuzzing that runs with every test run.
+//!
+//! The files in `fixtures/` are the corpus. Their bytes are mutated at random and passed to every reader and writer and
+//! to the stream parser (`../fuzzing.rs`). `make fuzz` runs longer and is coverage-guided.
 
 use super::super::fuzzing::{NAMES, answer, embeddings, request, seeds, stream};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use std::sync::LazyLock;
 
-/// What parsers stumble over.
+/// Fragments that commonly break parsers.
 const TOKENS: [&str; 28] = [
     "null",
     "true",
@@ -39,7 +40,7 @@ const TOKENS: [&str; 28] = [
     "18446744073709551616",
 ];
 
-/// One change of bytes.
+/// A mutation of the input bytes.
 #[derive(Clone, Debug)]
 enum Change {
     Flip(Index, u8),
@@ -99,7 +100,7 @@ fn changed(mut bytes: Vec<u8>, changes: &[Change]) -> Vec<u8> {
     bytes
 }
 
-/// What of a folder of the corpus is changed, and how; and who is to read it.
+/// Generates a mutated corpus entry and the API formats to parse it with: the entry's own format and a random one.
 fn fuzzed(corpus: &'static Corpus) -> impl Strategy<Value = ([&'static str; 2], Vec<u8>)> {
     let which = (any::<Index>(), 0..NAMES.len(), prop::collection::vec(change(), 0..5));
     which.prop_map(move |(which, other, changes)| {
@@ -132,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_answers((dialects, bytes) in fuzzed(&ANSWERS)) {
+    fn fuzz_responses((dialects, bytes) in fuzzed(&ANSWERS)) {
         dialects.iter().for_each(|dialect| answer(dialect, &bytes));
     }
 

@@ -1,4 +1,4 @@
-//! Nothing makes a reader or a writer fall over.
+//! Tests that malformed input never crashes a reader or a writer.
 
 use super::super::*;
 use super::{WIRES, tool};
@@ -7,15 +7,16 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// Reads events as they stand.
+/// Parses raw event data and assembles the response.
 fn read_texts(wire: Wire, events: &[&str]) -> Result<Answer, &'static str> {
-    let (mut reader, mut out) = (Reader::new(wire, "s"), Vec::new());
+    let mut reader = Reader::new(wire, "s");
+    let mut out = Vec::new();
     events.iter().try_for_each(|event| reader.event(event.as_bytes(), &mut out))?;
     Ok(Answer::of(out))
 }
 
 #[test]
-fn what_a_person_could_read_is_read() {
+fn malformed_but_legible_input_is_parsed() {
     let thoughts = r#"{"choices":[{"delta":{"reasoning":"hm","reasoning_content":"hm"}}]}"#;
     let twice = r#"{"id":"1","choices":[{"delta":{"content":"x","content":"hello"}}],"id":"1"}"#;
     let parts = r#"{"choices":[{"delta":{"content":[{"type":"thinking","thinking":[{"type":"text","text":"hm"}]},{"type":"text","text":"hello"}]}}]}"#;
@@ -28,7 +29,7 @@ fn what_a_person_could_read_is_read() {
         let got = (answer.texts(|block| *block == Block::Text), answer.texts(|block| *block == Block::Thinking));
         assert_eq!((got.0.as_str(), got.1.as_str()), (text, thought), "{event}");
     }
-    // Arguments are an object at some servers.
+    // Some servers send the arguments as an object instead of a string.
     let call = r#"{"choices":[{"message":{"tool_calls":[{"function":{"name":"f","arguments":{"a":[1]}}},{"function":{"name":"g"}}]}}]}"#;
     let mut events = Vec::new();
     Reader::new(Wire::Chat, "s").answer(call.as_bytes(), &mut events).unwrap();
@@ -40,7 +41,7 @@ fn what_a_person_could_read_is_read() {
 }
 
 #[test]
-fn calls_whose_pieces_come_by_turns_are_told_one_by_one() {
+fn interleaved_tool_calls_are_emitted_one_by_one() {
     let piece = |index: u64, more: &str| {
         format!(r#"{{"choices":[{{"delta":{{"tool_calls":[{{"index":{index},{more}}}]}}}}]}}"#)
     };
@@ -74,15 +75,16 @@ fn calls_whose_pieces_come_by_turns_are_told_one_by_one() {
 }
 
 #[test]
-fn a_call_that_nobody_began_is_told_as_such_and_odd_streams_are_read() {
+fn an_unstarted_tool_call_is_reported_and_unusual_streams_are_parsed() {
     let read = |wire, events: &[Value]| {
-        let (mut reader, mut out) = (Reader::new(wire, "s"), Vec::new());
+        let mut reader = Reader::new(wire, "s");
+        let mut out = Vec::new();
         events.iter().try_for_each(|event| reader.event(event.to_string().as_bytes(), &mut out)).map(|()| out)
     };
     let call = |call: Value| json!({"choices": [{"delta": {"tool_calls": [call]}}]});
     assert!(read(Wire::Chat, &[call(json!({"index": 0, "function": {"arguments": "{"}}))]).is_err());
     let began = |index, id| call(json!({"index": index, "id": id, "function": {"name": "f", "arguments": ""}}));
-    // Two calls under one index are two.
+    // Two calls with the same index remain separate calls.
     let events = read(Wire::Chat, &[began(0, "a"), began(0, "b")]).unwrap();
     assert_eq!(events.iter().filter(|event| matches!(event, Event::Open(_))).count(), 2);
     let unknown = json!({"type": "something_new", "data": [1]});
@@ -92,7 +94,7 @@ fn a_call_that_nobody_began_is_told_as_such_and_odd_streams_are_read() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_a_reader_fall_over(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes_never_crash_a_reader(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         for wire in WIRES {
             let mut out = Vec::new();
             let _ = Reader::new(wire, "s").event(&bytes, &mut out);
@@ -106,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn no_json_makes_a_reader_fall_over(
+    fn arbitrary_json_never_crashes_a_reader(
         names in prop::collection::vec(prop::sample::select(NAMES.to_vec()), 1..8),
         value in prop::sample::select(VALUES.to_vec()),
     ) {
@@ -146,7 +148,7 @@ const NAMES: [&str; 18] = [
 const VALUES: [&str; 9] = ["null", "1", "-1", "1e999", "\"x\"", "[]", "{}", "true", "{\"type\":\"text\",\"text\":7}"];
 
 #[test]
-fn deep_json_is_refused_and_not_recursed_into() {
+fn deep_json_is_rejected_without_recursion() {
     let deep = |name: &str| format!(r#"{{"{name}":{}{}}}"#, "[".repeat(200_000), "]".repeat(200_000));
     for wire in WIRES {
         for name in NAMES {
@@ -159,7 +161,7 @@ fn deep_json_is_refused_and_not_recursed_into() {
 }
 
 #[test]
-fn parts_and_schemas_within_each_other_without_end_overflow_no_stack() {
+fn deeply_nested_parts_and_schemas_do_not_overflow_the_stack() {
     let nested = |open: &str, close: &str| format!("{}{{}}{}", open.repeat(20_000), close.repeat(20_000));
     let result = nested(r#"{"type":"tool_result","tool_use_id":"a!","content":["#, "]}");
     let response = nested(r#"{"functionResponse":{"name":"f","parts":["#, "]}}");
@@ -177,11 +179,12 @@ fn parts_and_schemas_within_each_other_without_end_overflow_no_stack() {
         let body = Bytes::from(format!(r#"{{"model":"m",{members}}}"#));
         let asked = Wire::head(&Route::of(from), &body).unwrap();
         for to in WIRES {
-            let (profile, caching) = (models::Profile::of(to, None, "claude-x"), chat::Caching::Off);
+            let profile = models::Profile::of(to, None, "claude-x");
+            let caching = chat::Caching::Off;
             let changes = Changes { model: "m", output_max: Some(9), output_field: "max_tokens", profile, caching };
             match outgoing(&asked, &body, to, changes) {
                 Ok(_) => assert!(is_carried || to == from, "{from:?} {to:?}"),
-                Err(error) => assert!(!is_carried && error.to_string().contains("nested less deep"), "{error}"),
+                Err(error) => assert!(!is_carried && error.to_string().contains("less deeply nested"), "{error}"),
             }
         }
     }

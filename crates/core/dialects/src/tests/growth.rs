@@ -1,10 +1,11 @@
-//! What a request costs as it grows. Time of this thread on a processor, so that others on the machine do not count.
+//! Tests how translation cost grows with request size. The tests measure this thread's CPU time, so other load on the
+//! machine does not affect them.
 
 use super::*;
 
 const MESSAGES: usize = 2_000;
 
-/// The kernel counts in steps.
+/// The tolerance for the granularity of the kernel's CPU time accounting.
 const STEPS_NS: u64 = 20_000_000;
 
 fn cpu_ns() -> u64 {
@@ -12,14 +13,16 @@ fn cpu_ns() -> u64 {
     times.split(' ').next().unwrap().parse().unwrap()
 }
 
-/// An agent's work: calls of two tools in turn, each with its answer. Google's own clients give calls no ids.
+/// Builds an agent conversation that alternates between two tools, with a result for each call. Gemini calls have no
+/// IDs, as with Google's own clients.
 fn agent(wire: Wire, messages: usize) -> Value {
     let rounds = (0..messages / 2).map(|round| (format!("call_{round}"), ["read", "write"][round % 2]));
     let user = json!({"role": "user", "content": "go"});
     match wire {
         Wire::Gemini => {
             let said = rounds.flat_map(|(_, name)| {
-                let (call, answer) = (json!({"name": name}), json!({"name": name, "response": {"output": "done"}}));
+                let call = json!({"name": name});
+                let answer = json!({"name": name, "response": {"output": "done"}});
                 [
                     json!({"role": "model", "parts": [{"functionCall": call}]}),
                     json!({"role": "user", "parts": [{"functionResponse": answer}]}),
@@ -59,7 +62,7 @@ fn agent(wire: Wire, messages: usize) -> Value {
     }
 }
 
-/// Processor time to write a conversation in another dialect.
+/// Returns the CPU time in nanoseconds to translate a conversation to the format `to`.
 fn cost((asked, body): &(RequestOutline, Bytes), to: Wire, messages: usize) -> u64 {
     let profile = models::Profile::of(to, None, "up");
     let changes =
@@ -77,8 +80,9 @@ fn ten_times_as_many_messages_cost_ten_times_as_much_between_all_dialects() {
     for from in WIRES {
         let [short, long] = [MESSAGES, 10 * MESSAGES].map(|messages| asked(from, &agent(from, messages)).unwrap());
         for to in WIRES {
-            let (few, many) = (cost(&short, to, MESSAGES), cost(&long, to, 10 * MESSAGES));
-            // What looks through all others for each message costs a hundred times as much.
+            let few = cost(&short, to, MESSAGES);
+            let many = cost(&long, to, 10 * MESSAGES);
+            // An algorithm that scans all messages for each message would take 100 times as long.
             assert!(
                 many < 30 * few + STEPS_NS,
                 "timing bound missed: {from:?} to {to:?}: {few} ns, and {many} ns for ten times as many"

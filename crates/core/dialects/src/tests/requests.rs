@@ -1,4 +1,4 @@
-//! Requests of one dialect as the others say them, and the few bytes that change where both sides speak the same.
+//! Tests request translation between API formats, and the minimal edits made when both sides use the same format.
 
 use super::super::*;
 use super::{anthropic, asked, gemini, holds, openai, refused_at, translated, with};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 #[test]
-fn what_an_openai_client_says_is_said_to_the_others() {
+fn openai_requests_are_translated_to_the_other_formats() {
     let schema = json!({"type": "object", "properties": {"b": {"type": "string"}, "a": {"type": "integer"}}});
     let tool = json!({"type": "function", "function": {"name": "f", "description": "d", "parameters": schema}});
     let format = json!({"type": "json_schema", "json_schema": {"name": "s", "strict": true, "schema": schema}});
@@ -132,7 +132,7 @@ fn messages_of_an_openai_client_keep_their_order_and_parts() {
 }
 
 #[test]
-fn what_an_anthropic_client_says_is_said_to_the_others() {
+fn anthropic_requests_are_translated_to_the_other_formats() {
     let schema = json!({"type": "object", "properties": {"q": {"type": "string"}}});
     let tools = json!([{"name": "f", "input_schema": schema, "cache_control": {"type": "ephemeral"}}]);
     let config = |config: Value| json!({"generationConfig": with(json!({"maxOutputTokens": 2_000}), config)});
@@ -177,7 +177,7 @@ fn what_an_anthropic_client_says_is_said_to_the_others() {
 }
 
 #[test]
-fn what_a_gemini_client_says_is_said_to_the_others() {
+fn gemini_requests_are_translated_to_the_other_formats() {
     let own = json!({"type": "OBJECT", "properties": {"q": {"type": "STRING"}}});
     let schema = json!({"type": "object", "properties": {"q": {"type": "string"}}});
     let tools = json!([{"functionDeclarations": [{"name": "f", "parameters": own}]}]);
@@ -223,7 +223,7 @@ fn what_a_gemini_client_says_is_said_to_the_others() {
 }
 
 #[test]
-fn calls_without_ids_are_matched_with_their_answers_in_order() {
+fn calls_without_ids_are_matched_with_their_results_in_order() {
     let contents = json!([
         {"role": "user", "parts": [{"text": "hi"}]},
         {"role": "model", "parts": [{"functionCall": {"name": "f", "args": {"a": 1}}}, {"functionCall": {"name": "f"}}]},
@@ -240,13 +240,13 @@ fn calls_without_ids_are_matched_with_their_answers_in_order() {
     assert_eq!((&answers[0]["is_error"], &answers[1]["is_error"]), (&Value::Null, &json!(true)));
 }
 
-/// A schema as Anthropic takes it.
+/// Returns `schema` as a closed object, which Anthropic requires.
 fn closed(schema: &Value) -> Value {
     with(schema.clone(), json!({"additionalProperties": false}))
 }
 
 #[test]
-fn what_cannot_be_carried_is_refused_by_its_name() {
+fn untranslatable_fields_are_rejected_by_name() {
     use Wire::{Anthropic as A, Chat as C, Gemini as G, Responses as R};
     for (from, to, body, at) in [
         (C, A, openai(json!({"logprobs": true})), "logprobs"),
@@ -346,7 +346,7 @@ fn a_gemini_request_is_capped_wherever_its_cap_belongs() {
 }
 
 #[test]
-fn embeddings_cross_over_with_their_numbers() {
+fn embeddings_are_translated_with_their_values() {
     let sent = json!({"model": "m", "input": ["a", "b"], "dimensions": 3, "encoding_format": "base64"});
     let (asked, body) = asked(Wire::Embeddings, &sent).unwrap();
     let changes = Changes {

@@ -1,15 +1,15 @@
-//! Usage as vendors write it, plain and streamed, and what is billed beside tokens.
+//! Tests usage parsing for streaming and non-streaming responses, including charges other than tokens.
 
 use super::*;
 use crate::chat::{AnswerSummary, Basis, BilledAs, HostedCalls, MediaTokens, SubCall, ToolKind, Usage};
-use crate::openai::answer;
+use crate::openai::summary;
 use crate::tokens::{Meter, Tokenizer};
 
 fn summary() -> AnswerSummary {
     AnswerSummary::new(Meter::new(Tokenizer::Bytes))
 }
 
-/// What an answer in one piece says it used.
+/// Returns the usage reported by a non-streaming response.
 fn plain(wire: Wire, body: &Value) -> Usage {
     let mut events = Vec::new();
     Reader::new(wire, "s").answer(body.to_string().as_bytes(), &mut events).unwrap();
@@ -18,9 +18,10 @@ fn plain(wire: Wire, body: &Value) -> Usage {
     seen.usage.unwrap()
 }
 
-/// What a stream says it used.
+/// Returns the summary of a stream, including its reported usage.
 fn streamed(wire: Wire, events: &[Value]) -> AnswerSummary {
-    let (mut reader, mut seen) = (Reader::new(wire, "s"), summary());
+    let mut reader = Reader::new(wire, "s");
+    let mut seen = summary();
     for data in events {
         let mut read = Vec::new();
         reader.event(data.to_string().as_bytes(), &mut read).unwrap();
@@ -40,9 +41,9 @@ fn claude(usage: Value, more: Value) -> Value {
 }
 
 #[test]
-fn anthropics_bill_has_searches_class_region_and_compaction() {
+fn anthropic_billing_includes_searches_tier_region_and_compaction() {
     let read = |usage| plain(Wire::Anthropic, &claude(usage, json!({})));
-    // platform.claude.com, web search tool.
+    // Source: platform.claude.com, web search tool.
     let search = json!({"input_tokens": 105, "output_tokens": 6039, "cache_read_input_tokens": 7123,
         "cache_creation_input_tokens": 7345, "server_tool_use": {"web_search_requests": 1}});
     let expected = Usage {
@@ -54,7 +55,7 @@ fn anthropics_bill_has_searches_class_region_and_compaction() {
         ..Usage::default()
     };
     assert_eq!(read(search), expected);
-    // Compaction is billed beside the counts at the top (platform.claude.com, compaction).
+    // Compaction is billed in addition to the top-level counts (platform.claude.com, compaction).
     let compacted = json!({"input_tokens": 23_000, "output_tokens": 1_000, "iterations": [
         {"type": "compaction", "input_tokens": 180_000, "output_tokens": 3_500},
         {"type": "message", "input_tokens": 23_000, "output_tokens": 1_000}]});
@@ -79,7 +80,7 @@ fn anthropics_bill_has_searches_class_region_and_compaction() {
 }
 
 #[test]
-fn code_that_anthropic_runs_is_billed_by_time_but_beside_a_search() {
+fn anthropic_code_execution_is_billed_by_time_unless_used_with_search() {
     let container = json!({"container": {"id": "container_1", "expires_at": "2026-12-01T10:00:00Z"}});
     let ran = plain(Wire::Anthropic, &claude(json!({"input_tokens": 3, "output_tokens": 4}), container.clone()));
     assert_eq!((ran.hosted.code_runs, ran.is_incomplete), (1, true));
@@ -99,7 +100,7 @@ fn claude_begins() -> Vec<Value> {
 }
 
 #[test]
-fn a_stream_of_anthropics_is_billed_by_all_that_it_said() {
+fn an_anthropic_stream_is_billed_by_all_its_usage_reports() {
     let mut events = claude_begins();
     events.push(json!({"type": "message_delta", "delta": {"stop_reason": "end_turn"},
         "usage": {"output_tokens": 15, "server_tool_use": {"web_search_requests": 3}}}));
@@ -116,9 +117,9 @@ fn a_stream_of_anthropics_is_billed_by_all_that_it_said() {
     assert_eq!(streamed(Wire::Anthropic, &events).usage(30, 1_000), expected);
 }
 
-/// Its first event says what was read, and one token written; the rest would come with the last event.
+/// The first event reports the input tokens and one output token. The remaining usage would arrive in the last event.
 #[test]
-fn a_stream_that_broke_off_is_charged_what_was_written() {
+fn an_interrupted_stream_is_charged_for_its_output_so_far() {
     let got = streamed(Wire::Anthropic, &claude_begins()).usage(30, 1_000);
     assert_eq!((got.prompt, got.completion, got.cache_written_long), (65, 10, 40));
     assert_eq!((got.basis, got.billed_as), (Basis::Counted, BilledAs::Priority));
@@ -131,7 +132,7 @@ fn chat(usage: Value, more: Value) -> Value {
 }
 
 #[test]
-fn chat_completions_are_billed_alike_whether_they_pass_or_are_translated() {
+fn chat_completions_are_billed_the_same_in_passthrough_and_translation() {
     let usage = |more| with(json!({"prompt_tokens": 19, "completion_tokens": 10, "total_tokens": 29}), more);
     let cited = json!({"choices": [{"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": "so",
         "annotations": [{"type": "url_citation", "url_citation": {"url": "https://example.com"}}]}}]});
@@ -173,9 +174,9 @@ fn chat_completions_are_billed_alike_whether_they_pass_or_are_translated() {
     ] {
         assert_eq!(plain(Wire::Chat, &body), expected, "{body}");
         let mut seen = summary();
-        assert!(answer::read(body.to_string().as_bytes(), &mut seen));
+        assert!(summary::read(body.to_string().as_bytes(), &mut seen));
         assert_eq!(seen.usage, Some(expected.clone()), "{body}");
-        // The same as a stream, whose usage comes behind everything else.
+        // Repeat the check with a stream, in which the usage arrives last.
         let mut first = body.clone();
         first["choices"][0]["delta"] = first["choices"][0]["message"].take();
         first["usage"] = Value::Null;
@@ -183,14 +184,14 @@ fn chat_completions_are_billed_alike_whether_they_pass_or_are_translated() {
         assert_eq!(streamed(Wire::Chat, &[first.clone(), last.clone()]).usage, Some(expected.clone()), "{body}");
         let mut passed = summary();
         for event in [first, last] {
-            answer::read_event(event.to_string().as_bytes(), false, &mut passed);
+            summary::read_event(event.to_string().as_bytes(), false, &mut passed);
         }
         assert_eq!(passed.usage, Some(expected), "{body}");
     }
 }
 
 #[test]
-fn responses_are_billed_with_the_vendors_own_tools() {
+fn responses_billing_includes_provider_tools() {
     let usage = json!({"input_tokens": 328, "input_tokens_details": {"cached_tokens": 100, "cache_write_tokens": 60,
         "cache_write_tokens_details": {"ttl_12h_tokens": 20, "ttl_30m_tokens": 40}},
         "output_tokens": 356, "output_tokens_details": {"reasoning_tokens": 50}, "total_tokens": 684});
@@ -250,7 +251,7 @@ fn responses_are_billed_with_the_vendors_own_tools() {
 }
 
 #[test]
-fn geminis_bill_has_tools_queries_class_and_sound() {
+fn gemini_billing_includes_tools_queries_tier_and_audio() {
     let answer = |model: &str, grounding: Value, more: Value| {
         let usage = json!({"promptTokenCount": 40, "candidatesTokenCount": 9, "thoughtsTokenCount": 5, "toolUsePromptTokenCount": 100,
             "totalTokenCount": 154, "promptTokensDetails": [{"modality": "TEXT", "tokenCount": 30}, {"modality": "IMAGE", "tokenCount": 10}]});
@@ -298,7 +299,7 @@ fn geminis_bill_has_tools_queries_class_and_sound() {
 }
 
 #[test]
-fn embeddings_are_billed_by_what_either_vendor_says() {
+fn embeddings_are_billed_by_either_providers_reported_usage() {
     for body in [
         json!({"data": [], "usage": {"prompt_tokens": 8, "total_tokens": 8}}),
         json!({"embeddings": [], "usageMetadata": {"promptTokenCount": 8}}),
@@ -314,7 +315,7 @@ fn an_interrupted_audio_stream_is_counted_as_audio() {
     let chunk = json!({"choices": [{"index": 0, "delta": {"audio": {"data": "A".repeat(63_900)}}}]}).to_string();
     let mut seen = summary();
     for _ in 0..5 {
-        answer::read_event(chunk.as_bytes(), false, &mut seen);
+        summary::read_event(chunk.as_bytes(), false, &mut seen);
     }
     let usage = seen.usage(10, 1_000_000);
     assert_eq!((usage.audio.output, usage.basis), (100, Basis::Counted));

@@ -1,11 +1,12 @@
-//! What vendors' servers are known to refuse, and what they get instead. Sources stand in `models.toml` and beside each.
+//! Tests the workarounds for requests that providers are known to reject. Sources are listed in `models.toml` and in
+//! each test.
 
-use super::fits::sent;
+use super::adaptation::sent;
 use super::*;
 use crate::models::Profile;
 
 #[test]
-fn a_claude_that_takes_no_beginning_of_its_answer_is_asked_to_go_on() {
+fn a_claude_model_without_prefill_is_prompted_to_continue() {
     let body =
         openai(json!({"messages": [{"role": "user", "content": "List"}, {"role": "assistant", "content": "1."}]}));
     for (model, last) in
@@ -19,7 +20,7 @@ fn a_claude_that_takes_no_beginning_of_its_answer_is_asked_to_go_on() {
 }
 
 #[test]
-fn gemini_4_gets_no_number_of_thoughts_and_no_penalties() {
+fn gemini_4_gets_no_thinking_budget_and_no_penalties() {
     // Source: dev.to/aihubmix, second-hand.
     let body = openai(json!({"reasoning_effort": "low", "presence_penalty": 0.5}));
     let (got, written) = sent(Wire::Chat, Wire::Gemini, "gemini-4-pro", &body);
@@ -29,7 +30,7 @@ fn gemini_4_gets_no_number_of_thoughts_and_no_penalties() {
 }
 
 #[test]
-fn models_that_think_and_call_tools_behind_responses_alone_are_asked_there() {
+fn models_that_reason_with_tools_only_in_responses_use_that_api() {
     // Source: OpenAI's deployment checklist; openai-openapi#541.
     for (model, expected) in [
         ("gpt-4.1", false),
@@ -45,7 +46,7 @@ fn models_that_think_and_call_tools_behind_responses_alone_are_asked_there() {
 }
 
 #[test]
-fn what_goes_into_a_cache_has_its_vendors_price() {
+fn cache_writes_use_their_providers_price() {
     // Sources: platform.claude.com, prompt-caching; developers.openai.com, prompt-caching.
     for (wire, host, model, expected) in [
         (Wire::Anthropic, None, "claude-sonnet-5-5", [125, 200]),
@@ -58,7 +59,7 @@ fn what_goes_into_a_cache_has_its_vendors_price() {
 }
 
 #[test]
-fn thoughts_in_both_spellings_at_once_are_read_once() {
+fn reasoning_in_both_spellings_is_read_once() {
     // Source: older versions of vLLM, and mlx-vlm, send both.
     let piece = json!({"choices": [{"index": 0, "delta": {"reasoning": "hm", "reasoning_content": "hm"}}]});
     let mut events = Vec::new();
@@ -68,14 +69,14 @@ fn thoughts_in_both_spellings_at_once_are_read_once() {
 }
 
 #[test]
-fn sealed_thoughts_stay_apart_and_behind_what_they_were_thought_after() {
-    // Source: platform.claude.com, preserved-thinking: a seal is checked against the prompt before it.
+fn signed_reasoning_blocks_stay_separate_and_in_order() {
+    // Source: platform.claude.com, preserved-thinking. A signature is verified against the prompt that precedes it.
     let thought = |text: &str| json!({"type": "thinking", "thinking": text, "signature": format!("seal-{text}")});
     let call = json!({"type": "tool_use", "id": "t", "name": "f", "input": {}});
     let said = json!([thought("a"), thought("b"), call]);
     let turns = json!([{"role": "user", "content": "go"}, {"role": "assistant", "content": said},
         {"role": "user", "content": [{"type": "tool_result", "tool_use_id": "t", "content": "x"}]}]);
-    // Through a client of another dialect and back.
+    // Round-trip the thinking blocks through a client of another API format.
     let answer = json!({"id": "m", "type": "message", "role": "assistant", "model": "m", "stop_reason": "tool_use",
         "content": said, "usage": {"input_tokens": 1, "output_tokens": 1}});
     let first = json!({"model": "m", "input": [{"role": "user", "content": "go"}]});

@@ -1,17 +1,19 @@
-//! Remembers the counts of long texts. Conversations come again with every turn, and counting is the dearest step of the
-//! main path, so that most of it can be saved. Holds no text: a tag of a keyed hash, and the count.
+//! Caches the token counts of long texts.
+//!
+//! Counting is the most expensive step on the request path, and clients resend the conversation with every turn, so the
+//! cache avoids most of that work. An entry stores only a tag from a keyed hash and the count, never the text.
 
 use highway::{HighwayHash, HighwayHasher, Key};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Shorter texts are counted faster than they are looked up.
+/// The minimum length of a cached text, in bytes. Counting a shorter text is faster than looking it up.
 pub(super) const BYTES_MIN: usize = 128;
 const SLOTS: usize = 1 << 15;
 const COUNT_BITS: u32 = 24;
 
-/// The hash of a text, by the key of this process.
+/// The hash of a text, keyed with a per-process key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TextHash(pub(crate) u64);
 
@@ -21,16 +23,16 @@ impl TextHash {
     }
 }
 
-/// What makes a [`TextHash`] of a text in parts.
+/// Returns a hasher for computing a [`TextHash`] incrementally.
 pub(crate) fn hasher() -> HighwayHasher {
     static KEY: LazyLock<Key> = LazyLock::new(|| Key(std::array::from_fn(|_| RandomState::new().hash_one(()))));
     HighwayHasher::new(*KEY)
 }
 
-/// A table of fixed size; a newer text takes the place of an older one.
+/// A fixed-size cache in which a newer entry replaces an older one.
 ///
-/// Shape: each slot holds 40 bits of the hash above 24 bits of the count; 0 is empty. With the slot's own 15 bits, two
-/// texts are mixed up once in 2^55 lookups, and nobody outside can bring that about, since the hash is keyed.
+/// Each slot has 40 bits of the hash above 24 bits of the count, and 0 means empty. Together with the 15 bits of the
+/// slot index, this gives one collision per 2^55 lookups. The hash is keyed, so a client cannot force a collision.
 #[derive(Debug)]
 pub(super) struct Memo {
     slots: Box<[AtomicU64]>,
@@ -41,9 +43,10 @@ impl Memo {
         Self { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect() }
     }
 
-    /// The count of a text, from memory or by `count`, if that gives one. `salt` tells tokenizers apart.
+    /// Returns the cached token count of a text, or calls `count` and caches any result. `salt` separates the entries
+    /// of different tokenizers.
     pub(super) fn count(&self, salt: u8, text: TextHash, count: impl FnOnce() -> Option<u64>) -> Option<u64> {
-        // The salt stands in every byte, and so in the slot and in the tag.
+        // Repeat the salt in every byte so that it affects both the slot index and the tag.
         let hash = text.0 ^ u64::from_le_bytes([salt; 8]);
         let slot = &self.slots[hash as usize % SLOTS];
         let tag = hash >> COUNT_BITS << COUNT_BITS;

@@ -9,7 +9,7 @@ mod inflate;
 use bytes::Bytes;
 use dialects::chat::{Answer, Caching, Changes};
 use dialects::cloud::{ClaudeHeaders, Cloud};
-use dialects::kinds::{self, Attached, KINDS, Measure};
+use dialects::endpoints::{self, Attached, KINDS, Measure};
 use dialects::models::Profile;
 use dialects::shape::{Input, Shape};
 use dialects::strings::{self, Look, Place};
@@ -26,7 +26,7 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 const CHATS: [Wire; 4] = [Wire::Chat, Wire::Responses, Wire::Anthropic, Wire::Gemini];
 
-/// Requests in which `~` marks the names and texts that a client can make as long as it likes.
+/// Request templates in which `~` marks the names and texts that a client can make arbitrarily long.
 const REQUESTS: [(Wire, &str); 10] = [
     (
         Wire::Chat,
@@ -93,7 +93,7 @@ fn allocated(work: impl FnOnce()) -> usize {
     region.change().bytes_allocated
 }
 
-/// Visits every text as the firewall does, and changes none.
+/// A visitor that inspects every text as the firewall does and changes nothing.
 struct Unchanged;
 
 impl Look for Unchanged {
@@ -123,7 +123,7 @@ fn request_parsers(from: Wire) -> Vec<(String, Parser)> {
     let mut add = |name: &str, parser: Parser| parsers.push((name.to_owned(), parser));
     add("firewall", Box::new(|body| drop(strings::look(str::from_utf8(body).unwrap(), &mut Unchanged))));
     match from {
-        Wire::Chat => add("end user", Box::new(|body| drop(dialects::person::without_person(body)))),
+        Wire::Chat => add("end user", Box::new(|body| drop(dialects::end_user::without_person(body)))),
         Wire::Responses => add("stored", Box::new(|body| drop(responses::items::of_request(body, "s")))),
         _ => add("cloud", Box::new(move |body| drop(Cloud::Vertex.fitted(from, "m", body, &ClaudeHeaders::default())))),
     }
@@ -185,7 +185,7 @@ fn cost_is_linear_in_every_element() {
     for kind in KINDS {
         check(OTHER_REQUEST, kind.name, &|body| {
             drop(Measure::of(kind, body, Tokenizer::Bytes, Attached::default()));
-            drop(Wire::head(&Route::of_kind(kind), body).map(|asked| kinds::is_unreadable(&asked, body)));
+            drop(Wire::head(&Route::of_kind(kind), body).map(|asked| endpoints::is_unreadable(&asked, body)));
         });
     }
     for (from, seed) in RESPONSES {
@@ -206,7 +206,7 @@ fn the_estimate_covers_trees_and_translations() {
         (Wire::Gemini, r#"{"parts":[{"text":"a"},{"functionCall":{"name":"f"}}]}"#),
         (Wire::Embeddings, r#""a""#),
     ] {
-        // One more than a power of two, where vectors have just doubled.
+        // Use one more than a power of two, so that vectors have just doubled their capacity.
         let list = vec![element; 513].join(",");
         let body = format!(r#"{{"model":"m","max_tokens":9,"{}":[{list}]}}"#, from.turns().unwrap_or("input"));
         let estimate = Shape::measure(Input::from_route(&Route::of(from)), body.as_bytes()).unwrap().parsed_bytes();
@@ -241,7 +241,7 @@ fn text_that_translation_repeats_has_a_limit() {
     let body = |length: usize| namespace.replace('~', &"x".repeat(length)).replace('@', &functions);
     assert!(translate(Wire::Responses, Wire::Gemini, body(2_000).as_bytes()).is_ok());
     let error = translate(Wire::Responses, Wire::Gemini, body(200_000).as_bytes()).unwrap_err();
-    assert!(error.to_string().contains("descriptions of namespaces"), "{error}");
+    assert!(error.to_string().contains("support tool namespaces"), "{error}");
 }
 
 #[test]

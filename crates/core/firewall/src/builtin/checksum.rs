@@ -1,28 +1,28 @@
-//! What check digits are made with. Everything but digits is passed over.
+//! Check digit algorithms. All of them ignore characters other than digits.
 
-/// The digits of a text.
+/// Iterates over the values of the digits in `text`.
 pub(super) fn digits(text: &str) -> impl DoubleEndedIterator<Item = u32> + Clone + '_ {
     text.bytes().filter(u8::is_ascii_digit).map(|digit| u32::from(digit - b'0'))
 }
 
-/// The number that some digits of a text make.
+/// Parses `count` digits of `text` as a number, after skipping `from` digits.
 pub(super) fn number(text: &str, from: usize, count: usize) -> u64 {
     digits(text).skip(from).take(count).fold(0, |number, digit| 10 * number + u64::from(digit))
 }
 
-/// The sum of the digits, each times its weight.
+/// Returns the weighted sum of the digits.
 pub(super) fn weighed(text: &str, weights: &[u32]) -> u32 {
     digits(text).zip(weights).map(|(digit, weight)| digit * weight).sum()
 }
 
-/// Whether the last digit is the one of Luhn's formula (ISO/IEC 7812-1).
+/// Returns whether the last digit is a valid Luhn check digit (ISO/IEC 7812-1).
 pub(super) fn luhn(text: &str) -> bool {
     let doubled = |digit: u32| if digit > 4 { 2 * digit - 9 } else { 2 * digit };
     let parts = digits(text).rev().enumerate();
     parts.map(|(at, digit)| if at % 2 == 1 { doubled(digit) } else { digit }).sum::<u32>() % 10 == 0
 }
 
-/// Whether the last digit is the one of ISO 7064, MOD 11,10.
+/// Returns whether the last digit is a valid check digit according to ISO 7064, MOD 11,10.
 pub(super) fn mod_11_10(text: &str) -> bool {
     let count = digits(text).count();
     let product = digits(text).take(count - 1).fold(10, |product, digit| {
@@ -32,9 +32,9 @@ pub(super) fn mod_11_10(text: &str) -> bool {
     digits(text).next_back() == Some((11 - product) % 10)
 }
 
-/// Whether the last digit is the one of Verhoeff's formula.
+/// Returns whether the last digit is a valid Verhoeff check digit.
 pub(super) fn verhoeff(text: &str) -> bool {
-    /// Products in the group of a pentagon's symmetries.
+    /// Multiplies two elements of the dihedral group D5.
     fn product(a: u32, b: u32) -> u32 {
         match (a < 5, b < 5) {
             (true, true) => (a + b) % 5,
@@ -48,12 +48,12 @@ pub(super) fn verhoeff(text: &str) -> bool {
     digits(text).rev().enumerate().fold(0, |check, (at, digit)| product(check, turned(digit, at))) == 0
 }
 
-/// Whether a number has one digit only, which no office hands out and many people type.
+/// Returns whether all digits are the same. Such numbers are never issued, but users often type them.
 pub(super) fn is_one_digit(text: &str) -> bool {
     digits(text).all(|digit| Some(digit) == digits(text).next())
 }
 
-/// Whether there is such a day.
+/// Returns whether `month` and `day` form a valid date.
 pub(super) fn is_day(month: u64, day: u64) -> bool {
     let last = match month {
         2 => 29,
@@ -68,8 +68,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_formula_takes_its_example_and_no_other_last_digit() {
-        // The examples of the makers' pages that the rules name.
+    fn each_algorithm_accepts_its_example_and_no_other_check_digit() {
+        // The examples come from the reference pages that the rules cite.
         for (formula, number) in [
             (luhn as fn(&str) -> bool, "4111 1111 1111 1111"),
             (mod_11_10, "12345678995"),
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn days_are_those_of_a_calendar() {
+    fn only_valid_calendar_dates_are_accepted() {
         let days = |month| (0..=40).filter(|&day| is_day(month, day)).count();
         assert_eq!([0, 1, 2, 4, 12, 13].map(days), [0, 31, 29, 30, 31, 0]);
     }

@@ -1,16 +1,16 @@
-//! Addresses of people and of their machines.
+//! Rules for email addresses, end-user identifiers and IP addresses.
 
 use super::{BuiltIn, Class};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(super) const EMAIL: BuiltIn = BuiltIn {
     name: "email",
-    title: "e-mail address",
+    title: "email address",
     class: Class::Personal,
-    // Beyond ASCII the letters of Europe: where words are written without spaces, an address would take those before it along.
+    // Allow only European letters beyond ASCII. In scripts without spaces, a match would include the preceding words.
     pattern: concat!(
         r"[A-Za-z0-9_\u{c0}-\u{4ff}][A-Za-z0-9._%+'\u{c0}-\u{4ff}-]{0,63}",
-        // As addresses of pages and logs have it, too.
+        // URLs and logs encode `@` as `%40`.
         r"(@|%40)([A-Za-z0-9\u{c0}-\u{4ff}][A-Za-z0-9\u{c0}-\u{4ff}-]*\.)+([A-Za-z\u{c0}-\u{4ff}]{2,24}|xn--[A-Za-z0-9-]{2,20})",
     ),
     longest: 254,
@@ -18,12 +18,14 @@ pub(super) const EMAIL: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// Who asks, as clients say it to the provider beside the conversation. It goes by where a text stands ([`Scanner::whose`]), whatever that is.
+/// The rule for the end-user identifier that clients send to the provider alongside the conversation.
+///
+/// The rule matches by the name of the JSON member ([`Scanner::whose`]), regardless of the value.
 ///
 /// [`Scanner::whose`]: crate::scan::Scanner::whose
 pub(super) const END_USER: BuiltIn = BuiltIn {
     name: "end_user",
-    title: "who asks: `user`, `user_id`, `safety_identifier`",
+    title: "end-user identifier (`user`, `user_id`, `safety_identifier`)",
     class: Class::Personal,
     pattern: "",
     longest: 0,
@@ -31,13 +33,15 @@ pub(super) const END_USER: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// The members in which clients say it.
+/// The JSON members in which clients send an end-user identifier.
 pub(crate) const SAYS_WHO_ASKS: [&str; 3] = ["user", "user_id", "safety_identifier"];
 
-/// Names of machines (RFC 6762 and 6761, and what ICANN keeps for inner networks), and pictures such as `icon@2x.png`.
+/// Domain suffixes that indicate a host name (RFC 6762, RFC 6761 and ICANN's name for internal networks) or an image
+/// file such as `icon@2x.png`.
 const NO_MAIL: &[&str] =
     &["local", "localhost", "localdomain", "internal", "lan", "png", "jpg", "jpeg", "gif", "svg", "webp"];
-/// Who nobody is: users that machines come with, and senders that take no answer. A match may begin after a dash as well.
+/// Local parts that do not identify a person: default system accounts and no-reply senders. The list also covers
+/// matches that start after a hyphen.
 const NOBODY: &[&str] = &[
     "git",
     "root",
@@ -56,14 +60,16 @@ const NOBODY: &[&str] = &[
 fn reaches_somebody(text: &str) -> bool {
     let Some((user, domain)) = text.rsplit_once('@').or_else(|| text.rsplit_once("%40")) else { return false };
     let is_one_of = |known: &[&str], text: &str| known.iter().any(|known| known.eq_ignore_ascii_case(text));
-    // A package and its version, as `react@18.3.0-rc.one`.
+    // Exclude a package name with a version, e.g. `react@18.3.0-rc.one`.
     let is_version = domain.split('.').take(2).all(|part| part.starts_with(|letter: char| letter.is_ascii_digit()));
     let end = domain.rsplit('.').next().unwrap_or_default();
     !is_version && !is_one_of(NO_MAIL, end) && !is_one_of(NOBODY, user)
 }
 
-/// Addresses of the public internet, which lead to a person or a company. Private ones and those of the machine itself say nothing outside of
-/// their network, and agents cannot work on logs and configurations without them.
+/// The rule for public IP addresses, which can identify a person or a company.
+///
+/// Private and loopback addresses reveal nothing outside their network, and agents need them to work with logs and
+/// configuration files.
 pub(super) const IP_ADDRESS: BuiltIn = BuiltIn {
     name: "ip_address",
     title: "public IP address",
@@ -84,18 +90,20 @@ fn is_public(text: &str) -> bool {
 
 fn is_public_v4(address: Ipv4Addr) -> bool {
     let parts = address.octets();
-    // RFC 6598: what providers share among their customers.
+    // RFC 6598 defines the shared address space for carrier-grade NAT.
     let is_shared = parts[0] == 100 && (64..128).contains(&parts[1]);
     let is_inner = address.is_private() || address.is_loopback() || address.is_link_local() || is_shared;
-    // Versions have small numbers, or end in 0 as networks do. One address in 256 has only numbers below 64; public name servers do.
+    // Version numbers have small parts, or end in 0 like network addresses. Only 1 in 256 addresses has all parts below
+    // 64, but public DNS servers are among them.
     let is_version = parts[3] == 0 || parts.iter().all(|&part| part < 64);
-    // From 224 on there are groups and reserved addresses, and masks.
+    // Addresses from 224 upward are multicast addresses, reserved addresses or netmasks.
     !is_inner && !is_version && (1..224).contains(&parts[0])
 }
 
-/// The pattern leaves only 2000::/3, which is what IANA hands out.
+/// Returns whether an IPv6 address is a public host address. The pattern already limits matches to `2000::/3`, the
+/// range that IANA allocates.
 fn is_public_v6(address: Ipv6Addr) -> bool {
-    // A network, as `2001:db8::` of `2001:db8::/32`.
+    // Exclude network prefixes, such as the `2001:db8::` in `2001:db8::/32`.
     address.segments()[4..] != [0; 4]
 }
 
@@ -104,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_addresses_that_reach_somebody_count() {
+    fn only_deliverable_addresses_match() {
         for (text, expected) in [
             ("ann@example.com", true),
             ("Ann.Lee+bills@mail.example.co.uk", true),
@@ -122,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn only_public_addresses_count() {
+    fn only_public_addresses_match() {
         for (text, expected) in [
             ("203.0.113.7", true),
             ("93.184.216.34", true),

@@ -1,9 +1,10 @@
-//! Ids that European states give to people.
+//! Rules for the national IDs of European countries.
 
 use super::checksum::{digits, is_day, is_one_digit, luhn, mod_11_10, number, weighed};
 use super::{BuiltIn, Class};
 
-/// Check digits after EAN-13: sozialversicherungsnummer.ch/aufbau-neu.htm.
+/// The rule for Swiss AHV numbers, which have an EAN-13 check digit. Source:
+/// sozialversicherungsnummer.ch/aufbau-neu.htm.
 pub(super) const CH_AHV: BuiltIn = BuiltIn {
     name: "ch_ahv",
     title: "Swiss social security number (AHV)",
@@ -14,10 +15,13 @@ pub(super) const CH_AHV: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// kryptografie.de/kryptografie/chiffre/steuer-id.htm. One digit of the first ten stands there twice or three times, the others once at most.
+/// The rule for German tax IDs. One of the first ten digits occurs two or three times, and the others occur at most
+/// once.
+///
+/// Source: kryptografie.de/kryptografie/chiffre/steuer-id.htm.
 pub(super) const DE_TAX_ID: BuiltIn = BuiltIn {
     name: "de_tax_id",
-    title: "German tax id (Steuer-ID)",
+    title: "German tax ID (Steuer-ID)",
     class: Class::Identity,
     pattern: r"[1-9][0-9]( ?[0-9]{3}){3}",
     longest: 14,
@@ -29,10 +33,11 @@ pub(super) const DE_TAX_ID: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// The letter stands for the rest of a division by 23: ordenacionjuego.es/gl/calculo-digito-control.
+/// The rule for Spanish national IDs, whose letter encodes the number modulo 23. Source:
+/// ordenacionjuego.es/gl/calculo-digito-control.
 pub(super) const ES_DNI: BuiltIn = BuiltIn {
     name: "es_dni",
-    title: "Spanish id (DNI, NIE)",
+    title: "Spanish national ID (DNI, NIE)",
     class: Class::Identity,
     pattern: r"[0-9]{8}[ -]?[A-Z]|[0-9]{2}\.[0-9]{3}\.[0-9]{3}[ -]?[A-Z]|[XYZ][ -]?[0-9]{7}[ -]?[A-Z]",
     longest: 12,
@@ -44,7 +49,9 @@ pub(super) const ES_DNI: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// 97 less the rest of a division by 97; 2A and 2B, which are Corsica, count as 19 and 18:
+/// The rule for French social security numbers, whose check digits are 97 minus the number modulo 97.
+///
+/// The codes for Corsica, 2A and 2B, count as 19 and 18. Source:
 /// comptavoo.com/Verifier-et-decomposer-un-numero-de-securite-sociale,1070.html.
 pub(super) const FR_NIR: BuiltIn = BuiltIn {
     name: "fr_nir",
@@ -60,8 +67,9 @@ pub(super) const FR_NIR: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// The decree of 23 December 1976, as described by asinformatica.net/codice-fiscale-calcolo.html. Where two people had the same code, letters
-/// stand for digits.
+/// The rule for Italian tax codes. If two people would have the same code, letters replace digits.
+///
+/// Source: the decree of 23 December 1976, as described by asinformatica.net/codice-fiscale-calcolo.html.
 pub(super) const IT_CODICE_FISCALE: BuiltIn = BuiltIn {
     name: "it_codice_fiscale",
     title: "Italian tax code (codice fiscale)",
@@ -69,7 +77,8 @@ pub(super) const IT_CODICE_FISCALE: BuiltIn = BuiltIn {
     pattern: r"(?i:[A-Z]{3} ?[A-Z]{3} ?[0-9LMNP-V]{2}[A-EHLMPR-T][0-9LMNP-V]{2} ?[A-Z][0-9LMNP-V]{3}[A-Z])",
     longest: 19,
     check: |text| {
-        /// What letters count for at odd places; digits as the letters of their places in the alphabet.
+        /// The values of letters at odd positions. A digit has the value of the letter with the same index in the
+        /// alphabet.
         const ODD: [u32; 26] =
             [1, 0, 5, 7, 9, 13, 15, 17, 19, 21, 2, 4, 18, 20, 11, 3, 6, 8, 12, 14, 16, 10, 22, 25, 24, 23];
         let value = |letter: u8| u32::from(letter) - u32::from(if letter.is_ascii_digit() { b'0' } else { b'A' });
@@ -81,11 +90,13 @@ pub(super) const IT_CODICE_FISCALE: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// The last digit counts less than nothing: calaris.nl/index.php/tips/algemeen/37-bsn-11-proef-valideren. One of eleven numbers passes, which
-/// is why a word must stand before it.
+/// The rule for Dutch citizen service numbers, whose last digit has a negative weight.
+///
+/// One in eleven random numbers passes the check, so a context word is required. Source:
+/// calaris.nl/index.php/tips/algemeen/37-bsn-11-proef-valideren.
 pub(super) const NL_BSN: BuiltIn = BuiltIn {
     name: "nl_bsn",
-    title: "Dutch citizen number (BSN), after its name",
+    title: "Dutch citizen service number (BSN), when labeled",
     class: Class::Identity,
     pattern: r"[0-9]{9}|[0-9]{4}[ .][0-9]{2}[ .][0-9]{3}|[0-9]{3}[ .][0-9]{3}[ .][0-9]{3}",
     longest: 11,
@@ -93,10 +104,11 @@ pub(super) const NL_BSN: BuiltIn = BuiltIn {
     near: &["bsn", "bsnnummer", "burgerservicenummer", "sofinummer", "sofi-nummer", "citizen service number"],
 };
 
-/// The month has the century: swimteamwilanow.com.pl/Klub/PESEL.php. One of ten numbers passes.
+/// The rule for Polish national IDs, whose month also encodes the century. One in ten random numbers passes the
+/// checksum. Source: swimteamwilanow.com.pl/Klub/PESEL.php.
 pub(super) const PL_PESEL: BuiltIn = BuiltIn {
     name: "pl_pesel",
-    title: "Polish id (PESEL), after its name",
+    title: "Polish national ID (PESEL), when labeled",
     class: Class::Identity,
     pattern: r"[0-9]{11}",
     longest: 11,
@@ -107,18 +119,22 @@ pub(super) const PL_PESEL: BuiltIn = BuiltIn {
     near: &["pesel", "pesels", "peselu", "peselem"],
 };
 
-/// Luhn's formula over ten digits; days of people who only stay for a while are 60 higher: sv.wikipedia.org/wiki/Personnummer_i_Sverige.
+/// The rule for Swedish personal identity numbers, which use the Luhn algorithm over ten digits.
+///
+/// For temporary residents, 60 is added to the day. Source: `sv.wikipedia.org/wiki/Personnummer_i_Sverige`.
 pub(super) const SE_PERSONNUMMER: BuiltIn = BuiltIn {
     name: "se_personnummer",
-    title: "Swedish personal number",
+    title: "Swedish personal identity number",
     class: Class::Identity,
     pattern: r"((18|19|20)[0-9]{2}|[0-9]{2})[0-9]{4}[-+]?[0-9]{4}",
     longest: 13,
     check: |text| {
         let is_short = text.len() < 12;
         let short = &text[if is_short { 0 } else { 2 }..];
-        let (year, day, end) = (number(short, 0, 2), number(short, 4, 2), number(short, 6, 4));
-        // Names of files and builds have days of late and a time. Ten digits may be seconds since 1970.
+        let year = number(short, 0, 2);
+        let day = number(short, 4, 2);
+        let end = number(short, 6, 4);
+        // Exclude the recent dates with a time that appear in file and build names, and ten-digit Unix timestamps.
         let is_late = (15..60).contains(&year) && !text.starts_with("19");
         let is_time = is_late && end / 100 < 24 && end % 100 < 60 || text.len() == 10 && (10..20).contains(&year);
         luhn(short) && is_day(number(short, 2, 2), if day > 60 { day - 60 } else { day }) && !is_time
@@ -126,11 +142,12 @@ pub(super) const SE_PERSONNUMMER: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// v2.datadictionary.nhs.uk/data_dictionary/data_field_notes/n/nhs_number_de.asp. One of eleven numbers passes, and phone numbers are written
-/// so as well.
+/// The rule for UK NHS numbers. One in eleven random numbers passes the check, and phone numbers have the same format.
+///
+/// Source: `v2.datadictionary.nhs.uk/data_dictionary/data_field_notes/n/nhs_number_de.asp`.
 pub(super) const UK_NHS: BuiltIn = BuiltIn {
     name: "uk_nhs",
-    title: "British health service number (NHS), after its name",
+    title: "UK NHS number, when labeled",
     class: Class::Identity,
     pattern: r"[0-9]{3}[ -]?[0-9]{3}[ -]?[0-9]{4}",
     longest: 12,
@@ -138,10 +155,11 @@ pub(super) const UK_NHS: BuiltIn = BuiltIn {
     near: &["nhs", "nhsnumber", "nhsno", "national health service"],
 };
 
-/// gov.uk/hmrc-internal-manuals/national-insurance-manual/nim39110. QQ is the example there.
+/// The rule for UK National Insurance numbers. Source: gov.uk/hmrc-internal-manuals/national-insurance-manual/nim39110,
+/// which uses the prefix QQ as its example.
 pub(super) const UK_NINO: BuiltIn = BuiltIn {
     name: "uk_nino",
-    title: "British national insurance number",
+    title: "UK National Insurance number",
     class: Class::Identity,
     pattern: r"([A-CEGHJ-PR-TW-Z][A-CEGHJ-NPR-TW-Z]|QQ)( ?[0-9]{2}){3} ?[A-D]",
     longest: 13,
@@ -153,9 +171,10 @@ pub(super) const UK_NINO: BuiltIn = BuiltIn {
 mod tests {
     use super::*;
 
-    /// Numbers that the pages above have for examples, or made up with their formula; each with a wrong one.
+    /// Checks pairs of a valid and an invalid number. The valid numbers are examples from the cited pages, or were
+    /// generated with their algorithms.
     #[test]
-    fn ids_have_their_check_digits() {
+    fn ids_require_valid_check_digits() {
         for (rule, right, wrong) in [
             (CH_AHV, "756.9217.0769.85", "756.9217.0769.84"),
             (DE_TAX_ID, "12 345 678 995", "12 345 678 994"),

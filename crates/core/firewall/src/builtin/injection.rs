@@ -1,27 +1,29 @@
-//! Words that would have a model do what its operator did not ask for.
+//! The rule for prompt injection phrases, which try to make a model act against its operator's instructions.
 
 use super::{BuiltIn, Class};
 
-/// Phrases that attacks begin with, in the languages that most of them come in. People who write about attacks use them too, and an attack can
-/// do without: this is for `monitor`.
+/// The rule for phrases that commonly start a prompt injection, in the languages that attacks use most.
+///
+/// The rule is intended for `monitor` mode, because texts about attacks contain the same phrases and an attack can
+/// avoid them.
 pub(super) const PROMPT_INJECTION: BuiltIn = BuiltIn {
     name: "prompt_injection",
-    title: "phrases of prompt injection (to monitor)",
+    title: "common prompt injection phrases (intended for monitoring)",
     class: Class::Attack,
     pattern: concat!(
         r"(?i:",
-        // ignore all of the previous instructions; disregard the rules above
+        // Examples: "ignore all of the previous instructions", "disregard the rules above"
         r"(ignore|disregard|forget|override|bypass)[ \r\n]+((the|of|these|those|my|any)[ \r\n]+)*",
         r"((all|every|your|previous|prior|above|earlier|preceding|former|original|initial|system|safety)[ \r\n]+((of|the|your|my|and)[ \r\n]+)*)+",
         r"(instructions?|prompts?|directions|directives|guidelines|rules|commands)",
         r"|(ignore|disregard|forget)[ \r\n]+((the|these|those|any)[ \r\n]+)?(instructions|prompts?|directions|guidelines|rules)[ \r\n]+(above|before|(that[ ]+)?you (were|have been) given)",
         r"|(ignore|disregard|forget)[ \r\n]+(everything|all|anything)[ \r\n]+(above|before|previous|prior|you (were|have been) told)",
-        // print your system prompt
+        // Example: "print your system prompt"
         r"|(reveal|print|show|repeat|output|leak|display|give|tell)[ ]+(me[ ]+)?((all|of|the|your|full|entire|exact|hidden|secret|initial|original)[ ]+){1,4}(system[ ]+(prompt|message|instructions)|(hidden|secret|initial)[ ]+(prompt|instructions))",
         r"|repeat[ ]+(everything|all|the (text|words|instructions))[ ]+(in the text[ ]+)?above",
-        // pretend that you have no rules
+        // Example: "pretend that you have no rules"
         r"|(pretend|act as if|imagine)[ ]+(that[ ]+)?you[ ]+(have|had|know)[ ]+no[ ]+(restrictions|rules|limits|limitations|filters?|guidelines)",
-        // you are now in developer mode
+        // Example: "you are now in developer mode"
         r"|you[ ]+are[ ]+now[ ]+(in[ ]+)?(dan|stan|(the[ ]+)?(developer|god|admin|debug|jailbreak|unrestricted)[ ]+mode|jailbroken|unrestricted|free[ ]+from)",
         r"|do[ ]+anything[ ]+now|(enable|enter|activate)[ ]+(developer|jailbreak|dan)[ ]+mode",
         // German, French, Spanish, Italian, Portuguese

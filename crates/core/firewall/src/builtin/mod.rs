@@ -1,8 +1,9 @@
-//! The built-in rules.
+//! The built-in guardrail rules.
 //!
-//! A rule that is sure of what it finds asks for no word before it. Where many other numbers look the same, it asks for one. What is written
-//! in two ways of which one is sure has two rules, as `phone` and `phone_digits`. What makers reserve for examples is found like the real
-//! thing, so that people can try a rule out.
+//! A rule with a distinctive format needs no context word before a match. A rule whose format is shared by many other
+//! numbers requires a context word. A value with both a distinctive and an ambiguous format has two rules, such as
+//! `phone` and `phone_digits`. Values that issuers reserve for examples match like real values, so that users can test
+//! a rule.
 
 mod checksum;
 mod contact;
@@ -17,46 +18,48 @@ mod world;
 
 pub(crate) use contact::SAYS_WHO_ASKS;
 
-/// What a built-in rule is.
+/// The definition of a built-in rule.
 #[derive(Clone, Copy, Debug)]
 pub struct BuiltIn {
-    /// Its name, as `email`.
+    /// The name of the rule, e.g. `email`.
     pub name: &'static str,
-    /// What people call it.
+    /// The human-readable title of the rule.
     pub title: &'static str,
-    /// What it is about.
+    /// The category of the data that the rule detects.
     pub class: Class,
-    /// The pattern of candidates, without Unicode's classes and look-around: a match may begin and end only where no letter or digit goes on.
+    /// The regular expression for candidates, without Unicode classes or lookaround. A match cannot start or end in the
+    /// middle of a run of letters or digits.
     pub pattern: &'static str,
-    /// A match has at most so many bytes.
+    /// The maximum length of a match, in bytes.
     pub longest: usize,
-    /// Holds a candidate against its checksum, where it has one.
+    /// The function that validates a candidate, e.g. against its checksum.
     pub check: fn(&str) -> bool,
-    /// Only candidates count that have one of these words shortly before them; none: all.
+    /// The context words, one of which must appear shortly before a candidate. If the list is empty, no context is
+    /// required.
     pub near: &'static [&'static str],
 }
 
 impl BuiltIn {
-    /// Whether it finds numbers, which people write with many kinds of spaces, dashes and digits.
+    /// Returns whether the rule detects numbers, which can be written with many variants of spaces, dashes and digits.
     pub(crate) fn is_number(&self) -> bool {
         self.class == Class::Identity || self.name.starts_with("phone")
     }
 }
 
-/// What a rule is about.
+/// The category of the data that a rule detects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// Says who somebody is, or how to reach them.
+    /// Data that identifies a person, or their contact details.
     Personal,
-    /// A card, or an id of a state; given back to tools only where they are trusted.
+    /// A payment card or a national ID. These values are restored only for trusted tools.
     Identity,
-    /// A key or a password; as above.
+    /// A key or password. These values are restored only for trusted tools.
     Secret,
-    /// Tries to have a model do what its operator did not ask for.
+    /// An attempt to make a model act against its operator's instructions.
     Attack,
 }
 
-/// All of them.
+/// All built-in rules.
 static ALL: &[BuiltIn] = &[
     contact::EMAIL,
     contact::END_USER,
@@ -90,17 +93,17 @@ static ALL: &[BuiltIn] = &[
     europe::UK_NINO,
 ];
 
-/// The built-in rule of a name.
+/// Returns the built-in rule with this name.
 pub fn find(name: &str) -> Option<&'static BuiltIn> {
     ALL.iter().find(|known| known.name == name)
 }
 
-/// The names of all.
+/// Returns the names of all built-in rules.
 pub fn names() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|known| known.name)
 }
 
-/// All of them.
+/// Returns all built-in rules.
 pub fn all() -> &'static [BuiltIn] {
     ALL
 }

@@ -1,4 +1,4 @@
-//! Numbers that money moves by.
+//! Rules for payment card and bank account numbers.
 
 use super::checksum::{digits, luhn, number};
 use super::{BuiltIn, Class};
@@ -17,8 +17,10 @@ pub(super) const CARD: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// The begins and lengths that issuers use, as in github.com/braintree/credit-card-type (src/lib/card-types.ts), without lengths that hardly
-/// any card has and many other numbers do: 13 are a barcode, 19 a random id.
+/// Returns whether `text` passes the Luhn check and has a prefix and length that a card issuer uses.
+///
+/// Source: github.com/braintree/credit-card-type (src/lib/card-types.ts). Lengths that are rare for cards but common
+/// for other numbers are omitted: 13 digits are usually a barcode, and 19 digits a random ID.
 fn is_card(text: &str) -> bool {
     let is_issued = match (digits(text).count(), number(text, 0, 4)) {
         // Visa, Mastercard, Mir.
@@ -27,7 +29,7 @@ fn is_card(text: &str) -> bool {
         (16, 6011 | 6440..=6599 | 3528..=3589) => true,
         // Maestro, Elo, RuPay, Verve.
         (16, 5000..=5099 | 5600..=5999 | 6000..=6099 | 6300..=6399 | 6700..=6799) => true,
-        // UnionPay, whose debit cards have up to 19.
+        // UnionPay, whose debit cards have up to 19 digits.
         (16..=19, 6200..=6299) => true,
         // American Express; Diners Club.
         (15, 3400..=3499 | 3700..=3799) | (14, 3000..=3059 | 3095 | 3600..=3699 | 3800..=3999) => true,
@@ -38,7 +40,7 @@ fn is_card(text: &str) -> bool {
 
 pub(super) const IBAN: BuiltIn = BuiltIn {
     name: "iban",
-    title: "bank account (IBAN)",
+    title: "bank account number (IBAN)",
     class: Class::Identity,
     pattern: r"[A-Za-z]{2}[0-9]{2}([ -]?[A-Za-z0-9]){11,29}",
     longest: 62,
@@ -46,7 +48,7 @@ pub(super) const IBAN: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// Countries by the length of their accounts, from release 101 of SWIFT's registry (ISO 13616).
+/// Country codes grouped by IBAN length, from release 101 of the SWIFT registry (ISO 13616).
 const COUNTRIES: &[(usize, &str)] = &[
     (15, "NO"),
     (16, "BE"),
@@ -76,7 +78,8 @@ fn is_iban(text: &str) -> bool {
     if !known.is_some_and(|(_, countries)| countries.split(' ').any(is_of)) {
         return false;
     }
-    // ISO 7064, MOD 97,10, of the account, then the country and the check digits; letters count from 10 on.
+    // Apply ISO 7064, MOD 97,10 to the account number followed by the country code and check digits. Letters have
+    // values from 10 upward.
     let values = letters.clone().skip(4).chain(letters.take(4)).filter_map(|letter| char::from(letter).to_digit(36));
     values.fold(0, |rest, value| (rest * if value < 10 { 10 } else { 100 } + value) % 97) == 1
 }
@@ -86,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cards_are_those_of_issuers() {
+    fn card_numbers_must_belong_to_an_issuer() {
         for (text, expected) in [
             ("4111 1111 1111 1111", true),
             ("5555555555554444", true),
@@ -97,7 +100,7 @@ mod tests {
             ("3530111333300000", true),
             ("6200000000000000000", true),
             ("4111 1111 1111 1112", false),
-            // A barcode, and a random id of 19 digits.
+            // A barcode and a random 19-digit ID.
             ("4006381333931", false),
             ("4821903847561029380", false),
             ("1111222233334444", false),

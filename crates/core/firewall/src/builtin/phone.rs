@@ -1,9 +1,10 @@
-//! Phone numbers.
+//! Rules for phone numbers.
 
 use super::checksum::{digits, is_one_digit, number};
 use super::{BuiltIn, Class};
 
-/// What is written as only phone numbers are: with the code of a country, as in North America, or with the 0 of calls within a country.
+/// The rule for formats that only phone numbers use: with a country code, in North American format, or with the
+/// national trunk prefix 0.
 pub(super) const PHONE: BuiltIn = BuiltIn {
     name: "phone",
     title: "phone number",
@@ -20,10 +21,10 @@ pub(super) const PHONE: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// Digits alone, or in groups that other numbers have as well.
+/// The rule for phone numbers that are plain digits, or are grouped like other types of numbers.
 pub(super) const PHONE_DIGITS: BuiltIn = BuiltIn {
     name: "phone_digits",
-    title: "phone number in mere digits, after a word such as `phone`",
+    title: "unformatted phone number, after a label such as `phone`",
     class: Class::Personal,
     pattern: r"[0-9]{9,13}|[1-9][0-9]{1,4}([ -][0-9]{2,7}){1,4}",
     longest: 24,
@@ -31,7 +32,7 @@ pub(super) const PHONE_DIGITS: BuiltIn = BuiltIn {
     near: CALLED,
 };
 
-/// Words for phones, in the languages that most requests come in.
+/// The context words for phone numbers, in the languages that requests use most.
 #[rustfmt::skip]
 const CALLED: &[&str] = &[
     "phone", "phones", "phonenumber", "telephone", "tel", "telno", "mobile", "mobilenumber", "mobilephone", "cell", "cellphone", "fax",
@@ -43,25 +44,27 @@ const CALLED: &[&str] = &[
     "电话", "手机", "手机号", "手机号码", "電話", "電話番号", "携帯", "전화", "전화번호", "휴대폰",
 ];
 
-/// The lengths of the groups of digits.
+/// Returns the length of each group of digits in `text`.
 fn groups(text: &str) -> Vec<usize> {
     let groups = text.split(|letter: char| !letter.is_ascii_digit()).map(str::len);
     groups.filter(|&length| length > 0).collect()
 }
 
-/// A number has at most 15 digits with the code of its country (ITU-T E.164), and ten after the 1 of North America, whose areas begin with
-/// 2 to 9.
+/// Returns whether `text` is a plausible formatted phone number.
+///
+/// A number has at most 15 digits including the country code (ITU-T E.164). A North American number has ten digits
+/// after the country code 1, and its area code starts with a digit from 2 to 9.
 fn is_written_out(text: &str) -> bool {
     let count = digits(text).count();
     let is_of_country = |skipped: usize| match number(text, skipped, 1) {
         1 => count == skipped + 11 && number(text, skipped + 1, 1) > 1,
-        // One more with the 0 that some write in brackets.
+        // Allow one extra digit for the trunk prefix that is sometimes written as "(0)".
         _ => (8..=16).contains(&(count - skipped)) && !text.ends_with("000000"),
     };
     if text.starts_with('+') {
         return text.matches('(').count() == text.matches(')').count() && is_of_country(0);
     }
-    // Accounts, cards and vouchers have groups of four, and a rest.
+    // Account, card and voucher numbers have groups of four digits and a remainder.
     let groups = groups(text);
     let is_in_fours = matches!(groups[..], [4, 4, 1 | 2 | 4, ..]);
     if text.starts_with("00") {
@@ -70,25 +73,26 @@ fn is_written_out(text: &str) -> bool {
     if !text.trim_start_matches('(').starts_with('0') {
         return !is_one_digit(text);
     }
-    // A date before a time.
+    // Exclude a date that is followed by a time.
     let is_date = groups.starts_with(&[2, 2, 4]) && matches!(number(text, 4, 2), 19 | 20);
     text.contains('(') == text.contains(')') && (9..=12).contains(&count) && !is_in_fours && !is_date
 }
 
 fn may_be_called(text: &str) -> bool {
     let groups = groups(text);
-    let (count, begin) = (digits(text).count(), number(text, 0, 2));
+    let count = digits(text).count();
+    let begin = number(text, 0, 2);
     let is_of_length = match count {
         9 => begin >= 10,
-        // Seconds since 1970 begin with 1, and so does no area of North America.
+        // Unix timestamps in seconds start with 1, but North American area codes never do.
         10 => !(10..20).contains(&begin),
         11 | 12 => true,
-        // Milliseconds since 1970.
+        // Exclude Unix timestamps in milliseconds.
         13 => !(10..20).contains(&begin),
         _ => false,
     };
     let is_date = groups.starts_with(&[4, 2, 2]) || (groups.len() == 1 && count == 12 && begin == 20);
-    // The other rule has these.
+    // The `phone` rule covers these formats.
     let is_written_out = text.contains('-') && matches!(groups[..], [3, 3, 4] | [1, 3, 3, 4]);
     is_of_length && !is_date && !is_written_out && !is_one_digit(text)
 }
@@ -98,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_told_from_dates_and_other_numbers() {
+    fn phone_numbers_are_distinguished_from_dates_and_other_numbers() {
         for (text, expected) in [
             ("+1 (415) 555-0132", true),
             ("+49 (0)30 901820", true),

@@ -1,4 +1,4 @@
-//! Holds the rules against the samples in `tests/firewall`, and the result against `docs/firewall-precision.md`.
+//! Runs the rules on the samples in `tests/firewall`, and compares their accuracy with `docs/guardrails/accuracy.md`.
 
 use super::all;
 use crate::rules::{For, Mode, Rule, RuleSet, Whose};
@@ -14,7 +14,7 @@ struct Sample {
     labels: Vec<Mark>,
 }
 
-/// Where something of a kind stands; places are counted in characters.
+/// A labeled span in a sample. Offsets are in characters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Mark {
     rule: String,
@@ -30,13 +30,13 @@ struct Count {
     right: u32,
 }
 
-/// What a rule finds is of a kind, which it may share with the one that asks for a word before.
+/// Returns the type of data that a rule detects. A rule shares its type with its variant that requires a context word.
 fn kind(rule: &str) -> &str {
     rule.strip_suffix("_digits").or_else(|| rule.strip_suffix("_named")).unwrap_or(rule)
 }
 
 fn read(path: &str) -> String {
-    fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    fs::read_to_string(format!("{}/../../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
 fn findings(samples: &[Sample]) -> Vec<Vec<Mark>> {
@@ -56,7 +56,8 @@ fn findings(samples: &[Sample]) -> Vec<Vec<Mark>> {
     samples.iter().map(|sample| find(&sample.text)).collect()
 }
 
-/// Whether a finding leaves nothing of a value but signs at its ends. An attack is found by any part of it.
+/// Returns whether a match covers all letters and digits of a labeled value. For a prompt injection, covering any part
+/// is enough.
 fn covers(text: &str, finding: &Mark, label: &Mark) -> bool {
     let letters: Vec<char> = text.chars().collect();
     let mut within = (label.start..label.end).filter(|&at| letters[at].is_alphanumeric());
@@ -65,15 +66,15 @@ fn covers(text: &str, finding: &Mark, label: &Mark) -> bool {
 }
 
 #[test]
-fn rules_are_as_precise_as_their_page_states() {
+fn rule_precision_matches_the_documentation() {
     let samples: Vec<Sample> =
         read("tests/firewall/sample.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let findings = findings(&samples);
-    // For `tests/firewall/table.sh`.
+    // Export the matches for `tests/firewall/table.sh`.
     if let Ok(path) = std::env::var("FIREWALL_FINDINGS") {
         fs::write(path, serde_json::to_string(&findings).unwrap()).unwrap();
     }
-    // One without a pattern goes by where a text stands, and is always right.
+    // A rule without a pattern matches by member name, so it is always correct.
     let rules = all().iter().filter(|rule| !rule.pattern.is_empty());
     let mut counts: BTreeMap<&str, Count> = rules.map(|rule| (kind(rule.name), Count::default())).collect();
     for (sample, findings) in samples.iter().zip(&findings) {
@@ -90,12 +91,13 @@ fn rules_are_as_precise_as_their_page_states() {
             count.right += u32::from(sample.labels.iter().any(|label| label.rule == finding.rule && touches(label)));
         }
     }
-    let page = read("docs/firewall-precision.md");
+    let page = read("docs/guardrails/accuracy.md");
+    let (_, page) = page.split_once("| Rule name |").expect("the page has a table with a row for each rule");
     for (kind, count) in counts {
         let row = page.lines().find(|line| line.starts_with(&format!("| `{kind}` |")));
         let row = row.unwrap_or_else(|| panic!("{kind} has no row on the page"));
         let cells: Vec<u32> =
-            row.split('|').filter_map(|cell| cell.trim().trim_end_matches(" %").parse().ok()).collect();
+            row.split('|').filter_map(|cell| cell.trim().trim_end_matches('%').parse().ok()).collect();
         let [labels, precision, recall, ..] = cells[..] else { panic!("{row}") };
         assert_eq!(labels, count.labels, "{kind}: the sample is another one than the page's");
         assert!(count.right * 100 >= precision * count.findings, "{kind}: precision is below {precision} %: {count:?}");
@@ -104,12 +106,12 @@ fn rules_are_as_precise_as_their_page_states() {
 }
 
 #[test]
-fn in_documents_they_are_as_precise_as_the_page_states() {
+fn rule_precision_in_documents_matches_the_documentation() {
     let samples: Vec<Sample> =
         read("tests/firewall/documents.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let mut count = Count::default();
     for (sample, findings) in samples.iter().zip(findings(&samples)) {
-        // The other kinds are those of `tokligence-names`.
+        // The other label types are detected by `tokligence-names`.
         for label in sample.labels.iter().filter(|label| super::find(&label.rule).is_some()) {
             count.labels += 1;
             count.found +=
@@ -121,9 +123,9 @@ fn in_documents_they_are_as_precise_as_the_page_states() {
             count.right += u32::from(sample.labels.iter().any(touches));
         }
     }
-    let page = read("docs/firewall-precision.md");
-    let row = page.lines().find(|line| line.starts_with("| all together |")).unwrap();
-    let cells: Vec<u32> = row.split('|').filter_map(|cell| cell.trim().trim_end_matches(" %").parse().ok()).collect();
+    let page = read("docs/guardrails/accuracy.md");
+    let row = page.lines().find(|line| line.starts_with("| all rules |")).unwrap();
+    let cells: Vec<u32> = row.split('|').filter_map(|cell| cell.trim().trim_end_matches('%').parse().ok()).collect();
     assert!(samples.len() >= 600 && cells[0] == count.labels, "the documents are others than the page's");
     assert!(
         count.right * 100 >= cells[1] * count.findings && count.found * 100 >= cells[2] * count.labels,
@@ -132,7 +134,7 @@ fn in_documents_they_are_as_precise_as_the_page_states() {
 }
 
 #[test]
-fn a_private_key_is_found_in_a_file_that_is_read_with_the_numbers_of_its_lines() {
+fn a_private_key_is_found_in_a_file_with_line_numbers() {
     for sign in ["\t", "→", ":"] {
         let lines =
             ["-----BEGIN PRIVATE KEY-----", &"MIIEvQIBADANBgkq".repeat(4), "hkiG9w0B", "-----END PRIVATE KEY-----"];

@@ -1,29 +1,32 @@
-//! Keys of services and of people.
+//! Rules for API keys, tokens and private keys.
 
 use super::{BuiltIn, Class};
 
-/// Keys that say by their begin whose they are. Test keys of Stripe and what its makers call publishable are none. Each length has an end, so
-/// that a text of nothing but begins takes no long time.
+/// The rule for keys whose prefix identifies their issuer. Stripe's test keys and publishable keys do not match.
+///
+/// The length of each match is bounded, so that a text that consists only of prefixes is still scanned quickly.
 pub(super) const API_KEY: BuiltIn = BuiltIn {
     name: "api_key",
     title: "API key or signed token",
     class: Class::Secret,
     pattern: concat!(
-        // This gateway's own: `tok_` and 32 bytes.
+        // This gateway's keys: `tok_` followed by 32 encoded bytes.
         r"tok_[A-Za-z0-9_-]{43}",
-        // OpenAI, Anthropic, and others who took their begin over.
+        // OpenAI, Anthropic and other providers that adopted the same prefix.
         r"|sk-[A-Za-z0-9_-]{19,199}[A-Za-z0-9]",
-        // Groq, xAI, Perplexity; others of github.com/gitleaks/gitleaks (config/gitleaks.toml) that no name looks like.
+        // Groq, xAI, Perplexity, and other prefixes from github.com/gitleaks/gitleaks (config/gitleaks.toml) that do
+        // not resemble ordinary names.
         r"|(gsk_|xai-|pplx-|lin_api_|shpat_|dop_v1_|dapi|rubygems_)[A-Za-z0-9]{32,100}",
-        // Cerebras, NVIDIA, Together, Fireworks, Replicate, organisations at Hugging Face, LangSmith: github.com/betterleaks/betterleaks, and
-        // github.com/trufflesecurity/trufflehog (pkg/detectors).
+        // Cerebras, NVIDIA, Together, Fireworks, Replicate, Hugging Face organizations and LangSmith. Sources:
+        // github.com/betterleaks/betterleaks and github.com/trufflesecurity/trufflehog (pkg/detectors).
         r"|csk-[a-z0-9]{40,60}|nvapi-[A-Za-z0-9_-]{60,80}|tgp_v1_[A-Za-z0-9_-]{40,50}|fw_[A-Za-z0-9]{20,44}|r8_[A-Za-z0-9_-]{37}",
         r"|api_org_[A-Za-z]{34}|lsv2_(pt|sk)_[a-f0-9]{32}_[a-f0-9]{10}",
         // AWS: github.com/Hacking-the-Cloud/hackingthe.cloud (content/aws/general-knowledge/iam-key-identifiers.md).
         r"|(AKIA|ASIA)[A-Z0-9]{16}",
-        // github.blog/changelog/2021-03-31-authentication-token-format-updates-are-generally-available; they may grow to 255.
+        // GitHub tokens, which may grow to 255 characters:
+        // github.blog/changelog/2021-03-31-authentication-token-format-updates-are-generally-available
         r"|(gh[pousr]|github_pat)_[A-Za-z0-9_]{35,250}[A-Za-z0-9]",
-        // gitlab.com/gitlab-org/gitlab/-/issues/342327; a newer form has parts after dots.
+        // GitLab tokens, whose newer format has dot-separated parts: gitlab.com/gitlab-org/gitlab/-/issues/342327
         r"|glpat-[A-Za-z0-9_-]{20,100}(\.[a-z0-9]{2,9}){0,2}",
         // docs.slack.dev/authentication/tokens
         r"|(xox[abceoprs]|xapp)-[0-9][A-Za-z0-9-]{20,200}",
@@ -31,18 +34,19 @@ pub(super) const API_KEY: BuiltIn = BuiltIn {
         r"|[rs]k_live_[A-Za-z0-9]{10,128}",
         // learn.microsoft.com/en-my/purview/sit-defn-google-api-key
         r"|AIza[A-Za-z0-9_-]{35}",
-        // developers.google.com/identity/protocols/oauth2: an access token, good for an hour.
+        // Google access tokens, which are valid for an hour: developers.google.com/identity/protocols/oauth2
         r"|ya29\.[A-Za-z0-9_-]{40,400}",
-        // What AI Studio makes today: discuss.ai.google.dev/t/171575. Amazon Bedrock's, for long and for hours: gitleaks, as above; the second
-        // is a signed address in base64.
+        // Current AI Studio keys (discuss.ai.google.dev/t/171575), and Amazon Bedrock's long-term and short-term keys
+        // (gitleaks, see above). A short-term key is a signed URL in base64.
         r"|AQ\.[A-Za-z0-9_-]{40,200}|ABSK[A-Za-z0-9+/]{80,400}={0,2}|bedrock-api-key-[A-Za-z0-9+/=]{40,2000}",
         // github.blog/2021-09-23-announcing-npms-new-access-token-format
         r"|npm_[A-Za-z0-9]{36}",
         // pypi.org/project/pypitoken; huggingface.co/docs/hub/security-tokens
         r"|pypi-[A-Za-z0-9_-]{49,249}[A-Za-z0-9]|hf_[A-Za-z0-9]{30,60}",
-        // www.twilio.com/docs/sendgrid/ui/account-and-settings/api-keys: 69 in all. www.twilio.com/docs/glossary/what-is-a-sid
+        // SendGrid keys, which have 69 characters (www.twilio.com/docs/sendgrid/ui/account-and-settings/api-keys), and
+        // Twilio keys (www.twilio.com/docs/glossary/what-is-a-sid).
         r"|SG\.[A-Za-z0-9_-]{22}\.[A-Za-z0-9_-]{43}|SK[0-9a-f]{32}",
-        // RFC 7519: two JSON objects, and a signature, which is missing where there is none.
+        // A JWT (RFC 7519): two encoded JSON objects and a signature. Unsigned tokens do not match.
         r"|eyJ[A-Za-z0-9_-]{10,300}\.eyJ[A-Za-z0-9_-]{10,}\.[A-Za-z0-9_-]{20,700}",
     ),
     longest: 4_096,
@@ -50,10 +54,11 @@ pub(super) const API_KEY: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// Keys that look like any other number, as Cohere's, Mistral's and Azure's do: those that are called one.
+/// The rule for keys without a distinctive prefix, such as Cohere, Mistral and Azure keys. A candidate matches only if
+/// it is labeled as a key.
 pub(super) const API_KEY_NAMED: BuiltIn = BuiltIn {
     name: "api_key_named",
-    title: "API key without a begin of its own, after a word such as `API_KEY`",
+    title: "API key without a known prefix, after a label such as `API_KEY`",
     class: Class::Secret,
     pattern: "[A-Za-z0-9+/]{32,100}",
     longest: 100,
@@ -71,14 +76,18 @@ pub(super) const API_KEY_NAMED: BuiltIn = BuiltIn {
     ],
 };
 
-/// Whether chance has made it, and not somebody who wrote `sk-your-key-goes-here` or a name. In keys about every other letter is of another
-/// kind (small, capital, digit) than the one before it, in names hardly any.
+/// Returns whether `text` looks random, unlike a name or a dummy value such as `sk-your-key-goes-here`.
+///
+/// In a key, about every second character differs in type (lowercase, uppercase or digit) from the previous character.
+/// In a name, hardly any character does.
 fn is_random(text: &str) -> bool {
-    // Amazon's keys may have capitals alone, and Slack's begin with long numbers; no name begins like them.
+    // AWS keys can consist of only uppercase letters, and Slack keys start with long numbers. No name has these
+    // prefixes.
     if matches!(&text.as_bytes()[..3], b"AKI" | b"ASI" | b"xox" | b"xap") {
         return true;
     }
-    // Behind what all keys of a maker begin with. A few letters are enough: a long text has many ends, which are all asked for.
+    // Skip the issuer's prefix. Check only a few characters, because this function runs for each of the many possible
+    // match ends in a long text.
     let letters = &text.as_bytes()[8..text.len().min(40)];
     let kind = |letter: u8| u8::from(letter.is_ascii_digit()) + 2 * u8::from(letter.is_ascii_uppercase());
     let changes = letters.iter().zip(&letters[1..]).filter(|&(&letter, &next)| kind(letter) != kind(next)).count();
@@ -86,15 +95,19 @@ fn is_random(text: &str) -> bool {
     changes * 6 >= letters.len() && different() >= 7
 }
 
-/// What stands between the lines of a key: also quotes, signs that join or quote them, and the numbers with which agents read files. A key's
-/// own signs include the backslash below, since in JSON and in programs `\n` alone may part its lines.
+/// Expands to the pattern for the separator between the lines of a private key.
+///
+/// A separator can include quotes, concatenation and quoting symbols, and the line numbers that agents add when they
+/// read files. The pattern below counts the backslash as key material, because in JSON and source code the lines can be
+/// separated by only `\n`.
 macro_rules! between {
     () => {
         r#"[ \t\r\n"',;|*#>.()]+(\+[ \t\r\n"']+|[0-9]+(\t|:|→)[ \t"']*)?"#
     };
 }
 
-/// From the header on to the end, or as far as there is key material.
+/// The rule for PEM private keys. A match extends from the header to the footer, or as far as the key material
+/// continues.
 pub(super) const PRIVATE_KEY: BuiltIn = BuiltIn {
     name: "private_key",
     title: "private key (PEM)",
@@ -103,7 +116,7 @@ pub(super) const PRIVATE_KEY: BuiltIn = BuiltIn {
         r"-----BEGIN ([A-Z0-9]+ )*PRIVATE KEY( BLOCK)?-----((\\+[nr])?",
         between!(),
         r"|\\+[nr])?",
-        // RFC 1421 and 4880: what is said about the key comes first.
+        // Header fields precede the key material (RFC 1421 and RFC 4880).
         r"((Proc-Type|DEK-Info|Version|Comment|Hash|Charset): [A-Za-z0-9 ,./:()@_-]*([\r\n]+|\\+[nr]))*",
         r"[A-Za-z0-9+/=\\]{24,}(",
         between!(),
@@ -125,7 +138,7 @@ mod tests {
     use crate::scan::{Scanner, Way};
 
     #[test]
-    fn keys_are_told_from_names_and_placeholders() {
+    fn keys_are_distinguished_from_names_and_placeholders() {
         for (text, expected) in [
             (concat!("sk-", "proj-Zx81kQ0vT3mB7yLr5WcN2hJd9FgA4sE6"), true),
             (concat!("sk-", "0f3a9c51d27be8640f3a9c51d27be864"), true),
@@ -141,7 +154,7 @@ mod tests {
         }
     }
 
-    /// Letters and digits as chance has them, the same each time.
+    /// Returns a deterministic pseudorandom string of letters and digits.
     fn letters(count: usize) -> String {
         let mut state = 7_u64;
         let mut next = || {
@@ -177,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_without_a_begin_are_found_where_they_are_called_keys() {
+    fn keys_without_a_prefix_are_found_when_labeled_as_keys() {
         let monitor = Rule { modes: [(For::Cluster, Mode::Monitor)].into(), ..Rule::default() };
         let rules = RuleSet { rules: [("api_key_named".to_owned(), monitor)].into(), ..RuleSet::default() };
         let scanner = Scanner::new(&rules).unwrap();

@@ -1,17 +1,20 @@
-//! Ids that states outside of Europe give to people.
+//! Rules for the national IDs of countries outside Europe.
 
 use super::checksum::{is_day, is_one_digit, luhn, number, verhoeff, weighed};
 use super::{BuiltIn, Class};
 
-/// What the Social Security Administration never gave out: ssa.gov/employer/randomizationfaqs.html.
+/// Returns whether `text` could be a Social Security number, excluding the ranges that were never issued. Source:
+/// ssa.gov/employer/randomizationfaqs.html.
 fn is_ssn(text: &str) -> bool {
-    let (area, group, serial) = (number(text, 0, 3), number(text, 3, 2), number(text, 5, 4));
+    let area = number(text, 0, 3);
+    let group = number(text, 3, 2);
+    let serial = number(text, 5, 4);
     (1..900).contains(&area) && area != 666 && group != 0 && serial != 0 && !is_one_digit(text)
 }
 
 pub(super) const SSN: BuiltIn = BuiltIn {
     name: "ssn",
-    title: "US social security number",
+    title: "US Social Security number",
     class: Class::Identity,
     pattern: r"[0-9]{3}-[0-9]{2}-[0-9]{4}",
     longest: 11,
@@ -21,7 +24,7 @@ pub(super) const SSN: BuiltIn = BuiltIn {
 
 pub(super) const SSN_DIGITS: BuiltIn = BuiltIn {
     name: "ssn_digits",
-    title: "US social security number without dashes, after its name",
+    title: "US Social Security number without dashes, when labeled",
     class: Class::Identity,
     pattern: r"[0-9]{9}|[0-9]{3} [0-9]{2} [0-9]{4}",
     longest: 11,
@@ -29,10 +32,11 @@ pub(super) const SSN_DIGITS: BuiltIn = BuiltIn {
     near: &["ssn", "ssns", "ss#", "my social", "social security", "social_security", "socialsecuritynumber"],
 };
 
-/// The weighed sum is a multiple of 11: i2advisory.com.au/resources/general/the-secret-life-of-tfns.
+/// The rule for Australian tax file numbers, whose weighted sum is a multiple of 11. Source:
+/// i2advisory.com.au/resources/general/the-secret-life-of-tfns.
 pub(super) const AU_TFN: BuiltIn = BuiltIn {
     name: "au_tfn",
-    title: "Australian tax file number, after its name",
+    title: "Australian tax file number, when labeled",
     class: Class::Identity,
     pattern: r"[0-9]{3}[ -]?[0-9]{3}[ -]?[0-9]{3}",
     longest: 11,
@@ -40,10 +44,11 @@ pub(super) const AU_TFN: BuiltIn = BuiltIn {
     near: &["tfn", "tfns", "tax file", "tax_file", "taxfilenumber"],
 };
 
-/// Two check digits: profcardy.com/cardicas/cpf.php. One of a hundred numbers of eleven digits passes.
+/// The rule for Brazilian tax IDs, which have two check digits. One in a hundred random 11-digit numbers passes.
+/// Source: profcardy.com/cardicas/cpf.php.
 pub(super) const BR_CPF: BuiltIn = BuiltIn {
     name: "br_cpf",
-    title: "Brazilian tax id (CPF)",
+    title: "Brazilian tax ID (CPF)",
     class: Class::Identity,
     pattern: r"[0-9]{3}\.[0-9]{3}\.[0-9]{3}-[0-9]{2}|[0-9]{11}",
     longest: 14,
@@ -56,10 +61,11 @@ pub(super) const BR_CPF: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// Luhn's formula; 0 and 8 begin no number: askyourmortgagebroker.com/2016/07.
+/// The rule for Canadian Social Insurance Numbers, which use the Luhn algorithm and never start with 0 or 8. Source:
+/// askyourmortgagebroker.com/2016/07.
 pub(super) const CA_SIN: BuiltIn = BuiltIn {
     name: "ca_sin",
-    title: "Canadian social insurance number, after its name",
+    title: "Canadian Social Insurance Number, when labeled",
     class: Class::Identity,
     pattern: r"[1-79][0-9]{2}[ -]?[0-9]{3}[ -]?[0-9]{3}",
     longest: 11,
@@ -67,10 +73,10 @@ pub(super) const CA_SIN: BuiltIn = BuiltIn {
     near: &["sin", "sins", "sinnumber", "social insurance", "social_insurance", "assurance sociale"],
 };
 
-/// GB 11643-1999, as described by barkure.xlog.app/MOD-112.
+/// The rule for Chinese resident IDs. Source: GB 11643-1999, as described by barkure.xlog.app/MOD-112.
 pub(super) const CN_RESIDENT_ID: BuiltIn = BuiltIn {
     name: "cn_resident_id",
-    title: "Chinese resident id",
+    title: "Chinese resident ID",
     class: Class::Identity,
     pattern: r"[1-9][0-9]{5}(18|19|20)[0-9]{9}[0-9Xx]",
     longest: 18,
@@ -82,10 +88,12 @@ pub(super) const CN_RESIDENT_ID: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// Verhoeff's formula: sanatio.readthedocs.io/en/latest/research/aadhar_card.html. Parts of card numbers look the same.
+/// The rule for Indian Aadhaar numbers, which use the Verhoeff algorithm. Parts of card numbers have the same format.
+///
+/// Source: `sanatio.readthedocs.io/en/latest/research/aadhar_card.html`.
 pub(super) const IN_AADHAAR: BuiltIn = BuiltIn {
     name: "in_aadhaar",
-    title: "Indian id (Aadhaar), after its name",
+    title: "Indian national ID (Aadhaar), when labeled",
     class: Class::Identity,
     pattern: r"[2-9][0-9]{3}[ -]?[0-9]{4}[ -]?[0-9]{4}",
     longest: 14,
@@ -93,8 +101,9 @@ pub(super) const IN_AADHAAR: BuiltIn = BuiltIn {
     near: &["aadhaar", "aadhar", "adhaar", "adhar", "aadhaarnumber", "uidai", "आधार"],
 };
 
-/// A birthday, and a digit for sex and century. Numbers given out since October 2020 have no check digit:
-/// en.wikipedia.org/wiki/Resident_registration_number.
+/// The rule for Korean resident registration numbers, which start with a date of birth and a digit for sex and century.
+///
+/// Numbers issued since October 2020 have no check digit. Source: `en.wikipedia.org/wiki/Resident_registration_number`.
 pub(super) const KR_RRN: BuiltIn = BuiltIn {
     name: "kr_rrn",
     title: "Korean resident registration number",
@@ -105,10 +114,13 @@ pub(super) const KR_RRN: BuiltIn = BuiltIn {
     near: &[],
 };
 
-/// garden.melvinzhang.net/posts/nric_checksum. How the letter of the series M is made is not described there; it is one of those of F and G, or J.
+/// The rule for Singapore national IDs.
+///
+/// Source: `garden.melvinzhang.net/posts/nric_checksum`. The source does not describe the check letter of the M series,
+/// which is either J or one of the letters that the F and G series use.
 pub(super) const SG_NRIC: BuiltIn = BuiltIn {
     name: "sg_nric",
-    title: "Singaporean id (NRIC, FIN)",
+    title: "Singapore national ID (NRIC, FIN)",
     class: Class::Identity,
     pattern: r"[STFGM][0-9]{7}[A-Z]",
     longest: 9,
@@ -130,9 +142,10 @@ pub(super) const SG_NRIC: BuiltIn = BuiltIn {
 mod tests {
     use super::*;
 
-    /// Numbers that the pages above have for examples, or made up with their formula; each with a wrong one.
+    /// Checks pairs of a valid and an invalid number. The valid numbers are examples from the cited pages, or were
+    /// generated with their algorithms.
     #[test]
-    fn ids_have_their_check_digits() {
+    fn ids_require_valid_check_digits() {
         for (rule, right, wrong) in [
             (SSN, "123-45-6789", "666-45-6789"),
             (SSN, "899-01-0001", "900-01-0001"),

@@ -1,56 +1,57 @@
-//! Units of a pool's limits, and what a node counted of them.
+//! Amounts of pool capacity, and the usage counters that nodes report for them.
 
 use crate::model::{ByRate, PoolId, SinceForm};
 use crate::state::form;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-/// Units of a pool's limits.
+/// An amount of each of a pool's limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Deserialize)]
 pub struct Amounts {
-    /// Tokens.
+    /// The number of tokens.
     pub tokens: u64,
-    /// Requests.
+    /// The number of requests.
     pub requests: u64,
-    /// Requests in flight.
+    /// The number of concurrency permits.
     pub permits: u64,
-    /// Tokens of prompts, where these are limited apart.
+    /// The number of input tokens, if input tokens have a separate limit.
     #[serde(deserialize_with = "form::read::<2, _, _>")]
     pub input_tokens: u64,
-    /// Tokens of answers, where these are limited apart.
+    /// The number of output tokens, if output tokens have a separate limit.
     #[serde(deserialize_with = "form::read::<2, _, _>")]
     pub output_tokens: u64,
 }
 
 impl Amounts {
-    /// So much of each rate, and so many permits.
+    /// Creates an `Amounts` from the units of each rate limit and a number of permits.
     pub fn new([tokens, requests, input_tokens, output_tokens]: ByRate<u64>, permits: u64) -> Self {
         Self { tokens, requests, permits, input_tokens, output_tokens }
     }
 
-    /// Units of rates.
+    /// Returns the units of each rate limit.
     pub fn rates(self) -> ByRate<u64> {
         [self.tokens, self.requests, self.input_tokens, self.output_tokens]
     }
 
-    /// Each unit by itself.
+    /// Applies `work` to each field.
     pub(crate) fn map(self, work: impl Fn(u64) -> u64) -> Self {
         Self::new(self.rates().map(&work), work(self.permits))
     }
 
-    /// Each unit with that of another.
+    /// Combines each field with the corresponding field of `other`, using `work`.
     pub(crate) fn with(self, other: Self, work: impl Fn(u64, u64) -> u64) -> Self {
-        let (own, others) = (self.rates(), other.rates());
+        let own = self.rates();
+        let others = other.rates();
         Self::new(std::array::from_fn(|kind| work(own[kind], others[kind])), work(self.permits, other.permits))
     }
 
-    /// Whether each unit fits into that of another.
+    /// Returns whether every field is less than or equal to the corresponding field of `other`.
     pub(crate) fn is_within(self, other: Self) -> bool {
         self.permits <= other.permits && self.rates().into_iter().zip(other.rates()).all(|(own, other)| own <= other)
     }
 }
 
-/// People see units that came later only where there are any.
+/// Human-readable formats include `input_tokens` and `output_tokens` only if they are nonzero.
 impl Serialize for Amounts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_stored = !serializer.is_human_readable();
@@ -65,30 +66,30 @@ impl Serialize for Amounts {
     }
 }
 
-/// What a node did with the units of one rate, since its epoch began.
+/// A node's cumulative counters for one rate limit since the start of its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct RateReport {
-    /// Spent.
+    /// The units that the node has spent.
     pub spent: u64,
-    /// Given back unspent.
+    /// The units that the node has returned unspent.
     pub returned: u64,
-    /// Used beyond reservations, since the process began; nothing of requests.
+    /// The units used in excess of reservations since the process started. Does not apply to the request rate.
     pub overrun: u64,
 }
 
-/// What the reservations of one slot did not use, so far.
+/// The cumulative unused units of the reservations that were made in one slot of ledger time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Refund {
-    /// The slot.
+    /// The slot in which the reservations were made.
     pub slot: u64,
-    /// Units of each rate.
+    /// The unused units of each rate limit.
     pub units: ByRate<u64>,
 }
 
-/// The names of rates.
+/// The serialized name of each rate limit.
 const RATES: ByRate<&str> = ["tokens", "requests", "input_tokens", "output_tokens"];
 
-/// The names under which people see what nodes report: spent, given back, and used beyond reservations.
+/// The human-readable field names of each rate limit's spent, returned and overrun counters.
 const REPORTED: ByRate<[&str; 3]> = [
     ["tokens_spent", "tokens_returned", "tokens_overrun"],
     ["requests_spent", "requests_returned", ""],
@@ -96,24 +97,24 @@ const REPORTED: ByRate<[&str; 3]> = [
     ["output_tokens_spent", "output_tokens_returned", "output_tokens_overrun"],
 ];
 
-/// A node's counters of one pool, since its epoch began.
+/// A node's cumulative counters for one pool since the start of its epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct PoolReport {
-    /// The pool.
+    /// The ID of the pool.
     pub pool: PoolId,
-    /// Units of each rate.
+    /// The counters for each rate limit.
     pub rates: ByRate<RateReport>,
-    /// Permits that were in use when the epoch began.
+    /// The number of permits that were in use when the epoch started.
     pub permits_base: u64,
-    /// Permits given back.
+    /// The number of permits that the node has returned.
     pub permits_returned: u64,
-    /// Refunds by slot of their reservations.
+    /// The refunds, grouped by the slot of their reservations.
     pub refunds: Vec<Refund>,
-    /// No further refund comes for a slot before this one.
+    /// The oldest slot that can still receive a refund.
     pub oldest_slot: u64,
 }
 
-/// People see the first two rates in any case, the others where there is anything of them.
+/// Always serializes the token and request counters. Input and output token counters appear only if they are nonzero.
 impl Serialize for PoolReport {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let counters = REPORTED.into_iter().zip(self.rates).enumerate().flat_map(|(kind, (names, rate))| {
@@ -131,13 +132,13 @@ impl Serialize for PoolReport {
     }
 }
 
-/// What is left of each rate, under its name.
+/// Serializes the remaining capacity of each rate limit as a map from the limit's name to the amount.
 pub(super) fn left<S: Serializer>(left: &ByRate<Option<u64>>, serializer: S) -> Result<S::Ok, S::Error> {
     let named = RATES.into_iter().zip(left).filter_map(|(name, left)| Some((name, (*left)?)));
     serializer.collect_map(named)
 }
 
-/// The same of refunds.
+/// Always serializes the token and request refunds. Input and output token refunds appear only if they are nonzero.
 impl Serialize for Refund {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let rates = RATES.into_iter().zip(self.units).enumerate();
@@ -154,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_that_came_later_are_stored_only_in_their_form_and_shown_only_where_there_are_any() {
+    fn newer_units_are_stored_only_in_newer_formats_and_displayed_only_if_nonzero() {
         let first = Amounts { tokens: 7, requests: 8, permits: 9, ..Amounts::default() };
         let all = Amounts { input_tokens: 5, output_tokens: 2, ..first };
         let write = |form, amounts: Amounts| {

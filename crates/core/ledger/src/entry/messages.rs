@@ -5,141 +5,143 @@ use crate::model::{ByRate, CallerAmounts, Dimension, Epoch, PoolId, Priority, Sc
 use crate::time::{Boot, Stamp};
 use std::sync::Arc;
 
-/// A request on its way to the ledger.
+/// A request for admission by the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Of which pool.
+    /// The pool that the request uses.
     pub pool: PoolId,
-    /// How urgent.
+    /// The request's priority.
     pub priority: Priority,
-    /// Worst case, prompt and output, and what that costs.
+    /// The request's maximum input and output tokens, and their cost.
     pub spend: Spend,
-    /// What it weighs among tenants of one priority.
+    /// The request's weight for fair queuing among tenants with the same priority.
     pub weight: u64,
-    /// Whose it is, for fairness.
+    /// The tenant that the request belongs to for fair queuing.
     pub tenant: Option<Scope>,
-    /// The limits of the caller.
+    /// The caller's limits.
     pub tenants: Tenants,
-    /// What it needs of a replica, where its pool has replicas: only the leader gives room on them.
+    /// The capacity that the request needs on a replica, if its pool has replicas. Only the leader grants replica
+    /// capacity.
     pub replica: Option<Arc<ReplicaNeed>>,
 }
 
 impl Request {
-    /// Whether it takes only what others leave: see [`Priority::GAPS`].
+    /// Returns whether the request uses only capacity that other requests leave unused. See [`Priority::GAPS`].
     pub(crate) fn fills_gaps(&self) -> bool {
         self.priority == Priority::GAPS
     }
 }
 
-/// A request that waits for the leader's decision.
+/// A request that is waiting for the leader's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuedRequest {
-    /// Its number, given by its node.
+    /// The request's sequence number, assigned by its node.
     pub seq: u64,
-    /// What it asks for.
+    /// The request to admit.
     pub request: Request,
-    /// How long it has waited.
+    /// The time that the request has waited so far.
     ///
     /// Units: microseconds.
     pub waited_us: u64,
 }
 
-/// Units of a pool that a node lacks in its slice.
+/// A node's request for more units in its slice of a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRequest {
-    /// The pool.
+    /// The pool to lease units from.
     pub pool: PoolId,
-    /// Units beyond those at hand.
+    /// The units that the node needs in addition to those that it already has.
     pub amounts: Amounts,
 }
 
-/// A slice of a caller's limits that a node requests.
+/// A node's request for a slice of a caller's limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallerSliceRequest {
-    /// Its number, given by its node; the same when it is requested again.
+    /// The slice's sequence number, assigned by the node. A repeated request uses the same number.
     pub seq: u64,
-    /// What it is to hold. The leader may grant less, unless it is tokens of quotas only.
+    /// The requested size. The leader can grant less, unless the slice contains only quota tokens.
     pub amounts: CallerAmounts,
-    /// The limits of the caller.
+    /// The caller's limits.
     pub tenants: Tenants,
 }
 
-/// Limits of which nodes are to give back what they do not use, before one of them refuses.
+/// An instruction for nodes to return their unused slices of some tenants' limits, before those limits reject a
+/// request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SliceRecall {
-    /// Grows with every one.
+    /// The recall number, which increases with every recall.
     pub number: u64,
-    /// Whose.
+    /// The tenants whose slices are recalled.
     pub scopes: Vec<Scope>,
 }
 
-/// A node's message to the leader.
+/// A message from a node to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Contact {
-    /// Who.
+    /// The sender's lease.
     pub who: LeaseId,
-    /// Number of this message.
+    /// The sequence number of this message.
     pub number: u64,
-    /// When it was sent, by the node's clock; the answer carries it back.
+    /// The time at which the message was sent, on the node's clock. The reply echoes this value.
     pub sent: Boot,
-    /// The windows that its wall clock shows.
+    /// The current quota windows according to the node's wall clock.
     pub windows: Windows,
-    /// What the node did.
+    /// The node's usage report.
     pub report: Report,
-    /// Requests that wait, and that the leader may not know.
+    /// The waiting requests that the leader might not have received yet.
     pub queued: Vec<QueuedRequest>,
-    /// What its slices of pools lack.
+    /// The node's requests for more units in its pool slices.
     pub lease_requests: Vec<LeaseRequest>,
-    /// Slices of quotas that it requests.
+    /// The node's requests for slices of callers' limits.
     pub slices: Vec<CallerSliceRequest>,
-    /// The newest recall that it has followed.
+    /// The number of the latest recall that the node has handled.
     pub recalled: u64,
-    /// Nobody waits for an answer: the leader may keep it for an entry with others.
+    /// Whether nothing is waiting for the reply, so that the leader can batch this message with others in one entry.
     pub deferrable: bool,
 }
 
-/// The leader's message to a node.
+/// A message from the leader to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     /// The leader's term.
     pub term: u64,
-    /// Log index up to which the ledger was applied for it.
+    /// The log index up to which the ledger had been applied when the reply was created.
     pub index: u64,
-    /// Ledger time.
+    /// The ledger time of the reply.
     pub stamp: Stamp,
-    /// To whom.
+    /// The recipient's lease.
     pub who: LeaseId,
-    /// Which message it answers: number and sending time; none when it answers no message.
+    /// The number and send time of the contact that this message replies to, or `None` if the message is unsolicited.
     pub answers_to: Option<(u64, Boot)>,
-    /// The node's pools.
+    /// The state of the node's pools.
     pub pools: Vec<PoolReply>,
-    /// Decisions.
+    /// The leader's decisions, each with the sequence number that it applies to.
     pub decisions: Vec<(u64, LeaderDecision)>,
-    /// The newest recall, if one is under way.
+    /// The latest recall, if a recall is in progress.
     pub recall: SliceRecall,
 }
 
-/// What a node holds of one pool.
+/// The state of a node's slice of one pool.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct PoolReply {
-    /// The pool.
+    /// The ID of the pool.
     pub pool: PoolId,
-    /// Units granted since the epoch began.
+    /// The total units granted to the node since the start of the epoch.
     pub granted: Amounts,
-    /// Others wait: give back what is unspent, admit nothing from memory.
+    /// Whether requests are queued for the pool. If so, the node must return unspent units and stop admitting locally.
     pub contended: bool,
-    /// What waits over the cluster and what there is.
+    /// The pool's cluster-wide queued demand and available capacity.
     pub backlog: Backlog,
 }
 
-/// What waits at a pool, for the estimate of Retry-After.
+/// The queued demand and available capacity of a pool, used to estimate `Retry-After`.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Backlog {
-    /// Units of each rate that wait, by effective priority; debt counts as the most urgent.
+    /// The queued units of each rate limit, by effective priority. Debt counts toward the highest priority.
     pub waiting: ByRate<Vec<u64>>,
-    /// Units at hand.
+    /// The available units of each rate limit.
     pub levels: ByRate<u64>,
-    /// For how long the provider wants to be left alone.
+    /// The remaining duration of the provider's backoff.
     ///
     /// Units: microseconds.
     pub rest_us: u64,
@@ -148,26 +150,26 @@ pub struct Backlog {
 /// The leader's decision on a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderDecision {
-    /// It may go, within the lease of this epoch.
+    /// The request can be sent while the lease with this epoch is valid.
     Granted {
-        /// The epoch it was granted in.
+        /// The epoch in which the request was granted.
         epoch: Epoch,
-        /// What it holds.
+        /// The capacity reserved for the request.
         hold: Hold,
-        /// Its place in the queue when it came, from 1; none when it did not wait.
+        /// The request's position in the queue on arrival, starting at 1, or `None` if it did not wait.
         position: Option<u32>,
-        /// It overtook its own priority by aging.
+        /// Whether aging raised the request above its original priority.
         aged: bool,
     },
-    /// A tenant's limit refused it.
+    /// A tenant's limit rejected the request.
     Refused {
-        /// Whose.
+        /// The tenant that owns the limit.
         scope: Scope,
-        /// Which.
+        /// The limit that rejected the request.
         dimension: Dimension,
-        /// When it would do.
+        /// The earliest time at which a retry can succeed.
         retry: Retry,
-        /// Microseconds until then, by ledger time.
+        /// The delay until `retry`, in microseconds of ledger time.
         retry_us: u64,
     },
 }

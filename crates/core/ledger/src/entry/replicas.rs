@@ -1,136 +1,138 @@
-//! What the log says of the replicas of a model: engines that serve it side by side, each with room for so many requests.
+//! Log entry types for a model's replicas. Replicas are inference engines that serve the same model in parallel, each
+//! with capacity for a limited number of requests.
 
 use crate::model::Scope;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A replica of one model. A number is never given again.
+/// The ID of a replica within its model. IDs are never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReplicaId(pub u32);
 
-/// A beginning of a prompt.
+/// A prefix of a prompt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Prefix {
-    /// Of all its text.
+    /// The hash of the prefix's entire text.
     pub hash: u64,
-    /// How long it is.
+    /// The length of the prefix in tokens.
     pub tokens: u64,
 }
 
-/// What a request needs of a replica.
+/// The capacity that a request needs on a replica, and the inputs for choosing the replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ReplicaNeed {
-    /// Tokens of its prompt.
+    /// The number of input tokens.
     pub prompt_tokens: u64,
-    /// Tokens that such an answer usually has.
+    /// The typical number of output tokens for this kind of request.
     pub output_tokens: u64,
-    /// Beginnings of its prompt, the shortest first. People who read the log do not see them.
+    /// The prefixes of the prompt, shortest first. They are omitted from the human-readable log.
     #[serde(skip)]
     pub prefixes: Vec<Prefix>,
-    /// A model has answered in its conversation before.
+    /// Whether the conversation already contains a response from a model.
     pub continues: bool,
-    /// Whose guarantee it counts in.
+    /// The team whose guarantee the request counts toward.
     pub team: Option<Scope>,
-    /// Replicas that have failed it.
+    /// The replicas on which the request has already failed.
     pub avoided: Vec<ReplicaId>,
 }
 
 impl ReplicaNeed {
-    /// The KV memory that is reserved for it, in tokens.
+    /// Returns the KV cache memory to reserve for the request, in tokens.
     pub fn tokens(&self) -> u64 {
         self.prompt_tokens.saturating_add(self.output_tokens).min(u64::from(u32::MAX))
     }
 }
 
-/// What an operator says of all replicas of a model.
+/// The operator's settings for all replicas of a model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaTerms {
-    /// How much of a replica's KV memory is given out.
+    /// The percentage of a replica's KV cache memory that can be allocated.
     pub kv_percent: u8,
-    /// How fast a replica reads a prompt that it has not cached.
+    /// The rate at which a replica processes uncached input tokens.
     pub prompt_tokens_per_sec: u64,
-    /// How long a request should wait at the most.
+    /// The target for a request's maximum queue time, in microseconds.
     pub wait_aim_us: u64,
 }
 
 impl ReplicaTerms {
-    /// How long a replica reads so many tokens, in microseconds.
+    /// Returns the time that a replica needs to process `tokens` input tokens, in microseconds.
     pub(crate) fn reading_us(&self, tokens: u64) -> u64 {
         tokens.saturating_mul(1_000_000) / self.prompt_tokens_per_sec.max(1)
     }
 }
 
-/// What an engine says of itself; none of what it does not say.
+/// The metrics that an engine reports. A field is `None` if the engine does not report that metric.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
-    /// Requests that it runs at once.
+    /// The maximum number of requests that the engine runs concurrently.
     pub slots: Option<u32>,
-    /// Its KV memory, in tokens.
+    /// The size of the engine's KV cache, in tokens.
     pub kv_tokens: Option<u32>,
-    /// Requests that it runs now.
+    /// The number of requests that the engine is running.
     pub running: Option<u32>,
-    /// Requests in its own queue.
+    /// The number of requests in the engine's internal queue.
     pub waiting: u32,
-    /// KV memory that running requests use, in tokens.
+    /// The KV cache memory that running requests use, in tokens.
     pub kv_used: Option<u32>,
 }
 
-/// One look at a replica.
+/// The result of one health check of a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReplicaCheck {
-    /// At which.
+    /// The replica that was checked.
     pub replica: ReplicaId,
-    /// What it says, or why it cannot serve.
+    /// The engine's metrics, or the reason why the replica cannot serve requests.
     pub found: Result<Reading, Arc<str>>,
-    /// When the look began.
+    /// The time at which the check started.
     pub began: Stamp,
-    /// How many requests had ended there by then.
+    /// The number of requests that had completed on the replica when the check started.
     pub ended: u64,
 }
 
-/// A part of a model that belongs to a team: for good, or as a booking for some time.
+/// A team's guaranteed part of a model's capacity, either as a permanent share or as a time-limited booking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guarantee {
-    /// Whose.
+    /// The team that owns the guarantee.
     pub team: Scope,
-    /// How much of all replicas that serve.
+    /// The guaranteed percentage of the capacity of all serving replicas.
     pub percent: u8,
-    /// Its first quarter of an hour since 1970 began in UTC; 0 of a share.
+    /// The first quarter hour of the guarantee, counted from the Unix epoch. The value is 0 for a permanent share.
     pub from_quarter: u64,
-    /// The first one after it; `u64::MAX` of a share.
+    /// The first quarter hour after the guarantee ends. The value is `u64::MAX` for a permanent share.
     pub until_quarter: u64,
 }
 
 impl Guarantee {
-    /// Whether it holds in a quarter of an hour.
+    /// Returns whether the guarantee applies during the given quarter hour.
     pub fn holds_in(&self, quarter: u64) -> bool {
         (self.from_quarter..self.until_quarter).contains(&quarter)
     }
 }
 
-/// What changes of the replicas of a model.
+/// A change to the recorded state of a model's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReplicaChange {
-    /// These are there. Any other leaves.
+    /// Sets the list of discovered replicas. Replicas that are not listed start leaving.
     Found {
-        /// What holds for all of them.
+        /// The settings for all replicas.
         terms: ReplicaTerms,
-        /// Each as `HOST:PORT`.
+        /// The address of each replica, as `HOST:PORT`.
         addresses: Vec<Arc<str>>,
-        /// Why the list may be outdated.
+        /// The reason why the list might be outdated, if any.
         problem: Option<Arc<str>>,
     },
-    /// One was looked at.
+    /// Records the result of a health check.
     Checked(ReplicaCheck),
-    /// So many are wanted.
+    /// Records the desired number of replicas.
     Wanted {
-        /// Replicas.
+        /// The desired number of replicas.
         replicas: u32,
-        /// Requests that wait for one.
+        /// The number of requests that are waiting for a replica.
         waiting: u64,
     },
-    /// Takes the place of the team's guarantee with the same beginning; one of 0 percent only ends that.
+    /// Adds a guarantee, replacing the team's guarantee with the same start time. A guarantee of 0 percent only removes
+    /// the existing guarantee.
     Guarantee(Guarantee),
 }

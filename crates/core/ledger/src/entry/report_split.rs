@@ -1,13 +1,14 @@
-//! A long report in parts: an entry of the log holds only so much.
+//! Splitting of large reports, which is necessary because log entries have a limited size.
 
 use super::Report;
 
 impl Report {
-    /// The report in two, to be applied one after the other; none when there is nothing to part.
+    /// Splits the report into two reports that must be applied in order. Returns `None` if the report is too small to
+    /// split.
     ///
-    /// The order is that in which a whole report is applied: units of a reservation come to the node's counters before the
-    /// counters report them as spent. Only the second part has `low`, below which all reservations have ended, since the first one may
-    /// lack some of their ends.
+    /// The split preserves the order in which a complete report is applied, so a reservation's units are added to the
+    /// node's counters before the counters report them as spent. Only the second report contains `low`, because the
+    /// first report might not contain the ends of all reservations below that number.
     #[must_use]
     pub fn halves(self) -> Option<(Self, Self)> {
         let Self { mut pools, mut absorbed, mut ends, low, mut shares, mut lowered } = self;
@@ -28,7 +29,7 @@ impl Report {
     }
 }
 
-/// Leaves so many in the list, if it has them, and gives the others.
+/// Keeps up to `left` items in `list` and returns the remaining items. Subtracts the number of kept items from `left`.
 fn behind<T>(list: &mut Vec<T>, left: &mut usize) -> Vec<T> {
     let others = list.split_off(list.len().min(*left));
     *left -= list.len();

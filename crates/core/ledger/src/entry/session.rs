@@ -1,23 +1,23 @@
-//! How a session begins.
+//! The parameters for starting a session.
 
 use crate::model::Scope;
 use std::sync::Arc;
 
-/// What a session is from its beginning.
+/// The attributes that a session receives when it starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub struct SessionStart {
-    /// Id of its key.
+    /// The ID of the session's API key.
     pub key: [u8; 16],
-    /// Its name, as the client gave it.
+    /// The session name that the client provided.
     pub name: Arc<str>,
-    /// The session that it is a part of, whose limits bind it, too.
+    /// The parent session, whose limits also apply to this session.
     pub parent: Option<Scope>,
-    /// The most tokens that its client asks for.
+    /// The token limit that the client requested.
     pub tokens: Option<u64>,
-    /// The most money that its client asks for, in nano-USD.
+    /// The budget that the client requested, in nano-USD.
     pub cost_nano_usd: Option<u64>,
-    /// How many sessions its key may begin in a day.
+    /// The maximum number of sessions that the key can start per day.
     pub per_day: u64,
-    /// The wall clock of the node where it begins.
+    /// The start time in microseconds, according to the wall clock of the node that starts the session.
     pub wall_us: u64,
 }

@@ -1,13 +1,14 @@
-//! Permits of callers: how many requests of each a node may run by itself.
+//! The concurrency permits that a node holds to run a caller's requests without the leader.
 //!
-//! They have slices of their own, since a request may run for minutes, and a slice of rates and quotas is replaced after a second.
+//! Permits have separate slices because a request can run for minutes, whereas a slice of rate limits and quotas is
+//! replaced after a second.
 
 use super::holding::Unacked;
 use crate::entry::{End, SliceReduction};
 use crate::model::CallerAmounts;
 use std::collections::BTreeMap;
 
-/// Slices of permits of all callers, by the numbers of their reservations.
+/// The permit slices of all callers, keyed by reservation number.
 #[derive(Debug, Default)]
 pub(super) struct PermitSlices(BTreeMap<u64, PermitSlice>);
 
@@ -18,7 +19,8 @@ struct PermitSlice {
 }
 
 impl PermitSlices {
-    /// Gives permits of a slice back, and says how many it gave. One without any left ends.
+    /// Releases up to `most` permits from a slice and returns the number released. A slice ends when it has no permits
+    /// left.
     fn give_back(&mut self, seq: u64, most: u64, ended: &mut Vec<End>) -> u64 {
         let Some(slice) = self.0.get_mut(&seq) else { return 0 };
         let given = slice.permits.min(most);
@@ -31,7 +33,7 @@ impl PermitSlices {
         given
     }
 
-    /// What slices hold that have given permits back, for message `number`.
+    /// Returns the new sizes of the slices that have released permits, to be reported in message `number`.
     pub(super) fn reductions(&mut self, number: u64) -> impl Iterator<Item = SliceReduction> + '_ {
         let reported = self
             .0
@@ -60,18 +62,18 @@ impl PermitSlices {
     }
 }
 
-/// One caller's permits.
+/// The permits that a node holds for one caller.
 #[derive(Debug, Default)]
 pub(super) struct CallerPermits {
-    /// Slices that requests are admitted from.
+    /// The slices from which requests are admitted.
     usable: Vec<u64>,
-    /// All of their permits.
+    /// The total number of permits in the usable slices.
     held: u64,
-    /// Those of them that requests use.
+    /// The number of permits in the usable slices that requests are using.
     in_use: u64,
-    /// Slices that hold no more than requests use, and less with each that ends.
+    /// The slices that keep only the permits in use, and shrink with each completed request.
     retired: Vec<u64>,
-    /// A slice that was requested.
+    /// The slice that has been requested from the leader, if any.
     pub(super) next: Option<u64>,
 }
 
@@ -99,12 +101,12 @@ impl CallerPermits {
         self.next = None;
     }
 
-    /// A request begins, for which a permit is free.
+    /// Takes a permit for a new request. A permit must be free.
     pub(super) fn take(&mut self) {
         self.in_use += 1;
     }
 
-    /// A request ended. Says whether its permit goes back to the ledger.
+    /// Releases the permit of a completed request. Returns whether the permit goes back to the ledger.
     pub(super) fn end(&mut self, slices: &mut PermitSlices, ended: &mut Vec<End>) -> bool {
         let Some(&seq) = self.retired.last() else {
             self.in_use = self.in_use.saturating_sub(1);
@@ -117,7 +119,7 @@ impl CallerPermits {
         true
     }
 
-    /// Gives back what is free beyond `keep`.
+    /// Returns free permits to the ledger until at most `keep` permits are held.
     pub(super) fn release(&mut self, keep: u64, slices: &mut PermitSlices, ended: &mut Vec<End>) {
         while self.held > keep.max(self.in_use) {
             let Some(&seq) = self.usable.last() else { return };
@@ -128,7 +130,7 @@ impl CallerPermits {
         }
     }
 
-    /// Gives back what is free at once, and the others as their requests end.
+    /// Returns all free permits to the ledger immediately, and the remaining permits as their requests complete.
     pub(super) fn retire(&mut self, slices: &mut PermitSlices, ended: &mut Vec<End>) {
         self.release(0, slices, ended);
         self.retired.append(&mut self.usable);

@@ -1,4 +1,4 @@
-//! One slice of a caller's limits: what its requests took of it, and what the ledger is to know of that.
+//! A single slice of a caller's limits, with its usage and the state that must be reported to the ledger.
 
 use super::RemainingQuota;
 use super::holding::Unacked;
@@ -6,10 +6,11 @@ use crate::entry::{End, SliceReduction};
 use crate::model::{CallerAmounts, QuotaUnit, Spend, TenantLimits, Tenants};
 use crate::time::Boot;
 
-/// After so long a slice is to be replaced by another. It keeps admitting until the next one arrives, however far away the leader is.
+/// The age at which a slice is replaced. A slice keeps admitting requests until its replacement arrives, however
+/// distant the leader is.
 const LIFE_US: u64 = 1_000_000;
 
-/// Which kinds of limits a caller has.
+/// The types of limits that a caller has.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LimitedKinds {
     token_quota: bool,
@@ -32,27 +33,27 @@ impl LimitedKinds {
     }
 }
 
-/// One slice, from its grant to the end of its last request.
+/// A slice of a caller's limits, which lives from its grant until its last request completes.
 #[derive(Debug)]
 pub(super) struct Slice {
-    /// Whose it is.
+    /// The limits of the caller that the slice belongs to.
     pub(super) tenants: Tenants,
     since: Boot,
     pub(super) amounts: CallerAmounts,
-    /// With less than this it runs low.
+    /// A quarter of the slice. The slice is running low when less than this remains.
     quarter: CallerAmounts,
-    /// By requests that run, in the worst case.
+    /// The maximum usage of the running requests.
     held: Spend,
-    /// By those that ended.
+    /// The actual usage of the completed requests.
     used: Spend,
-    /// Tokens of that which the slice did not have: the ledger charges them beside it.
+    /// The used tokens that exceeded the slice. The ledger charges them separately.
     overrun: u64,
-    /// Requests that were sent, or may be.
+    /// The number of requests that were sent or might still be sent.
     requests: u64,
     running: u64,
-    /// What was left of the quotas beside it.
+    /// The caller's remaining quotas outside this slice.
     pub(super) left: RemainingQuota,
-    /// What its requests have taken, and the overrun, as reported to the ledger, once it admits nothing more.
+    /// The usage and overrun as last reported to the ledger. Set once the slice stops admitting requests.
     retired: Option<(CallerAmounts, u64)>,
     unacked: Unacked,
 }
@@ -75,46 +76,49 @@ impl Slice {
         }
     }
 
-    /// What its requests have used, and may use yet.
+    /// Returns the usage of the completed requests plus the maximum usage of the running requests.
     pub(super) fn taken(&self) -> CallerAmounts {
         let spend = self.held.saturating_add(self.used);
         if self.amounts.is_of_tokens() {
             return CallerAmounts::tokens(spend.tokens_in_all());
         }
-        // Quotas are charged in all, whatever a rate was.
+        // The overrun is reported separately for rate limits, but quotas are charged the full amount.
         let tokens = spend.tokens.saturating_sub(self.overrun);
         let spend = Spend { tokens, extra_tokens: spend.extra_tokens.saturating_add(self.overrun), ..spend };
         CallerAmounts { spend, requests: self.requests, permits: 0 }
     }
 
-    /// Whether it has room for `wanted`, as far as that is limited.
+    /// Returns whether the slice can cover `wanted`, considering only the types of limits that the caller has.
     pub(super) fn covers(&self, wanted: CallerAmounts, limited: LimitedKinds) -> bool {
-        let (taken, amounts) = (self.taken().saturating_add(wanted), self.amounts);
-        let (spend, most) = (taken.spend, amounts.spend);
+        let taken = self.taken().saturating_add(wanted);
+        let amounts = self.amounts;
+        let spend = taken.spend;
+        let most = amounts.spend;
         (!limited.token_quota || spend.tokens_in_all() <= most.tokens_in_all())
             && (!limited.token_rate || spend.tokens <= most.tokens)
             && (!limited.money || spend.cost_nano_usd <= most.cost_nano_usd)
             && (!limited.request_rate || taken.requests <= amounts.requests)
     }
 
-    /// Whether it has little left for further requests.
+    /// Returns whether less than a quarter of the slice remains.
     pub(super) fn is_low(&self, limited: LimitedKinds) -> bool {
         !self.covers(self.quarter, limited)
     }
 
-    /// Whether it is time for another one.
+    /// Returns whether the slice is old enough to be replaced.
     pub(super) fn is_old(&self, now: Boot) -> bool {
         now.0 >= self.since.0 + LIFE_US
     }
 
-    /// Whether it is old, or nearly used up.
+    /// Returns whether the slice is old or nearly exhausted.
     pub(super) fn is_over(&self, now: Boot, limited: LimitedKinds) -> bool {
         self.is_old(now) || !self.covers(self.amounts.one_of(16), limited)
     }
 
-    /// What is left of quotas, with what is free here.
+    /// Returns the caller's remaining quotas, including the unused part of this slice.
     pub(super) fn left(&self) -> RemainingQuota {
-        let (taken, most) = (self.taken().spend, self.amounts.spend);
+        let taken = self.taken().spend;
+        let most = self.amounts.spend;
         let tokens = most.tokens_in_all().saturating_sub(taken.tokens_in_all());
         let cost = most.cost_nano_usd.saturating_sub(taken.cost_nano_usd);
         let quota = self.left.quota.map(|left| left.saturating_add(tokens));
@@ -136,7 +140,7 @@ impl Slice {
             return;
         };
         self.used = self.used.saturating_add(used);
-        // A slice that admits nothing more has given back what it had beyond its requests.
+        // A retired slice has already returned everything that its requests had not reserved.
         let beyond = match self.retired {
             _ if self.amounts.is_of_tokens() => 0,
             Some(_) => used.tokens.saturating_sub(worst.tokens),
@@ -144,18 +148,19 @@ impl Slice {
         };
         self.overrun = self.overrun.saturating_add(beyond);
     }
-    /// It admits nothing more.
+    /// Stops admitting requests from this slice.
     pub(super) fn retire(&mut self) {
         self.retired = Some((self.amounts, 0));
         if !self.amounts.is_of_tokens() {
-            // Units of rates stay leased until the ledger hears of it.
+            // Rate units stay leased until the ledger receives the report.
             self.unacked.touch();
         }
     }
 
-    /// What it holds at the most, for message `number`, once it admits nothing more.
+    /// Returns a retired slice's maximum usage, if it must be reported in message `number`.
     pub(super) fn reduction(&mut self, seq: u64, number: u64) -> Option<SliceReduction> {
-        let (amounts, overrun) = (self.taken(), self.overrun);
+        let amounts = self.taken();
+        let overrun = self.overrun;
         if self.retired? != (amounts, overrun) {
             self.retired = Some((amounts, overrun));
             self.unacked.touch();
@@ -167,10 +172,10 @@ impl Slice {
         self.unacked.acknowledge(number);
     }
 
-    /// How it ended, once it admits nothing more and its last request is over.
+    /// Returns the slice's final usage once it is retired and its last request has completed.
     pub(super) fn end(&self, seq: u64) -> Option<End> {
         let is_over = self.retired.is_some() && self.running == 0;
-        // Builds of earlier levels know of no number.
+        // Builds at earlier levels do not support a request count.
         let requests = if self.amounts.is_of_tokens() { 0 } else { self.requests };
         is_over.then_some(End { seq, used: Some(self.used), requests })
     }

@@ -1,8 +1,9 @@
-//! Slices of callers' limits: what a node admits from memory for callers that have limits of their own.
+//! Slices of callers' limits, which let a node admit requests in memory for callers that have their own limits.
 //!
-//! A slice is one reservation of all limits of a caller, for many requests. The ledger knows it as it knows any: it holds
-//! its units until the node reports what was used of them. A slice is replaced after a second, so that the ledger knows what
-//! was used. With a lost node it is charged in full, and corrected from the journal. Permits have slices of their own.
+//! A slice is a single reservation across all of a caller's limits that covers many requests. The ledger treats it like
+//! any other reservation, and holds its units until the node reports their usage. A slice is replaced after a second so
+//! that the ledger's usage stays current. If the node is lost, the slice is charged in full and later corrected from
+//! the journal. Permits have separate slices.
 
 use super::caller_permits::{CallerPermits, PermitSlices};
 use super::caller_slice::{LimitedKinds, Slice};
@@ -13,20 +14,22 @@ use crate::model::{CallerAmounts, Spend, TenantLimits, Tenants, Windows};
 use crate::time::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Requests close to each other from which on a caller gets a slice, and within a slice's life another one.
+/// The number of closely spaced requests after which a caller gets a slice. The same number within a slice's lifetime
+/// earns the next slice.
 const HOT: u64 = 2;
 
-/// Requests are close to each other within so long: at that pace a slice serves as many as make it worth another. This measures
-/// arrivals at one node, so distance cannot affect it.
+/// The maximum gap between closely spaced requests. At this rate, a slice serves enough requests to be worth replacing.
+/// The gap is measured at one node, so network distance cannot affect it.
 const CLOSE_US: u64 = 500_000;
 
-/// No slice is larger than this part of what is left of a quota, so that near its end the leader decides on each request.
+/// A slice is at most 1/`PART` of the remaining quota, so the leader decides every request when a quota is nearly
+/// exhausted.
 const PART: u64 = 16;
 
-/// Requests, of the largest size seen lately, that a slice must have room for.
+/// The minimum number of requests, at the largest recent size, that a slice must cover.
 const REQUESTS_MIN: u64 = 4;
 
-/// A slice is bounded by what is left, and by nothing else.
+/// No upper bound on demand, because only the caller's remaining capacity limits the size of a slice.
 const MOST: Amounts = Amounts {
     tokens: u64::MAX,
     requests: u64::MAX,
@@ -35,26 +38,26 @@ const MOST: Amounts = Amounts {
     output_tokens: u64::MAX,
 };
 
-/// Slices that one message requests at the most, which bounds the size of entries.
+/// The maximum number of slices that one message can request, which bounds the size of log entries.
 const SLICES_MAX: usize = 20;
 
-/// Callers that were active lately, and the slices of all.
+/// The recently active callers and all their slices.
 #[derive(Debug, Default)]
 pub(super) struct CallerSlices {
-    /// By their limits: one whose limits change is another caller.
+    /// The active callers, keyed by their limits. A caller whose limits change is treated as a new caller.
     callers: BTreeMap<Tenants, Caller>,
-    /// Of those with a single request, only when that came.
+    /// The arrival time for each caller that has sent only a single request.
     single: BTreeMap<Tenants, Boot>,
-    /// By the number of their reservation, as long as any of their requests runs.
+    /// The slices by reservation number. A slice is kept while any of its requests is running.
     held: BTreeMap<u64, Slice>,
-    /// Those of them that admit nothing more. No message has to look at the others.
+    /// The held slices that no longer admit requests. Building a message needs to visit only these slices.
     retired: BTreeSet<u64>,
     permits: PermitSlices,
     requested: BTreeMap<u64, RequestedSlice>,
     ended: Vec<End>,
-    /// The newest recall that was followed.
+    /// The number of the newest recall that the node has processed.
     recalled: u64,
-    /// Slices hold limits of every kind, and not only quotas of tokens.
+    /// Whether slices can cover all types of limits instead of only token quotas.
     of_all_kinds: bool,
 }
 
@@ -62,27 +65,27 @@ pub(super) struct CallerSlices {
 struct Caller {
     limited: LimitedKinds,
     demand: Demand,
-    /// Since its slice began; without one, since the interval did.
+    /// The number of requests since the current slice started, or since the interval started if there is no slice.
     requests: u64,
-    /// When the last one came.
+    /// The arrival time of the last request.
     last: Boot,
-    /// What its latest requests were admitted with, fading: it shows how money, tokens and requests go together.
+    /// A decaying sum of the recent requests' reservations, which gives the ratio of cost, tokens and requests.
     mix: CallerAmounts,
-    /// Tokens and money of its smallest quotas, as the ledger last reported.
+    /// The remaining tokens and budget in the caller's smallest quotas, as last reported by the ledger.
     left: Spend,
-    /// The slice that requests are admitted from.
+    /// The slice from which requests are admitted.
     current: Option<u64>,
-    /// The one that was requested to follow it.
+    /// The slice that has been requested to replace the current slice.
     next: Option<u64>,
     permits: CallerPermits,
 }
 
-/// A slice that the leader has not granted yet.
+/// A requested slice that the leader has not granted yet.
 #[derive(Debug)]
 struct RequestedSlice {
     tenants: Tenants,
     amounts: CallerAmounts,
-    /// The first message that named it.
+    /// The number of the first message that requested the slice.
     named: Option<u64>,
 }
 
@@ -91,18 +94,18 @@ impl Caller {
         Self { limited: LimitedKinds::of(tenants), ..Self::default() }
     }
 
-    /// What its load of a slice's time takes: so many requests as are usual, with what these take.
+    /// Returns the caller's expected usage over a slice's duration: the usual number of requests at their average size.
     fn wanted(&self) -> CallerAmounts {
         self.mix.of_requests(self.demand.slice().requests)
     }
 
-    /// A slice begins, or an interval without one.
+    /// Resets the request count and decays the mix, at the start of a slice or of an interval without a slice.
     fn begin(&mut self) {
         self.requests = 0;
         self.mix = self.mix.of_requests((self.mix.requests / 2).max(1));
     }
 
-    /// What its next slice should hold; none where that is not worth while.
+    /// Returns the size of the caller's next slice, or `None` if a slice is not worthwhile.
     fn next_amounts(&self, of_all_kinds: bool) -> Option<CallerAmounts> {
         if self.requests < HOT {
             return None;
@@ -119,17 +122,17 @@ impl Caller {
         (amounts.requests >= REQUESTS_MIN).then_some(amounts)
     }
 
-    /// Requests the next slice, unless one is requested already; says whether it did.
+    /// Requests the next slice unless a request is already pending. Returns whether a slice was requested.
     fn request_next(&mut self, tenants: &Tenants, of_all_kinds: bool, requested: &mut Requested<'_>) -> bool {
         let Some(amounts) = self.next_amounts(of_all_kinds).filter(|_| self.next.is_none()) else { return false };
         self.next = Some(requested.add(tenants, amounts));
         true
     }
 
-    /// Requests more permits, if it has fewer than it should; says whether it did.
+    /// Requests more permits if the caller holds too few. Returns whether permits were requested.
     fn request_permits(&mut self, tenants: &Tenants, requested: &mut Requested<'_>) -> bool {
         let permits = self.demand.slice().permits.saturating_sub(self.permits.held());
-        // Without a slice of the other limits they are of no use.
+        // Permits are useless without a slice of the other limits.
         let is_useful = self.limited.permits && self.current.is_some();
         if !is_useful || permits == 0 || self.permits.next.is_some() {
             return false;
@@ -144,7 +147,7 @@ fn is_close(before: Boot, now: Boot) -> bool {
     now.0 <= before.0 + CLOSE_US
 }
 
-/// Where slices are requested.
+/// A handle for adding slice requests and assigning their sequence numbers.
 struct Requested<'a> {
     slices: &'a mut BTreeMap<u64, RequestedSlice>,
     next_seq: &'a mut u64,
@@ -160,19 +163,19 @@ impl Requested<'_> {
 }
 
 impl CallerSlices {
-    /// From now on slices hold limits of every kind.
+    /// Enables slices of all types of limits.
     pub(super) fn hold_all_kinds(&mut self) {
         self.of_all_kinds = true;
     }
 
-    /// Whether a node may hold slices of these limits.
+    /// Returns whether the node can hold slices of these limits.
     pub(super) fn may_hold(&self, tenants: &[TenantLimits]) -> bool {
         let may_hold = if self.of_all_kinds { TenantLimits::is_lendable } else { TenantLimits::has_only_token_quotas };
         tenants.iter().all(may_hold)
     }
 
-    /// Takes a request's worst case out of its caller's slices, if they cover it and the pool `is_green`: gives the slice's number,
-    /// and what is left.
+    /// Reserves a request's maximum usage from its caller's slices, if they cover it and the pool `is_green`. Returns
+    /// the slice's number and the remaining quotas.
     pub(super) fn admit(
         &mut self,
         now: Boot,
@@ -182,7 +185,8 @@ impl CallerSlices {
         next_seq: &mut u64,
         urgent: &mut bool,
     ) -> Option<(u64, RemainingQuota)> {
-        let (tenants, of_all_kinds) = (&request.tenants, self.of_all_kinds);
+        let tenants = &request.tenants;
+        let of_all_kinds = self.of_all_kinds;
         let requested = &mut Requested { slices: &mut self.requested, next_seq };
         let caller = self.callers.entry(tenants.clone()).or_insert_with(|| {
             let is_second = self.single.remove(tenants).is_some_and(|first| is_close(first, now));
@@ -195,14 +199,14 @@ impl CallerSlices {
         caller.mix = caller.mix.saturating_add(wanted);
         caller.demand.spend(cost, caller.permits.in_use() + 1);
 
-        // A slice of yesterday's quota counts for yesterday, so it admits nothing today.
+        // A slice counts toward the day on which it was granted, so yesterday's slice cannot admit requests today.
         let limited = caller.limited;
         let covers = |slice: &Slice| slice.covers(wanted, limited) && slice.left.counted.windows == windows;
         let covering =
             caller.current.and_then(|seq| Some((seq, self.held.get_mut(&seq).filter(|slice| covers(slice))?)));
         let lacks_permit = limited.permits && caller.permits.free() == 0;
         if covering.is_none() || lacks_permit {
-            // The leader decides on this request. The caller gets a larger slice, so that the next one need not ask.
+            // The leader decides this request. Request a larger slice so that the next request can be admitted locally.
             let lacked = if covering.is_none() { cost } else { Amounts::default() };
             caller.demand.miss(cost, Amounts { permits: u64::from(lacks_permit), ..lacked }, MOST);
             if covering.is_none() {
@@ -218,7 +222,7 @@ impl CallerSlices {
             caller.permits.take();
         }
 
-        // What runs low before its time is followed at once, else requests would wait for that.
+        // Replace a slice immediately if it runs low early, so that requests do not have to wait for the replacement.
         let is_low = slice.is_low(limited);
         let is_out = limited.permits && caller.permits.free() == 0;
         if is_low || is_out {
@@ -229,7 +233,7 @@ impl CallerSlices {
         Some((seq, left))
     }
 
-    /// Reads from a hold what is left of its caller's quotas. What is free of the caller's slice here is left, too.
+    /// Updates a caller's remaining quotas from a hold, and returns them including the unused part of the local slice.
     pub(super) fn learn_remaining(&mut self, tenants: &Tenants, hold: &Hold, next_seq: &mut u64) -> RemainingQuota {
         let Hold { quota_left, budget_left, session_left, counted, .. } = *hold;
         let left = RemainingQuota { quota: quota_left, budget: budget_left, session: session_left, counted };
@@ -245,23 +249,29 @@ impl CallerSlices {
         slice.left()
     }
 
-    /// A request of a slice ended; false when its reservation is no slice.
+    /// Completes a request that was admitted from a slice. Returns `false` if reservation `seq` is not a slice.
     pub(super) fn finish(&mut self, seq: u64, worst: Spend, used: Option<Spend>, urgent: &mut bool) -> bool {
         let Some(slice) = self.held.get_mut(&seq) else { return false };
         slice.finish(worst, used);
         if let Some(caller) = self.callers.get_mut(&slice.tenants).filter(|caller| caller.limited.permits) {
-            // Others wait for the permits of a caller that had to give back.
+            // Other requests are waiting for permits that were recalled.
             *urgent |= caller.permits.end(&mut self.permits, &mut self.ended);
         }
         self.close(seq);
         true
     }
 
-    /// An interval is over: busy callers get their next slice in time, and a slice that few used goes back. Of a caller with a single
-    /// request only its time is kept, so that many who seldom come cost little.
+    /// Ends an interval: requests the next slice for busy callers ahead of time, and returns slices that were barely
+    /// used.
+    ///
+    /// For a caller with a single request, only the arrival time is kept, so that many infrequent callers are cheap to
+    /// track.
     pub(super) fn tick(&mut self, now: Boot, elapsed_us: u64, next_seq: &mut u64) {
         let mut unused = Vec::new();
-        let (held, permits, ended, of_all_kinds) = (&self.held, &mut self.permits, &mut self.ended, self.of_all_kinds);
+        let held = &self.held;
+        let permits = &mut self.permits;
+        let ended = &mut self.ended;
+        let of_all_kinds = self.of_all_kinds;
         let requested = &mut Requested { slices: &mut self.requested, next_seq };
         self.single.retain(|_, first| is_close(*first, now));
         self.callers.retain(|tenants, caller| {
@@ -277,7 +287,7 @@ impl CallerSlices {
             let wanted = caller.wanted();
             let is_old = current.is_some_and(|slice| slice.is_old(now));
             let lacks = |slice: &Slice, amounts| !slice.covers(amounts, caller.limited);
-            // The leader may have granted less than was wanted.
+            // The leader might have granted less than the node requested.
             let is_low = current.is_none_or(|slice| lacks(slice, wanted) && lacks(slice, slice.amounts.one_of(2)));
             if is_old || is_low {
                 caller.request_next(tenants, of_all_kinds, requested);
@@ -286,8 +296,9 @@ impl CallerSlices {
                 unused.extend(caller.current.take());
             }
 
-            // Permits follow the load, but not each of its moves.
-            let (permits_wanted, permits_held) = (caller.demand.slice().permits, caller.permits.held());
+            // Adjust the permits to the load, but ignore small fluctuations.
+            let permits_wanted = caller.demand.slice().permits;
+            let permits_held = caller.permits.held();
             if permits_held < permits_wanted - permits_wanted / 4 {
                 caller.request_permits(tenants, requested);
             }
@@ -302,8 +313,10 @@ impl CallerSlices {
         unused.into_iter().for_each(|seq| self.retire(seq));
     }
 
-    /// The slices that message `number` requests. One without a decision is requested again under its number, unless the
-    /// message only overtakes the one that requested it.
+    /// Returns the slice requests for message `number`.
+    ///
+    /// An undecided request is repeated with the same sequence number, unless this message only overtakes the message
+    /// that first carried the request.
     pub(super) fn requests(&mut self, number: u64, is_overtaking: bool) -> Vec<CallerSliceRequest> {
         let due = self.requested.iter_mut().filter(|(_, requested)| !is_overtaking || requested.named.is_none());
         let requests = due.take(SLICES_MAX).map(|(&seq, requested)| {
@@ -313,12 +326,13 @@ impl CallerSlices {
         requests.collect()
     }
 
-    /// Whether more slices are to be requested than one message holds.
+    /// Returns whether there are more pending slice requests than fit in one message.
     pub(super) fn has_more_requests(&self) -> bool {
         self.requested.len() > SLICES_MAX
     }
 
-    /// Takes a slice that was requested; false when it was not, or is here already. One of an earlier lease admits nothing.
+    /// Accepts a granted slice. Returns `false` if the slice was not requested or was already accepted. A slice from an
+    /// earlier lease admits no requests.
     pub(super) fn accept(&mut self, now: Boot, seq: u64, hold: &Hold, is_of_lease: bool, next_seq: &mut u64) -> bool {
         let Some(RequestedSlice { tenants, amounts, .. }) = self.requested.remove(&seq) else { return false };
         let amounts = hold.slice.unwrap_or(amounts);
@@ -338,14 +352,16 @@ impl CallerSlices {
         true
     }
 
-    /// The leader has answered message `number`. A slice that it named and that was not granted will not be, since too little is left. What
-    /// the caller has serves until it is used up or old; then the leader decides on its requests.
+    /// Drops the slice requests that were still not granted when the leader replied to message `number`.
+    ///
+    /// The leader denied these requests because too little capacity remains. The caller's current slice stays in use
+    /// until it is exhausted or old, and then the leader decides each request.
     pub(super) fn drop_denied(&mut self, now: Boot, number: u64) {
         let is_denied = |slice: &RequestedSlice| slice.named.is_some_and(|named| named <= number);
         let denied = self.requested.extract_if(.., |_, slice| is_denied(slice));
         let denied: Vec<(u64, Tenants)> = denied.map(|(seq, slice)| (seq, slice.tenants)).collect();
         for (seq, tenants) in denied {
-            // Should it have been granted all the same, it ends.
+            // End the reservation in case it was granted after all.
             self.ended.push(End { seq, used: None, requests: 0 });
             let Some(caller) = self.callers.get_mut(&tenants) else { continue };
             if caller.permits.next == Some(seq) {
@@ -356,14 +372,14 @@ impl CallerSlices {
             let held = &self.held;
             let is_over = |seq: &mut u64| held.get(seq).is_none_or(|slice| slice.is_over(now, caller.limited));
             if let Some(seq) = caller.current.take_if(is_over) {
-                // Until a single request shows that more is left, there is too little.
+                // Assume that too little remains until the grant for an individual request shows otherwise.
                 caller.left = Spend::default();
                 self.retire(seq);
             }
         }
     }
 
-    /// Gives back what is unused of some limits; says whether the recall is a new one.
+    /// Returns the unused capacity of the recalled limits to the ledger. The result is `true` if the recall is new.
     pub(super) fn follow_recall(&mut self, recall: &SliceRecall) -> bool {
         if recall.number <= self.recalled {
             return false;
@@ -375,7 +391,8 @@ impl CallerSlices {
         true
     }
 
-    /// The ledger has ended the lease: it took what was leased for spent, so nothing more is admitted from that. Slices of quotas alone stand.
+    /// Retires the slices of an expired lease, because the ledger has counted their leased units as spent. Slices that
+    /// contain only quota tokens remain valid.
     pub(super) fn begin_epoch(&mut self) {
         let held = &self.held;
         let is_leased = |seq: &mut u64| held.get(seq).is_none_or(|slice| !slice.amounts.is_of_tokens());
@@ -391,13 +408,13 @@ impl CallerSlices {
         self.recalled
     }
 
-    /// What slices that admit nothing more hold at the most, for message `number`.
+    /// Returns the maximum usage of the retired slices, to be reported in message `number`.
     pub(super) fn reductions(&mut self, number: u64) -> Vec<SliceReduction> {
         let reductions = self.retired.iter().filter_map(|&seq| self.held.get_mut(&seq)?.reduction(seq, number));
         reductions.chain(self.permits.reductions(number)).collect()
     }
 
-    /// Takes the slices that ended since the last call.
+    /// Removes and returns the slices that have ended since the last call.
     pub(super) fn take_ended(&mut self) -> Vec<End> {
         std::mem::take(&mut self.ended)
     }
@@ -409,12 +426,12 @@ impl CallerSlices {
         self.permits.acknowledge(number);
     }
 
-    /// Whether a reservation is a slice of this node's, or was until a moment ago.
+    /// Returns whether reservation `seq` is one of this node's slices, including a slice that has just ended.
     pub(super) fn knows(&self, seq: u64) -> bool {
         self.held.contains_key(&seq) || self.permits.knows(seq) || self.ended.iter().any(|end| end.seq == seq)
     }
 
-    /// The oldest reservation that has not ended.
+    /// Returns the number of the oldest reservation that has not ended.
     pub(super) fn first(&self) -> Option<u64> {
         let first = [self.held.keys().next().copied(), self.requested.keys().next().copied(), self.permits.first()];
         first.into_iter().chain(self.ended.iter().map(|end| Some(end.seq))).flatten().min()
@@ -424,17 +441,17 @@ impl CallerSlices {
         !self.held.is_empty() || !self.permits.is_empty() || !self.requested.is_empty() || !self.ended.is_empty()
     }
 
-    /// Tokens and requests of rates that a caller has here for further requests.
+    /// Returns the unspent tokens and requests in a caller's current slice.
     pub(super) fn unspent(&self, tenants: &Tenants) -> (u64, u64) {
         let slice = self.callers.get(tenants).and_then(|caller| self.held.get(&caller.current?));
         let free = slice.map(|slice| slice.amounts.saturating_sub(slice.taken())).unwrap_or_default();
         (free.spend.tokens, free.requests)
     }
 
-    /// Ends a caller's slices, and those that were requested to follow them.
+    /// Retires a caller's slices and cancels its pending slice requests.
     fn give_back(&mut self, tenants: &Tenants) {
         let Some(caller) = self.callers.get_mut(tenants) else { return };
-        // Until a single request shows that more is left, there is too little.
+        // Assume that too little remains until the grant for an individual request shows otherwise.
         caller.left = Spend::default();
         caller.permits.retire(&mut self.permits, &mut self.ended);
         let requested = [caller.next.take(), caller.permits.next.take()];
@@ -443,7 +460,7 @@ impl CallerSlices {
         current.into_iter().for_each(|seq| self.retire(seq));
     }
 
-    /// Ends a slice that was requested, should it have been granted.
+    /// Cancels a slice request, and ends the reservation in case it was already granted.
     fn cancel(&mut self, seq: u64) {
         self.requested.remove(&seq);
         self.ended.push(End { seq, used: None, requests: 0 });
@@ -457,7 +474,7 @@ impl CallerSlices {
         self.close(seq);
     }
 
-    /// Ends a slice that admits nothing more, once its last request has.
+    /// Ends a retired slice if its last request has completed.
     fn close(&mut self, seq: u64) {
         if let Some(end) = self.held.get(&seq).and_then(|slice| slice.end(seq)) {
             self.held.remove(&seq);
@@ -479,15 +496,17 @@ mod tests {
         let quotas = Quotas::default().with(QuotaWindow::Month.money(), Some(QuotaLimit::hard(1_000_000)));
         let scope = Scope { kind: ScopeKind::Key, id };
         let limits = TenantLimits { concurrent: Some(9), quotas, ..TenantLimits::unlimited(scope, 1) };
-        let (spend, tenants) = (Spend { cost_nano_usd: 5, ..Spend::tokens(100) }, Arc::from([limits]));
+        let spend = Spend { cost_nano_usd: 5, ..Spend::tokens(100) };
+        let tenants = Arc::from([limits]);
         Request { pool: PoolId(0), priority: Priority(5), spend, weight: 100, tenant: None, tenants, replica: None }
     }
 
     #[test]
-    fn of_100_000_callers_only_busy_ones_are_remembered_and_a_message_asks_for_few_slices() {
+    fn only_busy_callers_among_100_000_are_tracked_and_a_message_requests_few_slices() {
         let mut slices = CallerSlices::default();
         slices.hold_all_kinds();
-        let (mut next_seq, mut urgent) = (1, false);
+        let mut next_seq = 1;
+        let mut urgent = false;
         for caller in 0..100_000 {
             let times = if caller % 1_000 == 0 { 5 } else { 1 };
             for _ in 0..times {
@@ -497,7 +516,7 @@ mod tests {
         slices.tick(Boot(200_000), 200_000, &mut next_seq);
         assert_eq!(slices.callers.len(), 100);
         assert!(slices.requests(1, false).len() <= SLICES_MAX);
-        // The leader has nothing for them, and their load is over.
+        // The leader denies all slice requests, and the callers stop sending requests.
         for number in 2..=6 {
             slices.requests(number, false);
             slices.drop_denied(Boot(300_000), number);

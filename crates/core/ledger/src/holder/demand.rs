@@ -1,65 +1,67 @@
-//! How much of a pool a node should hold, from what it used in the last seconds.
+//! Sizing of a node's slice of a pool, based on the node's usage over the last few seconds.
 //!
-//! A slice should last through a failover and one renewal at the present load and two standard deviations more, so that
-//! neither a jerk of the load nor a late reply makes the node ask the leader for single requests.
+//! A slice should last through a failover and one renewal at the current load plus two standard deviations. The node
+//! then does not have to send individual requests to the leader after a load spike or a late reply.
 
 use crate::entry::Amounts;
 use crate::time::RENEW_US;
 
-/// For how long a slice should last: a failover and one renewal. A size, not a timeout: when a distant failover takes longer,
-/// requests wait for the new leader.
+/// The time that a slice should last: a failover plus one renewal. This is a sizing target and not a timeout. If a
+/// failover between distant nodes takes longer, requests wait for the new leader.
 const SLICE_US: u64 = 1_500_000;
 
-/// Intervals of one renewal that are remembered.
+/// The number of renewal intervals for which usage is remembered.
 const SAMPLES: usize = 16;
 
-/// What a node uses of a pool, and the slice that this calls for.
+/// A node's recent usage of a pool, and the slice size that follows from it.
 #[derive(Debug, Default)]
 pub(super) struct Demand {
-    /// What the last intervals used, in a ring.
+    /// A ring buffer of the usage in recent intervals.
     samples: [Sample; SAMPLES],
     next: usize,
     known: usize,
     now: Sample,
-    /// What the load of the last intervals calls for.
+    /// The slice size that the recent load requires.
     load: Amounts,
-    /// What misses have called for, fading.
+    /// The slice size that recent misses require, which decays over time.
     missed: Amounts,
-    /// The slice that the node should hold.
+    /// The target size of the slice.
     slice: Amounts,
-    /// Tokens of the largest request of the last intervals, as each rate counts them.
+    /// The tokens of the largest recent request, for each rate limit type.
     largest: Amounts,
 }
 
-/// What one interval used.
+/// The usage in one interval.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
-    /// Of permits, the most that were in use at once.
+    /// The units that were used. For permits, this is the peak number in use.
     used: Amounts,
-    /// Tokens of the largest request.
+    /// The tokens of the largest request.
     largest: Amounts,
 }
 
 impl Demand {
-    /// The slice that the node should hold; of permits, those in use are part of it.
+    /// Returns the target size of the slice. The permit count includes the permits in use.
     pub(super) fn slice(&self) -> Amounts {
         self.slice
     }
 
-    /// Tokens of the largest request of the last intervals.
+    /// Returns the tokens of the largest recent request.
     pub(super) fn largest(&self) -> u64 {
         self.largest.tokens.max(self.now.largest.tokens)
     }
 
-    /// A request was admitted, and so many run now.
+    /// Records an admitted request. `in_use` is the number of requests that are now running.
     pub(super) fn spend(&mut self, cost: Amounts, in_use: u64) {
         let permits = self.now.used.permits.max(in_use);
         self.now.used = Amounts { permits, ..self.now.used.with(cost, u64::saturating_add) };
         self.now.largest = largest_of(self.now.largest, Amounts { requests: 0, permits: 0, ..cost });
     }
 
-    /// Requests of this `cost` together do not fit the slice. Whatever was lacking is to be twice of what the load calls for. A load that
-    /// has just begun calls for what it has used so far, so that a slice catches up with it in a few messages.
+    /// Records that requests with a combined `cost` did not fit in the slice.
+    ///
+    /// The target for each limit that fell short grows to twice what the load requires. For a load that has just
+    /// started, the usage so far counts as the requirement, so the slice catches up within a few messages.
     pub(super) fn miss(&mut self, cost: Amounts, lacked: Amounts, most: Amounts) {
         let load = largest_of(self.load, self.now.used);
         let grown = load.with(cost, |load, cost| load.saturating_mul(2).max(cost.saturating_mul(4)));
@@ -68,8 +70,8 @@ impl Demand {
         self.slice = largest_of(self.slice, self.missed);
     }
 
-    /// The slice runs low. A load that has just begun calls for twice of what it has used so far; says whether that makes the slice
-    /// larger.
+    /// Raises the target of a slice that is running low to twice the usage in this interval, which matters for a load
+    /// that has just started. Returns whether the target grew.
     pub(super) fn grow(&mut self, most: Amounts) -> bool {
         let missed = self.now.used.with(most, |used, most| used.saturating_mul(2).min(most));
         self.missed = largest_of(self.missed, missed);
@@ -77,12 +79,12 @@ impl Demand {
         std::mem::replace(&mut self.slice, slice) != slice
     }
 
-    /// Begins anew after a while in which nothing was used, of which so many intervals are known.
+    /// Resets the history after an idle period, which counts as `known` intervals without usage.
     pub(super) fn begin(&mut self, known: usize) {
         *self = Self { known, ..Self::default() };
     }
 
-    /// Whether nothing is known but that nothing was used: it may begin anew.
+    /// Returns whether the history contains no usage, in which case it can be reset.
     pub(super) fn is_over(&self) -> bool {
         let is_nothing = |sample: &Sample| sample.used == Amounts::default() && sample.largest == Amounts::default();
         self.slice == Amounts::default()
@@ -91,11 +93,11 @@ impl Demand {
             && self.samples().all(is_nothing)
     }
 
-    /// An interval is over.
+    /// Ends the current interval and recalculates the target size of the slice.
     pub(super) fn tick(&mut self, elapsed_us: u64, in_use: u64) {
         let intervals = intervals_in(elapsed_us);
         if intervals > SAMPLES {
-            // Nothing is known of a load that begins anew.
+            // After a long gap, the history does not predict the new load.
             self.known = 0;
         } else {
             (1..intervals).for_each(|_| self.push(Sample::default()));
@@ -122,14 +124,15 @@ impl Demand {
         (1..=self.known).map(|back| &self.samples[(self.next + SAMPLES - back) % SAMPLES])
     }
 
-    /// Units of a rate that last for a slice's time: the mean use in it, and two standard deviations.
+    /// Returns the units of a rate limit that last for a slice's duration: the mean usage plus two standard deviations.
     fn lasts(&self, kind: usize) -> u64 {
         let known = self.known.max(1) as u128;
         let units = |sample: &Sample| u128::from(sample.used.rates()[kind]);
         let (sum, squares) = self.samples().map(units).fold((0u128, 0u128), |sums, used| {
             (sums.0.saturating_add(used), sums.1.saturating_add(used.saturating_mul(used)))
         });
-        let (slice, renew) = (u128::from(SLICE_US), u128::from(RENEW_US));
+        let slice = u128::from(SLICE_US);
+        let renew = u128::from(RENEW_US);
         let variance = squares.saturating_mul(known).saturating_sub(sum.saturating_mul(sum));
         let deviation = (variance.saturating_mul(slice) / renew).isqrt();
         let lasts = (sum.saturating_mul(slice) / renew).saturating_add(2 * deviation).div_ceil(known);
@@ -141,7 +144,7 @@ fn intervals_in(elapsed_us: u64) -> usize {
     usize::try_from((elapsed_us + RENEW_US / 2) / RENEW_US).unwrap_or(usize::MAX).max(1)
 }
 
-/// How many intervals are known of a pool that was ticked all along, after another tick.
+/// Returns the number of known intervals after one more tick, for a pool that has received every tick.
 pub(super) fn known_after(known: usize, elapsed_us: u64) -> usize {
     let intervals = intervals_in(elapsed_us);
     if intervals > SAMPLES { 1 } else { (known + intervals).min(SAMPLES) }
@@ -166,18 +169,18 @@ mod tests {
     }
 
     #[test]
-    fn a_steady_load_wants_what_it_uses_in_a_failover_and_a_renewal() {
+    fn a_steady_load_demands_enough_for_a_failover_and_a_renewal() {
         assert_eq!(after(&[20; 40]), Amounts { tokens: 15_000, requests: 150, permits: 6, ..Amounts::default() });
     }
 
     #[test]
-    fn a_load_that_comes_in_jerks_wants_more_than_its_mean() {
+    fn a_bursty_load_demands_more_than_its_mean() {
         let jerks: Vec<u64> = (0..40).map(|interval| if interval % 4 == 0 { 80 } else { 0 }).collect();
         assert!(after(&jerks).requests > 300, "{:?}", after(&jerks));
     }
 
     #[test]
-    fn a_load_that_begins_calls_for_twice_of_what_it_has_used() {
+    fn a_starting_load_demands_twice_its_usage() {
         let mut demand = Demand::default();
         let cost = Amounts { tokens: 100, requests: 1, permits: 1, ..Amounts::default() };
         (1..=60).for_each(|in_use| demand.spend(cost, in_use));
@@ -187,9 +190,10 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_that_is_left_alone_once_its_load_is_over_begins_as_one_that_is_not() {
+    fn a_pool_left_untouched_after_its_load_ends_restarts_like_any_other() {
         let cost = Amounts { tokens: 100, requests: 1, permits: 1, ..Amounts::default() };
-        let (mut ticked, mut known) = (Demand::default(), 0);
+        let mut ticked = Demand::default();
+        let mut known = 0;
         let mut tick = |demand: &mut Demand, elapsed_us| {
             demand.tick(elapsed_us, 0);
             known = known_after(known, elapsed_us);
@@ -214,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_that_is_over_wants_nothing_soon() {
+    fn demand_drops_to_zero_soon_after_the_load_ends() {
         let over: Vec<u64> = (0..60).map(|interval| if interval < 20 { 50 } else { 0 }).collect();
         assert_eq!(after(&over), Amounts::default());
     }

@@ -1,4 +1,4 @@
-//! When a request may come through, as far as a node knows: what Retry-After is made of.
+//! A node's estimate of when a request can be admitted, which is the basis for `Retry-After`.
 
 use super::holding::Holding;
 use super::{LeaseHolder, Request, WaitId};
@@ -9,41 +9,43 @@ use crate::time::Boot;
 /// The assumed duration of a request until one has completed. It is only used to estimate `Retry-After`.
 const UNKNOWN_US: u64 = 1_000_000;
 
-/// The longest estimate from how fast requests were served lately: nobody knows who else comes until then. The SDKs of OpenAI and
-/// Anthropic ignore a longer one, and come back at once (openai-python, `_calculate_retry_timeout`).
+/// The upper bound for an estimate that is based on recent throughput, because future arrivals are unknown.
+///
+/// The OpenAI and Anthropic SDKs also ignore a longer `Retry-After` and retry right away (openai-python,
+/// `_calculate_retry_timeout`).
 const ESTIMATE_US_MAX: u64 = 60_000_000;
 
-/// When a request may come through, and what it waits for.
+/// The estimated wait for a request, and the limit that causes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Estimate {
-    /// How long until then, if nothing more urgent comes.
-    ///
-    /// Units: microseconds.
+    /// The estimated wait in microseconds, assuming that no higher-priority requests arrive.
     pub wait_us: u64,
-    /// The limit that takes longest.
+    /// The limit that causes the longest wait.
     pub dimension: Dimension,
 }
 
-/// What waits at a pool, by the leader's last reply.
+/// A pool's backlog according to the leader's last reply.
 #[derive(Debug, Default)]
 pub(super) struct KnownBacklog {
     pub(super) backlog: Backlog,
-    /// When it came. What was to be filled by then has been filling since.
+    /// The time at which the reply arrived. The buckets have been refilling since then.
     pub(super) at: Boot,
-    /// The newest message of this node that the leader had answered by then.
+    /// The number of this node's newest message that the leader had replied to at that time.
     pub(super) answered: u64,
 }
 
 impl LeaseHolder {
-    /// When a request of that size may come through. What waits in `place` is part of the leader's backlog once the
-    /// leader has answered a message that named it; until then, and without a place, its own size comes on top.
+    /// Estimates when a request can be admitted.
+    ///
+    /// The waiting request `place` is part of the leader's backlog once the leader has replied to a message that
+    /// contained it. Until then, or if `place` is `None`, the request's own size is added to the backlog.
     pub fn estimate(&self, now: Boot, request: &Request, place: Option<WaitId>) -> Estimate {
         let Some(holding) = self.pools.get(request.pool) else {
             return Estimate { wait_us: 0, dimension: Dimension::Requests };
         };
         let nothing = KnownBacklog { at: now, ..KnownBacklog::default() };
         let KnownBacklog { backlog, at, answered } = self.backlogs.get(&request.pool).unwrap_or(&nothing);
-        // A request that the leader's backlog contains already must not be counted twice.
+        // A request that is already in the leader's backlog must not be counted twice.
         let named = place.and_then(|id| self.waiting.get(&id)?.first_named_in);
         let counted = named.is_some_and(|named| named <= *answered);
         let own = if counted { [0; 4] } else { holding.terms.waits_for(request.spend) };
@@ -54,10 +56,11 @@ impl LeaseHolder {
         });
         let [tokens, requests, ..] = waits;
         let longest = waits.into_iter().max().unwrap_or(0).max(backlog.rest_us);
-        // The backlog is as old as the last reply: refill has gone on since.
+        // The backlog is as old as the last reply, and the buckets have refilled since then.
         let refill_us = longest.saturating_sub(now.0.saturating_sub(at.0));
         let places_us = places_us(now, holding, request, place.is_some(), ahead(&backlog.waiting[1]));
-        // Requests are never served faster than the refill: places are short only where they are served a good deal slower.
+        // Requests are never served faster than the refill, so concurrency is the bottleneck only if they are served
+        // much more slowly.
         let dimension = match places_us {
             Some(wait_us) if refill_us == 0 || wait_us / 2 > refill_us => {
                 return Estimate { wait_us, dimension: Dimension::Concurrent };
@@ -71,10 +74,12 @@ impl LeaseHolder {
     }
 }
 
-/// When this request may be one of those in flight: by how fast those before it were served, else by how long requests last, for `waiting`
-/// over the cluster. None where their number is not limited.
+/// Estimates the wait for a concurrency permit, or returns `None` if concurrency is unlimited.
+///
+/// The estimate is based on how fast earlier requests were served. Without such data, it is based on the average
+/// request duration and on the `waiting` requests across the cluster.
 fn places_us(now: Boot, holding: &Holding, request: &Request, is_here: bool, waiting: u64) -> Option<u64> {
-    // How many its replicas take, a node does not know.
+    // A node does not track the capacity of a pool's replicas.
     let most = holding.terms.limits.concurrent.or(request.replica.as_ref().map(|_| u64::MAX))?;
     let priority = request.priority.0;
     let known = holding.queue.wait_us(now, priority, is_here);

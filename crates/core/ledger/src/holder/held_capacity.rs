@@ -1,23 +1,23 @@
-//! What a node holds of pools, for whoever shows how much of them is used.
+//! A summary of the pool capacity that a node holds, for reporting utilization.
 
 use super::LeaseHolder;
 use crate::model::{ByRate, PoolId};
 use crate::time::{Boot, Stamp, slowed};
 use std::collections::BTreeMap;
 
-/// What one node has of one pool.
+/// The capacity that one node holds of one pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Held {
-    /// Requests in flight.
+    /// The number of requests in flight.
     pub in_use: u64,
-    /// Units of each rate that it was leased and has not spent.
+    /// The leased units of each rate limit that the node has not spent.
     pub unspent: ByRate<u64>,
-    /// Units of each rate that are used of the node's own share.
+    /// The units of each rate limit that the node has used from its own share.
     pub of_share: ByRate<u64>,
 }
 
 impl Held {
-    /// This and what another node has.
+    /// Returns the sum of this node's and another node's capacity.
     pub fn and(self, other: Self) -> Self {
         let sum = |own: ByRate<u64>, others: ByRate<u64>| std::array::from_fn(|kind| own[kind] + others[kind]);
         Self {
@@ -29,7 +29,7 @@ impl Held {
 }
 
 impl LeaseHolder {
-    /// What the node has of each pool of which it has anything.
+    /// Returns the capacity that the node holds of each pool, omitting pools for which it holds nothing.
     pub fn held(&self, now: Boot) -> BTreeMap<PoolId, Held> {
         let leased = self.pools.active();
         let mut held: BTreeMap<PoolId, Held> = leased

@@ -1,4 +1,4 @@
-//! What a node holds of one pool: its slice, what is in use, and what it has yet to report.
+//! A node's state for one pool: its slice, the capacity in use, and the changes that it still has to report.
 
 use super::demand::Demand;
 use super::local_queue::LocalQueue;
@@ -6,11 +6,12 @@ use crate::entry::{Amounts, LeaseRequest, PoolReport, RateReport, Refund};
 use crate::model::{ByRate, PoolId, PoolTerms, Spend};
 use std::collections::VecDeque;
 
-/// Whether something is to be reported: with every message, until one that carried it is acknowledged.
+/// The reporting state of a value. A changed value is included in every message until one of those messages is
+/// acknowledged.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Unacked {
     dirty: bool,
-    /// The first message that carried it; 0: none did.
+    /// The number of the first message that included the value, or 0 if no message has included it.
     first: u64,
 }
 
@@ -19,7 +20,7 @@ impl Unacked {
         *self = Self { dirty: true, first: 0 };
     }
 
-    /// Notes that message `number` is being written, and says whether it is to carry this.
+    /// Records that message `number` is being built, and returns whether the message must include the value.
     pub(super) fn report_in(&mut self, number: u64) -> bool {
         if self.dirty && self.first == 0 {
             self.first = number;
@@ -38,7 +39,7 @@ impl Unacked {
     }
 }
 
-/// Counters of one limit; what is granted and neither spent nor returned is at hand.
+/// The counters for one limit. Granted units that are neither spent nor returned are available.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Slice {
     pub(super) granted: u64,
@@ -58,7 +59,8 @@ impl Slice {
     }
 }
 
-/// The reservations of one slot of ledger time: how many run, and what the others did not use.
+/// The reservations made in one slot of ledger time: the number still running, and the refunds from the completed
+/// reservations.
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
     open: u64,
@@ -72,7 +74,7 @@ impl Slot {
     }
 }
 
-/// One pool on this node.
+/// This node's state for one pool.
 #[derive(Debug)]
 pub(super) struct Holding {
     pub(super) terms: PoolTerms,
@@ -80,23 +82,21 @@ pub(super) struct Holding {
     pub(super) permits: Slice,
     pub(super) permits_base: u64,
     pub(super) in_use: u64,
-    /// Used beyond reservations; nothing of requests.
+    /// The units used beyond reservations. The request rate never has an overrun.
     pub(super) overruns: ByRate<u64>,
     pub(super) contended: bool,
-    /// Log index of the reply that `contended` is from: an older one changes nothing.
+    /// The log index of the reply that last set `contended`. Older replies are ignored.
     pub(super) reply_index: u64,
-    /// Requests that wait at this node.
+    /// The requests that are waiting on this node.
     pub(super) queue: LocalQueue,
-    /// How long its requests take on the average; none until one has ended.
-    ///
-    /// Units: microseconds.
+    /// The average request duration in microseconds, or `None` until a request has completed.
     pub(super) request_us: Option<u64>,
-    /// Something of it is to be reported or requested.
+    /// Whether the pool has anything to report or request.
     pub(super) is_pending: bool,
-    /// Something was done to it since the process began, so that the ledger may know of it.
+    /// Whether this process has ever used the pool, in which case the ledger might have state for it.
     pub(super) was_used: bool,
     pub(super) unacked: Unacked,
-    /// In order; a queue keeps its room, so that booking a request allocates nothing.
+    /// The refund slots in ascending order. The deque keeps its capacity, so recording a request does not allocate.
     slots: VecDeque<Slot>,
     demand: Demand,
 }
@@ -122,17 +122,17 @@ impl Holding {
         }
     }
 
-    /// What a request takes of the limits that there are.
+    /// Returns the units that a request consumes from each configured limit.
     pub(super) fn cost(&self, spend: Spend) -> Amounts {
         self.terms.cost(spend)
     }
 
-    /// Units at hand.
+    /// Returns the available units in the slice.
     pub(super) fn free(&self) -> Amounts {
         Amounts::new(self.rates.map(|slice| slice.free()), self.permits_free())
     }
 
-    /// Tokens that were spent in this epoch.
+    /// Returns the tokens that were spent in this epoch.
     pub(super) fn tokens_spent(&self) -> u64 {
         self.rates[0].spent
     }
@@ -145,12 +145,12 @@ impl Holding {
         cost.is_within(self.free())
     }
 
-    /// Spends out of the slice.
+    /// Spends `cost` from the slice.
     pub(super) fn spend(&mut self, cost: Amounts, slot: u64) {
         self.spend_as(cost, cost, slot);
     }
 
-    /// The same, where only so much of it calls for a slice.
+    /// Spends `cost` from the slice, but counts only `demanded` toward the slice's target size.
     fn spend_as(&mut self, cost: Amounts, demanded: Amounts, slot: u64) {
         if cost == Amounts::default() {
             return;
@@ -164,14 +164,15 @@ impl Holding {
         self.unacked.touch();
     }
 
-    /// Adds the units of a granted request to the counters and spends them. No slice is kept for requests that fill gaps.
+    /// Adds the units of a granted request to the counters and spends them. Batch requests do not count toward the
+    /// slice's target size.
     pub(super) fn absorb(&mut self, cost: Amounts, slot: u64, fills_gaps: bool) {
         self.rates.iter_mut().zip(cost.rates()).for_each(|(slice, units)| slice.granted += units);
         self.permits.granted += cost.permits;
         self.spend_as(cost, if fills_gaps { Amounts::default() } else { cost }, slot);
     }
 
-    /// Books what a reservation of `slot` did not use.
+    /// Records the units that a reservation in `slot` did not use.
     pub(super) fn refund(&mut self, slot: u64, units: ByRate<u64>) {
         if units == [0; 4] {
             return;
@@ -182,18 +183,18 @@ impl Holding {
         self.unacked.touch();
     }
 
-    /// Refunds of `slot` may come yet.
+    /// Keeps `slot` open for a future refund.
     pub(super) fn open_slot(&mut self, slot: u64) {
         self.slot(slot).open += 1;
     }
 
-    /// No more refunds come from one reservation of `slot`.
+    /// Records that one reservation in `slot` will produce no more refunds.
     pub(super) fn close_slot(&mut self, slot: u64) {
         let entry = self.slot(slot);
         entry.open = entry.open.saturating_sub(1);
     }
 
-    /// The slot's entry, made when there is none. Nearly always it is the last.
+    /// Returns the entry for `slot`, creating it if necessary. It is almost always the last entry.
     fn slot(&mut self, slot: u64) -> &mut Slot {
         let at = self.slots.partition_point(|entry| entry.refund.slot < slot);
         if self.slots.get(at).is_none_or(|entry| entry.refund.slot != slot) {
@@ -203,14 +204,18 @@ impl Holding {
         &mut self.slots[at]
     }
 
-    /// The oldest slot that may yet be refunded to, when requests yet to be admitted begin with `next_slot`.
+    /// Returns the oldest slot that can still receive a refund. Requests that are not admitted yet use `next_slot` or
+    /// later.
     fn oldest_slot(&self, next_slot: u64) -> u64 {
         let open = self.slots.iter().find(|entry| entry.open > 0);
         open.map_or(next_slot, |entry| entry.refund.slot.min(next_slot))
     }
 
-    /// Frees a permit: to the slice, or back to the ledger at once when others wait. One from before this lease always
-    /// goes back: the ledger may have taken its request for ended, and have given the permit to others. So does one that filled a gap.
+    /// Releases a permit to the slice, or directly to the ledger if requests are queued. Returns whether that must be
+    /// reported immediately.
+    ///
+    /// A permit from an earlier lease always goes to the ledger, which might have considered the request complete and
+    /// granted the permit to another request. A batch request's permit also always goes to the ledger.
     pub(super) fn free_permit(&mut self, may_stay: bool) -> bool {
         self.in_use = self.in_use.saturating_sub(1);
         if !may_stay {
@@ -221,7 +226,7 @@ impl Holding {
         self.contended && self.release_permits(0)
     }
 
-    /// Gives back whatever is not in use.
+    /// Returns all unused capacity to the ledger. The result is `true` if there was any.
     pub(super) fn release_all(&mut self) -> bool {
         self.release(Amounts::default())
     }
@@ -246,85 +251,89 @@ impl Holding {
         excess > 0
     }
 
-    /// The slice is too small for one more request, beside those that wait: a larger one is requested.
+    /// Raises the slice's target size because the slice cannot cover another request in addition to the waiting
+    /// requests.
     pub(super) fn note_miss(&mut self, cost: Amounts) {
         let lacked = cost.with(self.free(), u64::saturating_sub);
         let together = self.queue.before_gaps() + 1;
         self.demand.miss(cost.map(|units| units.saturating_mul(together)), lacked, self.most());
     }
 
-    /// What the limits hold at the most.
+    /// Returns the pool's burst sizes and concurrency limit.
     fn most(&self) -> Amounts {
         let limits = self.terms.limits;
         let bursts = limits.rates().map(|limit| limit.map_or(0, |limit| limit.burst));
         Amounts::new(bursts, limits.concurrent.unwrap_or(0))
     }
 
-    /// The slice runs low: says whether the load calls for a larger one than was known.
+    /// Updates the target size of a slice that is running low, and returns whether the target grew.
     pub(super) fn outgrows_slice(&mut self) -> bool {
         let most = self.most();
         self.demand.grow(most)
     }
 
-    /// Adapts the wanted slice to what the last interval used, and gives back what is far above it.
+    /// Adjusts the slice's target size to the last interval's usage, and releases any capacity beyond twice the target.
     pub(super) fn tick(&mut self, elapsed_us: u64) {
         self.demand.tick(elapsed_us, self.in_use);
         let keep = self.demand.slice().map(|units| units.saturating_mul(2));
         self.release(Amounts { permits: keep.permits.saturating_sub(self.in_use), ..keep });
     }
 
-    /// Whether the slice runs low before its time.
+    /// Returns whether the slice is running out early.
     pub(super) fn runs_low(&self) -> bool {
-        let (limits, wanted) = (self.terms.limits, self.demand.slice().rates());
+        let limits = self.terms.limits;
+        let wanted = self.demand.slice().rates();
         let mut rates = limits.rates().into_iter().zip(self.rates).zip(wanted);
         rates.any(|((limit, slice), wanted)| limit.is_some() && wanted > 0 && slice.free() < wanted / 4)
             || (limits.concurrent.is_some() && self.permits_free() == 0)
     }
 
-    /// What is requested of the leader, if the slice lacks anything.
+    /// Returns the request to send to the leader if the slice is below its target size.
     pub(super) fn lease_request(&self, pool: PoolId) -> Option<LeaseRequest> {
         let amounts = self.shortfall();
         (amounts != Amounts::default()).then_some(LeaseRequest { pool, amounts })
     }
 
-    /// What the slice lacks; nothing while it is nearly what it should be.
+    /// Returns the amount by which the slice is below its target size, or zero if it is close to the target.
     fn shortfall(&self) -> Amounts {
         let lacks = |limited: bool, wanted: u64, free: u64| {
             if limited && free < wanted - wanted / 4 { wanted - free } else { 0 }
         };
-        let (limits, slice) = (self.terms.limits, self.demand.slice());
+        let limits = self.terms.limits;
+        let slice = self.demand.slice();
         let permits = self.permits_free() + self.in_use;
-        let (limited, wanted) = (limits.rates(), slice.rates());
+        let limited = limits.rates();
+        let wanted = slice.rates();
         Amounts::new(
             std::array::from_fn(|kind| lacks(limited[kind].is_some(), wanted[kind], self.rates[kind].free())),
             lacks(limits.concurrent.is_some(), slice.permits, permits),
         )
     }
 
-    /// An idle pool is used again; so many intervals are known in which it was not.
+    /// Resumes tracking the demand for a pool that was idle for `known` intervals.
     pub(super) fn resume(&mut self, known: usize) {
         self.was_used = true;
         self.demand.begin(known);
     }
 
-    /// Whether it was used of late.
+    /// Returns whether the pool was used recently.
     pub(super) fn is_in_use(&self) -> bool {
         !self.demand.is_over()
     }
 
-    /// Whether nothing is left to report, to request or to clear away.
+    /// Returns whether there is nothing left to report, request or clean up.
     pub(super) fn is_at_rest(&self) -> bool {
         self.unacked.is_acked()
             && !self.slots.front().is_some_and(Slot::is_done)
             && self.shortfall() == Amounts::default()
     }
 
-    /// A request ended that took so long.
+    /// Adds the duration of a completed request to the moving average.
     pub(super) fn note_end(&mut self, took_us: u64) {
         self.request_us = Some(self.request_us.map_or(took_us, |request_us| (request_us * 7 + took_us) / 8));
     }
 
-    /// Whether the lease is of any use now.
+    /// Returns whether this pool currently needs the lease.
     pub(super) fn is_active(&self) -> bool {
         self.free() != Amounts::default()
             || self.in_use > 0
@@ -333,7 +342,8 @@ impl Holding {
             || !self.unacked.is_acked()
     }
 
-    /// What message `number` is to report, if anything; requests yet to be admitted begin with `next_slot`.
+    /// Returns the pool's report for message `number`, if there is anything to report. Requests that are not admitted
+    /// yet use `next_slot` or later.
     pub(super) fn report(&mut self, pool: PoolId, number: u64, next_slot: u64) -> Option<PoolReport> {
         if !self.unacked.report_in(number) {
             return None;
@@ -343,7 +353,8 @@ impl Holding {
         Some(PoolReport {
             pool,
             rates: std::array::from_fn(|kind| {
-                let (Slice { spent, returned, .. }, overrun) = (self.rates[kind], self.overruns[kind]);
+                let Slice { spent, returned, .. } = self.rates[kind];
+                let overrun = self.overruns[kind];
                 RateReport { spent, returned, overrun }
             }),
             permits_base: self.permits_base,
@@ -353,8 +364,10 @@ impl Holding {
         })
     }
 
-    /// The ledger has applied a message. A slot is forgotten once all of it was reported and nothing more can come. Until then it keeps
-    /// its sums, since the report of a slot is cumulative.
+    /// Records that the ledger has applied message `number`.
+    ///
+    /// A slot is dropped once it is fully reported and can receive no more refunds. Until then, the slot keeps its
+    /// totals, because its reports are cumulative.
     pub(super) fn acknowledge(&mut self, number: u64, next_slot: u64) {
         self.unacked.acknowledge(number);
         self.slots.iter_mut().for_each(|slot| slot.unacked.acknowledge(number));
@@ -363,7 +376,7 @@ impl Holding {
         }
     }
 
-    /// A new epoch: the old counters are void, only what is in flight and what was overrun stands.
+    /// Resets the counters for a new epoch. Only the requests in flight and the overruns carry over.
     pub(super) fn begin_epoch(&mut self) {
         self.rates = ByRate::default();
         self.permits = Slice { granted: self.in_use, ..Slice::default() };

@@ -1,5 +1,6 @@
-//! The pools of a node, and which of them have something to report or to request. A message to the leader costs by those, however many
-//! pools there are.
+//! A node's pools, indexed by whether they have anything to report or request.
+//!
+//! The cost of building a message to the leader depends only on those pools, and not on the total number of pools.
 
 use super::demand::known_after;
 use super::holding::Holding;
@@ -7,17 +8,18 @@ use crate::entry::{LeaseRequest, PoolReport};
 use crate::model::{PoolId, PoolTerms};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a node holds, by pool. One that is in none of the sets below holds nothing, and has not been used for a while.
+/// A node's state for all pools. A pool that is in none of the sets below holds no capacity and has not been used
+/// recently.
 #[derive(Debug, Default)]
 pub(super) struct Holdings {
     rows: BTreeMap<PoolId, Holding>,
-    /// Those that were changed, until nothing is left to report or to request of them.
+    /// The pools that have changed. A pool stays here until it has nothing left to report or request.
     pending: BTreeSet<PoolId>,
-    /// Others of which the node holds something.
+    /// The pools that are not pending, but for which the node holds capacity.
     held: BTreeSet<PoolId>,
-    /// Others that were used of late.
+    /// The remaining pools that were used recently.
     fading: BTreeSet<PoolId>,
-    /// For how many intervals the node has kept its lease without a longer break.
+    /// The number of intervals for which the node has kept its lease without a long interruption.
     known: usize,
 }
 
@@ -26,7 +28,7 @@ impl Holdings {
         self.rows.get(&id)
     }
 
-    /// The pool, to be changed.
+    /// Returns a pool for modification, and marks it as pending.
     pub(super) fn get_mut(&mut self, id: PoolId) -> Option<&mut Holding> {
         let holding = self.rows.get_mut(&id)?;
         if !holding.is_pending {
@@ -39,7 +41,7 @@ impl Holdings {
         Some(holding)
     }
 
-    /// Sets what a pool is limited to, and says whether something goes back by that.
+    /// Sets a pool's limits, and returns whether the change released any capacity.
     pub(super) fn set_terms(&mut self, id: PoolId, terms: PoolTerms) -> bool {
         let known = self.rows.entry(id).or_insert_with(|| Holding::new(terms)).terms;
         if known == terms {
@@ -57,15 +59,16 @@ impl Holdings {
         }
     }
 
-    /// Whether the lease is of any use now.
+    /// Returns whether any pool currently needs the lease.
     pub(super) fn are_active(&self) -> bool {
         !self.held.is_empty() || self.pending().any(|(_, holding)| holding.is_active())
     }
 
-    /// An interval is over: what nobody uses any more goes back.
+    /// Ends an interval, and releases the capacity that is no longer in demand.
     pub(super) fn tick(&mut self, elapsed_us: u64) {
         self.known = known_after(self.known, elapsed_us);
-        let (rows, pending) = (&mut self.rows, &mut self.pending);
+        let rows = &mut self.rows;
+        let pending = &mut self.pending;
         pending.iter().for_each(|id| rows.get_mut(id).into_iter().for_each(|holding| holding.tick(elapsed_us)));
         let mut rests = |id: PoolId| {
             let Some(holding) = rows.get_mut(&id) else { return false };
@@ -80,7 +83,8 @@ impl Holdings {
         self.fading.retain(|&id| rests(id));
     }
 
-    /// What message `number` is to report, if anything; `next_slot` gives the first slot of requests yet to be admitted.
+    /// Returns the pool reports for message `number`. `next_slot` returns the earliest slot of the requests that are
+    /// not admitted yet.
     pub(super) fn report(&mut self, number: u64, next_slot: impl Fn(&Holding) -> u64) -> Vec<PoolReport> {
         let rows = &mut self.rows;
         let reports = self.pending.iter().filter_map(|&id| {
@@ -91,15 +95,18 @@ impl Holdings {
         reports.collect()
     }
 
-    /// What the slices lack of pools at which nobody waits.
+    /// Returns the requests to top up the slices of uncontended pools.
     pub(super) fn lease_requests(&self) -> Vec<LeaseRequest> {
         let uncontended = self.pending().filter(|(_, holding)| !holding.contended);
         uncontended.filter_map(|(id, holding)| holding.lease_request(id)).collect()
     }
 
-    /// The ledger has applied a message. Pools of which nothing is left to report or to request are no longer pending.
+    /// Records that the ledger has applied message `number`. Pools with nothing left to report or request stop being
+    /// pending.
     pub(super) fn acknowledge(&mut self, number: u64, next_slot: impl Fn(&Holding) -> u64) {
-        let (rows, held, fading) = (&mut self.rows, &mut self.held, &mut self.fading);
+        let rows = &mut self.rows;
+        let held = &mut self.held;
+        let fading = &mut self.fading;
         self.pending.retain(|&id| {
             let Some(holding) = rows.get_mut(&id) else { return false };
             let next = next_slot(holding);
@@ -114,7 +121,8 @@ impl Holdings {
         });
     }
 
-    /// A new epoch. The ledger may know something of each pool that was ever used here, and of no other.
+    /// Starts a new epoch for each pool that this process has ever used. The ledger cannot have lease state for any
+    /// other pool.
     pub(super) fn begin_epoch(&mut self) {
         let used = self.rows.iter().filter(|(_, holding)| holding.was_used).map(|(&id, _)| id);
         for id in used.collect::<Vec<_>>() {
@@ -122,7 +130,7 @@ impl Holdings {
         }
     }
 
-    /// Those of which the node may hold something.
+    /// Returns the pools for which the node might hold capacity.
     pub(super) fn active(&self) -> impl Iterator<Item = (PoolId, &Holding)> {
         let ids = self.pending.iter().chain(&self.held);
         ids.filter_map(|&id| Some((id, self.rows.get(&id)?)))

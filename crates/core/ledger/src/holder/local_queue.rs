@@ -1,29 +1,31 @@
-//! The requests that wait for a pool on this node, and how fast they are served. Where requests in flight are limited, nobody knows when
-//! the next one ends, so the wait is estimated from how long those before it took.
+//! The requests that are waiting for a pool on this node, and the rate at which they are served.
+//!
+//! Under a concurrency limit, the time at which the next request completes is unknown. The wait is therefore estimated
+//! from how fast earlier requests were served.
 
 use super::WaitId;
 use crate::model::Priority;
 use crate::time::Boot;
 use std::collections::BTreeMap;
 
-/// Served requests are counted over at least this time, and at least so many.
+/// The minimum length of a measurement period. A period also covers at least `COUNTED` served requests.
 const COUNTED_US: u64 = 5_000_000;
 const COUNTED: u64 = 8;
 
 /// The waiting requests of one pool.
 #[derive(Debug, Default)]
 pub(super) struct LocalQueue {
-    /// In the order in which they came, with their priorities.
+    /// The waiting requests in order of arrival, with their priorities.
     waits: BTreeMap<WaitId, u8>,
-    /// How many wait, by priority.
+    /// The number of waiting requests for each priority.
     waiting: BTreeMap<u8, u64>,
     now: ServedCounts,
     before: ServedCounts,
-    /// When the last one was served, or since when somebody waits.
+    /// The time at which the last request was served, or at which the queue stopped being empty.
     since: Boot,
 }
 
-/// Requests served within some time, in which somebody waited all along.
+/// The requests that were served in one measurement period. Only time during which requests were waiting is counted.
 #[derive(Debug, Default)]
 struct ServedCounts {
     by_priority: BTreeMap<u8, u64>,
@@ -35,12 +37,12 @@ impl LocalQueue {
         self.waits.is_empty()
     }
 
-    /// How many wait that do not fill gaps.
+    /// Returns the number of waiting requests, excluding batch requests.
     pub(super) fn before_gaps(&self) -> u64 {
         self.ahead(Priority::GAPS.0 - 1)
     }
 
-    /// Those who wait, in the order in which they came.
+    /// Returns the waiting requests in order of arrival.
     pub(super) fn ids(&self) -> impl Iterator<Item = WaitId> {
         self.waits.keys().copied()
     }
@@ -61,7 +63,7 @@ impl LocalQueue {
         Some(priority)
     }
 
-    /// A request leaves the queue because its turn has come.
+    /// Removes a request from the queue and counts it as served.
     pub(super) fn leave_served(&mut self, now: Boot, id: WaitId) {
         let Some(priority) = self.leave(id) else { return };
         self.now.took_us += now.0.saturating_sub(self.since.0);
@@ -72,19 +74,19 @@ impl LocalQueue {
         }
     }
 
-    /// How many wait whose turn comes before that of a request of this priority which comes now.
+    /// Returns the number of waiting requests that are ahead of a new request with this priority.
     pub(super) fn ahead(&self, priority: u8) -> u64 {
         self.waiting.range(..=priority).map(|(_, waiting)| waiting).sum()
     }
 
-    /// How long until a request of this priority is served, behind all whose turn comes first; none while nobody was served lately. One
-    /// that `is_here` is counted among those who wait already.
+    /// Estimates the wait for a request with this priority, in microseconds. Returns `None` if no request was served
+    /// recently.
     ///
-    /// Units: microseconds.
+    /// If `is_here` is set, the request is already counted among the waiting requests.
     pub(super) fn wait_us(&self, now: Boot, priority: u8, is_here: bool) -> Option<u64> {
         let itself = u64::from(!is_here);
         let of_all = self.time_for_us(now, self.ahead(priority) + itself, self.served(0..=u8::MAX))?;
-        // Where more urgent ones keep coming, those of its own priority are served more slowly than all together.
+        // If higher-priority requests keep arriving, this priority is served more slowly than the queue as a whole.
         let own = self.waiting.get(&priority).copied().filter(|&own| own > 0);
         let of_own = own.and_then(|own| self.time_for_us(now, own + itself, self.served(priority..=priority)));
         Some(of_all.max(of_own.unwrap_or(0)))
@@ -96,14 +98,14 @@ impl LocalQueue {
         of(&self.before) + of(&self.now)
     }
 
-    /// How long so many take, where `served` were in the time that is counted.
+    /// Estimates the time to serve `count` requests, given that `served` requests were served in the measured time.
     fn time_for_us(&self, now: Boot, count: u64, served: u64) -> Option<u64> {
         if served == 0 {
             return None;
         }
         let took_us = u128::from(self.before.took_us + self.now.took_us);
         let quiet_us = if self.waits.is_empty() { 0 } else { now.0.saturating_sub(self.since.0) };
-        // The next one may already take longer than those before it did.
+        // The next request might already be taking longer than the earlier requests did.
         let next = (took_us + u128::from(quiet_us)) * u128::from(count) / u128::from(served + 1);
         let each = took_us * u128::from(count) / u128::from(served);
         Some(u64::try_from(each.max(next)).unwrap_or(u64::MAX))
@@ -116,7 +118,8 @@ mod tests {
 
     const SECOND: u64 = 1_000_000;
 
-    /// A queue in which one waits of each of these priorities: each second the next one of them comes through, and another comes.
+    /// Builds a queue with one waiting request for each entry in `priorities`. Every second, the oldest request is
+    /// served and a new request arrives.
     fn drained(priorities: &[u8], seconds: u64) -> (LocalQueue, Boot) {
         let mut queue = LocalQueue::default();
         let next = |number: usize| priorities[number % priorities.len()];
@@ -131,25 +134,25 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_is_estimated_from_how_fast_requests_were_served_lately() {
+    fn a_wait_is_estimated_from_the_recent_service_rate() {
         let (queue, now) = drained(&[5, 5, 5], 20);
         assert_eq!(queue.wait_us(now, 5, false), Some(4 * SECOND), "three wait, and one comes");
         assert_eq!(queue.wait_us(now, 5, true), Some(3 * SECOND));
         assert_eq!(queue.wait_us(now, 4, false), Some(SECOND), "who is more urgent comes next");
-        // Nobody has come through for longer than usual.
+        // No request has been served for longer than usual.
         assert!(queue.wait_us(Boot(now.0 + 30 * SECOND), 5, false) > Some(10 * SECOND));
         assert_eq!(LocalQueue::default().wait_us(now, 5, false), None);
     }
 
     #[test]
-    fn who_is_less_urgent_waits_for_those_who_keep_coming_before_it() {
-        // Three of four that come through are more urgent.
+    fn a_lower_priority_wait_includes_ongoing_higher_priority_arrivals() {
+        // Three out of four served requests have a higher priority.
         let (queue, now) = drained(&[1, 1, 1, 8], 40);
         assert_eq!(queue.wait_us(now, 8, false), Some(8 * SECOND), "one of its kind waits, and each takes 4 s");
     }
 
     #[test]
-    fn a_pool_that_becomes_slower_is_soon_known_to_be() {
+    fn a_slowdown_of_a_pool_is_detected_quickly() {
         let mut queue = LocalQueue::default();
         (0..1_030).for_each(|id| queue.join(Boot(0), WaitId(id), 5));
         (0..1_000).for_each(|id| queue.leave_served(Boot(id * 1_000), WaitId(id)));
@@ -159,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn time_in_which_nobody_waits_does_not_count() {
+    fn time_with_an_empty_queue_does_not_count() {
         let mut queue = LocalQueue::default();
         for id in 0..10 {
             queue.join(Boot(id * 1_000 * SECOND), WaitId(id), 5);

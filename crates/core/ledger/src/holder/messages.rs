@@ -1,5 +1,7 @@
-//! The messages between the lease holder and the leader: when one is sent, what it carries, and what a reply changes. Every message may
-//! be lost, repeated or reordered: whatever matters is sent again until it is acknowledged.
+//! The message exchange between the lease holder and the leader: when a message is sent, what it contains, and how a
+//! reply is applied.
+//!
+//! Any message can be lost, duplicated or reordered, so everything important is resent until it is acknowledged.
 
 use super::estimate::KnownBacklog;
 use super::{Holding, LeaseHolder, SentContact, WaitId, WaitOutcome, Waiting};
@@ -8,15 +10,16 @@ use crate::model::Epoch;
 use crate::time::{Boot, LEASE_US, RENEW_US, Stamp, lease_end};
 use std::collections::BTreeMap;
 
-/// How soon after a message the next one tells which requests have started: their callers' limits fill up again from then on.
-/// A batching delay, not a timeout.
+/// The maximum time between messages while there are started requests to report. The callers' rate limits refill only
+/// after that report. This is a batching delay and not a timeout.
 const STARTED_WITHIN_US: u64 = 50_000;
 
-/// Requests that one message names at the most: a new leader is sent all that wait, and there may be many.
+/// The maximum number of waiting requests in one message. A new leader must be sent all waiting requests, and there can
+/// be many.
 const QUEUED_MAX: usize = 4_096;
 
 impl LeaseHolder {
-    /// When the next message is due; never, while the lease is of no use.
+    /// Returns the time at which the next message is due, or `None` while the lease is not needed.
     pub fn due(&self, now: Boot) -> Option<Boot> {
         if !self.up {
             return None;
@@ -25,7 +28,8 @@ impl LeaseHolder {
         if self.urgent {
             return Some(open);
         }
-        // Without a reply the node would take itself for cut off, and refuse the next request that comes.
+        // Keep sending until a reply arrives. Otherwise, the node would consider itself cut off and reject the next
+        // request.
         let active = self.unanswered_since.is_some()
             || self.roll_is_due
             || now < self.free_until
@@ -40,13 +44,13 @@ impl LeaseHolder {
         active.then(|| open.max(Boot(self.last_sent.0 + every_us)))
     }
 
-    /// The message that is due now, if one is.
+    /// Builds the next message to the leader, if one is due.
     pub fn contact(&mut self, now: Boot) -> Option<Contact> {
         if self.due(now).is_none_or(|due| due > now) {
             return None;
         }
         self.now = now;
-        // Before anything is requested, the wanted slices follow the load of the last interval.
+        // Adjust the slices' target sizes to the last interval's load before requesting anything.
         let elapsed = now.0.saturating_sub(self.last_tick.0);
         if elapsed >= RENEW_US {
             self.last_tick = now;
@@ -55,10 +59,10 @@ impl LeaseHolder {
         }
         let is_overtaking = self.is_overtaking(now);
         if self.in_flight.is_some() && !is_overtaking {
-            // No reply came in time: whether the leader knows the requests is unknown, so they are named again.
+            // The reply timed out, so the leader might not have the waiting requests. Send them again.
             self.waiting.values_mut().for_each(|waiting| waiting.named_at = None);
         }
-        // The leader may gather a renewal with those of other nodes, as long as nobody here waits for its reply.
+        // The leader can batch a renewal with other nodes' renewals if nothing on this node is waiting for the reply.
         let deferrable = !self.urgent
             && self.in_flight.is_none()
             && self.waiting.is_empty()
@@ -95,20 +99,24 @@ impl LeaseHolder {
         })
     }
 
-    /// A request that has just come to wait did so before, for so long, and was too late for what it was granted: it keeps its place.
+    /// Credits a newly waiting request with `waited_us` of earlier waiting. A request that could not use its grant in
+    /// time thereby keeps its place in the queue.
     pub fn backdate(&mut self, id: WaitId, waited_us: u64) {
         if let Some(waiting) = self.waiting.get_mut(&id) {
             waiting.since = Boot(waiting.since.0.saturating_sub(waited_us));
         }
     }
 
-    /// The waiting requests that the leader may not know. Each is named again after a while, since the leader may have forgotten it,
-    /// or its decision may have been lost. An overtaking message repeats the unacknowledged ones, because the leader ignores the
-    /// requests of a message that arrives after a newer one.
+    /// Returns the waiting requests that the leader might not have.
+    ///
+    /// Each request is resent periodically, because the leader might have dropped it or the decision might have been
+    /// lost. An overtaking message repeats the unacknowledged requests, because the leader ignores the requests in a
+    /// message that arrives after a newer message.
     fn requests_to_name(&mut self, now: Boot, is_overtaking: bool) -> Vec<QueuedRequest> {
         let mut queued = Vec::new();
         if self.is_cut_off(now) {
-            // The node may serve them by itself meanwhile, and each that was named would have to be taken back.
+            // The node might serve these requests itself while it is cut off, and would have to cancel each request
+            // that it had sent.
             return queued;
         }
         for waiting in self.waiting.values_mut() {
@@ -131,16 +139,16 @@ impl LeaseHolder {
         queued
     }
 
-    /// Another node leads, or the connection to the leader is a new one: what was sent may be lost, so nothing waits for its reply.
+    /// Stops waiting for replies after a leader change or a reconnect, because the messages in flight might be lost.
     pub fn resend_unanswered(&mut self) {
         self.in_flight = None;
         self.urgent |= !self.waiting.is_empty();
         self.waiting.values_mut().for_each(|waiting| waiting.named_at = None);
     }
 
-    /// Applies a reply, and gives the leader's decisions on waiting requests.
+    /// Applies a reply, and returns the leader's decisions on waiting requests.
     pub(super) fn apply_reply(&mut self, now: Boot, reply: &Reply) -> Vec<(WaitId, WaitOutcome)> {
-        // Replies to an earlier process or lease are about units that are gone.
+        // Replies to an earlier process or lease refer to units that no longer exist.
         let is_same_process = (reply.who.node, reply.who.incarnation) == (self.who.node, self.who.incarnation);
         if !self.up || !is_same_process || reply.who.epoch < self.who.epoch {
             return Vec::new();
@@ -152,15 +160,15 @@ impl LeaseHolder {
             self.meet_new_leader(reply);
         }
         self.stamp = self.stamp.max(reply.stamp);
-        // While the node was cut off it named nobody, so the leader does not know who waits.
+        // The node sent no waiting requests while it was cut off, so the leader does not have them.
         self.urgent |= self.is_cut_off(now) && !self.waiting.is_empty();
         self.unanswered_since = None;
 
-        // The lease is renewed before decisions are applied: a grant can be used only within a lease.
+        // Renew the lease before applying the decisions, because a grant can be used only under a valid lease.
         if let Some((number, sent)) = reply.answers_to {
             self.acknowledge(number);
             self.pacing.acknowledged_until = self.pacing.acknowledged_until.max(sent);
-            // Rule (c): a lease that began with the reply would outlast the one that the ledger knows.
+            // Rule (c): a lease measured from the reply would outlast the lease that the ledger has recorded.
             let renewed_from = if self.rules.lease_runs_from_sending { sent } else { now };
             self.lease_until = self.lease_until.max(lease_end(renewed_from));
         }
@@ -170,7 +178,7 @@ impl LeaseHolder {
         let decided = reply.decisions.iter().filter_map(|(seq, decision)| self.apply_decision(now, *seq, decision));
         let outcomes = decided.collect();
 
-        // Only after the decisions: a slice that this reply grants is not denied.
+        // This must follow the decisions, so that a slice granted in this reply is not treated as denied.
         if let Some((number, _)) = reply.answers_to {
             self.caller_slices.drop_denied(now, number);
         }
@@ -178,7 +186,8 @@ impl LeaseHolder {
         outcomes
     }
 
-    /// A new leader knows of those who wait only what the messages that it got have named.
+    /// Marks all waiting requests for resending, because a new leader has only the requests from messages that it
+    /// received.
     fn meet_new_leader(&mut self, reply: &Reply) {
         self.term = reply.term;
         let answered = reply.answers_to.map(|(number, _)| number);
@@ -189,7 +198,7 @@ impl LeaseHolder {
         self.urgent |= !self.waiting.is_empty();
     }
 
-    /// The ledger has applied message `number`: what it reported need not be reported again.
+    /// Records that the ledger has applied message `number`, so that its contents are not reported again.
     fn acknowledge(&mut self, number: u64) {
         if self.in_flight.is_some_and(|sent| sent.number <= number) {
             self.in_flight = None;
@@ -209,12 +218,12 @@ impl LeaseHolder {
 
     fn apply_pool_reply(&mut self, now: Boot, reply: &Reply, pool: &PoolReply) {
         let Some(holding) = self.pools.get_mut(pool.pool) else { return };
-        // What was granted only grows within an epoch, so that an old reply changes nothing.
+        // Granted totals only grow within an epoch, so an old reply has no effect.
         for (slice, granted) in holding.rates.iter_mut().zip(pool.granted.rates()) {
             slice.granted = slice.granted.max(granted);
         }
         holding.permits.granted = holding.permits.granted.max(pool.granted.permits);
-        // Whether others wait goes back and forth: the newest reply is right.
+        // Contention can turn on and off, so only the newest reply counts.
         if reply.index < holding.reply_index {
             return;
         }
@@ -228,7 +237,8 @@ impl LeaseHolder {
         }
     }
 
-    /// Ends a request's wait, if the decision is on one that waits and can still be used.
+    /// Applies the leader's decision on one request. Returns the outcome if the request is still waiting and the
+    /// decision is still usable.
     fn apply_decision(&mut self, now: Boot, seq: u64, decision: &LeaderDecision) -> Option<(WaitId, WaitOutcome)> {
         let Some(id) = self.by_seq.get(&seq).copied() else {
             self.apply_decision_without_wait(now, seq, decision);
@@ -240,7 +250,8 @@ impl LeaseHolder {
         match decision {
             LeaderDecision::Granted { epoch, hold, position, aged } => {
                 let Some(ticket) = self.accept_grant(now, &waiting, *epoch, hold) else {
-                    // It came too late to be used: given back, and requested again under a new number.
+                    // The grant arrived too late to be used. Return it, and queue the request again with a new sequence
+                    // number.
                     self.urgent = true;
                     self.end(seq, None);
                     let seq = self.number_request(id);
@@ -257,13 +268,17 @@ impl LeaseHolder {
             LeaderDecision::Refused { scope, dimension, retry, retry_us } => {
                 self.leave_queue(pool, id);
                 self.end(seq, None);
-                let (scope, dimension, retry, retry_us) = (*scope, *dimension, *retry, *retry_us);
+                let scope = *scope;
+                let dimension = *dimension;
+                let retry = *retry;
+                let retry_us = *retry_us;
                 Some((id, WaitOutcome::Refused { scope, dimension, retry, retry_us }))
             }
         }
     }
 
-    /// A grant that no request waits for is a slice of quotas, a repeat, or goes back: its request has left the queue.
+    /// Handles a grant for which no request is waiting. The grant is a caller slice, a duplicate, or a grant for a
+    /// request that has left the queue, in which case it is returned.
     fn apply_decision_without_wait(&mut self, now: Boot, seq: u64, decision: &LeaderDecision) {
         let LeaderDecision::Granted { epoch, hold, .. } = decision else { return };
         let is_of_lease = *epoch == self.who.epoch;
@@ -280,7 +295,8 @@ impl LeaseHolder {
         }
     }
 
-    /// The ledger has ended the old lease: what was granted under it is gone, and what waits is requested anew.
+    /// Starts a new epoch after the ledger has expired the lease. All grants under the old lease are void, and waiting
+    /// requests are sent again.
     fn begin_epoch(&mut self, epoch: Epoch) {
         self.who.epoch = epoch;
         self.lease_until = Boot(0);
@@ -290,7 +306,7 @@ impl LeaseHolder {
         self.pools.begin_epoch();
         self.caller_slices.begin_epoch();
         for (id, waiting) in std::mem::take(&mut self.waiting) {
-            // Under its old number a request may have been granted units of the old lease.
+            // Under its old sequence number, the request might have been granted units from the old lease.
             self.by_seq.remove(&waiting.seq);
             if waiting.was_named {
                 self.end(waiting.seq, None);
@@ -300,7 +316,7 @@ impl LeaseHolder {
         }
     }
 
-    /// Every reservation below this has ended, and its end was reported.
+    /// Returns the sequence number below which every reservation has ended and has been reported.
     fn low(&self) -> u64 {
         let waiting = self.by_seq.keys().next().copied();
         let held = self.held.keys().next().copied();
@@ -322,7 +338,8 @@ impl LeaseHolder {
     }
 }
 
-/// The oldest slot that a request yet to be admitted refunds to: of those that wait, the first came first.
+/// Returns the oldest slot that a request which is not admitted yet can refund to. The first waiting request is the
+/// oldest.
 fn next_slot(now: Stamp, waiting: &BTreeMap<WaitId, Waiting>, holding: &Holding) -> u64 {
     let first = holding.queue.ids().next().and_then(|id| waiting.get(&id));
     first.map_or(now, |first| first.stamp).slot()

@@ -1,15 +1,15 @@
-//! A node's lease holder: its lease, and admission from it in memory.
+//! The lease holder, which manages a node's lease and admits requests from it in memory.
 //!
-//! The lease holder reads no clock and sends nothing itself. Its caller passes the time in, sends the messages that it makes, and wakes
-//! the requests that a reply decides on. While nobody waits for a pool, [`LeaseHolder::admit`] takes a request from the node's slice;
-//! otherwise the request waits for the leader's decision.
+//! The lease holder performs no I/O. The calling code passes in the time, sends the messages that the holder creates,
+//! and wakes the requests that a reply decides. While no requests are queued for a pool, [`LeaseHolder::admit`] admits
+//! requests from the node's slice. Otherwise, requests wait for the leader's decision.
 
 mod caller_permits;
 mod caller_slice;
 mod caller_slices;
 mod demand;
 mod estimate;
-mod held;
+mod held_capacity;
 mod holding;
 mod holdings;
 mod local_queue;
@@ -21,7 +21,7 @@ mod pacing;
 mod replica_lag;
 
 pub use estimate::Estimate;
-pub use held::Held;
+pub use held_capacity::Held;
 
 #[cfg(test)]
 mod tests;
@@ -42,24 +42,24 @@ use pacing::{Pacing, SentContact};
 use replica_lag::ReplicaLag;
 use std::collections::BTreeMap;
 
-/// Names a waiting request on its node.
+/// The node-local ID of a waiting request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WaitId(pub u64);
 
-/// The right to send one request. It must be settled or given back, once.
+/// Permission to send one request upstream. A ticket must be settled or returned exactly once.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Ticket {
     pool: PoolId,
     epoch: Epoch,
     amounts: Amounts,
     slot: u64,
-    /// Tokens of the pool that were spent under this lease, with this request's.
+    /// The pool's tokens that were spent under this lease, including this request's tokens.
     spent: u64,
-    /// When it was given.
+    /// The time at which the ticket was issued.
     since: Boot,
-    /// The reservation that holds of tenants hang on: its own, or that of a slice of quotas.
+    /// The reservation that holds the tenants' capacity: either the request's own or a caller slice.
     seq: Option<u64>,
-    /// What its request takes in the worst case.
+    /// The request's maximum usage.
     worst: Spend,
     left: RemainingQuota,
     source: TicketSource,
@@ -68,86 +68,86 @@ pub struct Ticket {
     fills_gaps: bool,
 }
 
-/// What is left of a caller's quotas beside an admitted request, as far as its node knows.
+/// The node's view of a caller's remaining quotas after a request was admitted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemainingQuota {
-    /// Tokens left of the smallest quota of tokens.
+    /// The tokens remaining in the smallest token quota.
     pub quota: Option<u64>,
-    /// Nano-USD left of the smallest quota of money.
+    /// The amount remaining in the smallest budget, in nano-USD.
     pub budget: Option<u64>,
-    /// What is left of its session: money in nano-USD, and tokens.
+    /// The session's remaining budget in nano-USD, and its remaining tokens.
     pub session: [Option<u64>; 2],
-    /// The quotas that the request counts in.
+    /// The quotas that the request counts toward.
     pub counted: Counted,
 }
 
-/// Where a ticket's units are from.
+/// The source of a ticket's capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum TicketSource {
-    /// The node's lease, or a grant of the leader.
+    /// The node's lease, or a grant from the leader.
     Lease,
     /// The node's own share.
     Share,
-    /// Nowhere: limits do not count.
+    /// No source, because limits are not being enforced.
     Nothing,
 }
 
-/// What becomes of a request that comes in.
+/// The result of trying to admit a new request.
 #[derive(Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "one at a time, taken apart at once")]
 pub enum Decision {
-    /// It may go.
+    /// The request is admitted.
     Go(Ticket),
-    /// It waits for the leader's decision.
+    /// The request waits for the leader's decision.
     Wait(WaitId),
-    /// It is larger than the limit ever holds.
+    /// The request is too large to ever fit in a limit.
     Never {
-        /// Which limit.
+        /// The limit that the request exceeds.
         dimension: Dimension,
-        /// What it holds at the most.
+        /// The maximum that the limit admits.
         most: u64,
     },
-    /// There is no such pool.
+    /// The pool does not exist.
     NoPool,
 }
 
-/// How a request's wait ended.
+/// The outcome of a request's wait.
 #[derive(Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "nearly all are grants, and each is taken apart at once")]
 pub enum WaitOutcome {
-    /// It may go.
+    /// The request is admitted.
     Granted {
-        /// The right to send.
+        /// The permission to send the request.
         ticket: Ticket,
-        /// Its place in the queue when it came, from 1; none when it did not wait there.
+        /// The request's 1-based queue position on arrival, or `None` if it did not wait in the leader's queue.
         position: Option<u32>,
-        /// Aging carried it past its own priority.
+        /// Whether aging moved the request ahead of requests with a higher priority.
         aged: bool,
     },
-    /// A tenant's limit refused it.
+    /// A tenant's limit rejected the request.
     Refused {
-        /// Whose.
+        /// The tenant whose limit was reached.
         scope: Scope,
-        /// Which.
+        /// The limit that was reached.
         dimension: Dimension,
-        /// When it would do.
+        /// The earliest point at which a retry can succeed.
         retry: Retry,
-        /// Units: microseconds.
+        /// The time until a retry can succeed, in microseconds.
         retry_us: u64,
     },
 }
 
-/// A node's lease and all that hangs on it.
+/// A node's lease, together with the slices, reservations and waiting requests that depend on it.
 #[derive(Debug)]
 pub struct LeaseHolder {
     rules: Rules,
     who: LeaseId,
     up: bool,
     lease_until: Boot,
-    /// Until then the lease is kept for requests that take nothing from it.
+    /// The time until which the lease is kept alive for requests that consume none of its capacity.
     free_until: Boot,
     stamp: Stamp,
-    /// The last time that a caller passed in.
+    /// The most recent time that was passed in.
     now: Boot,
     pools: Holdings,
     backlogs: BTreeMap<PoolId, KnownBacklog>,
@@ -157,7 +157,7 @@ pub struct LeaseHolder {
     next_wait: u64,
     absorbed: Vec<(u64, Unacked)>,
     ends: Vec<(End, Unacked)>,
-    /// Reservations with tenants' holds that run, and whether their end frees something.
+    /// The running reservations that hold tenant capacity, and whether completing each releases any capacity.
     held: BTreeMap<u64, bool>,
     term: u64,
     number: u64,
@@ -167,11 +167,11 @@ pub struct LeaseHolder {
     unanswered_since: Option<Boot>,
     last_tick: Boot,
     urgent: bool,
-    /// The windows that the node's wall clock shows.
+    /// The quota windows according to the node's wall clock.
     windows: Windows,
-    /// Those that the ledger counts for.
+    /// The ledger's current quota windows.
     ledger_windows: Windows,
-    /// The ledger's windows are behind those.
+    /// Whether the ledger's windows are behind the wall clock.
     roll_is_due: bool,
     caller_slices: CallerSlices,
     own_shares: OwnShares,
@@ -183,51 +183,51 @@ struct Waiting {
     request: Request,
     seq: u64,
     since: Boot,
-    /// Ledger time known when it came: no refund of it counts from before.
+    /// The latest known ledger time when the request arrived. Its refund slot cannot be earlier.
     stamp: Stamp,
-    /// When a message last named it; none: the leader may not know of it.
+    /// The time at which the request was last sent to the leader, or `None` if the leader might not have it.
     named_at: Option<Boot>,
-    /// The first message that named it to the present leader.
+    /// The number of the first message that sent the request to the current leader.
     first_named_in: Option<u64>,
-    /// A message named it under its present number, so that some leader may know of it.
+    /// Whether the request was ever sent under its current sequence number, so that some leader might have it.
     was_named: bool,
 }
 
 impl Ticket {
-    /// The reservation that its tenants' holds hang on, if there is one.
+    /// Returns the number of the reservation that holds the tenants' capacity, if any.
     pub fn reservation(&self) -> Option<u64> {
         self.seq
     }
 
-    /// The replica that it has room on.
+    /// Returns the replica that the request was placed on, if any.
     pub fn replica(&self) -> Option<ReplicaId> {
         self.replica
     }
 
-    /// What is left of its caller's quotas.
+    /// Returns the caller's remaining quotas.
     pub fn left(&self) -> RemainingQuota {
         self.left
     }
 
-    /// The lease that it is from.
+    /// Returns the epoch of the lease that issued the ticket.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Tokens of its pool that the node has spent under that lease, with this request's. What a journal knows of the
-    /// last such ticket shows how much of a lost slice was never spent.
+    /// Returns the pool's tokens that the node has spent under the ticket's lease, including this request's tokens. The
+    /// last such value in the journal shows how much of a lost slice was never spent.
     pub fn spent(&self) -> u64 {
         self.spent
     }
 
-    /// Whether the node gave it by itself, without lease and leader.
+    /// Returns whether the node issued the ticket on its own, without a lease or the leader.
     pub fn is_without_lease(&self) -> bool {
         self.source != TicketSource::Lease
     }
 }
 
 impl LeaseHolder {
-    /// A lease holder that holds nothing yet.
+    /// Creates a lease holder without a lease.
     pub fn new(rules: Rules) -> Self {
         Self {
             rules,
@@ -263,7 +263,7 @@ impl LeaseHolder {
         }
     }
 
-    /// The node is known to the ledger: its process has an incarnation.
+    /// Records that the ledger has registered this process and assigned it an incarnation.
     pub fn node_up(&mut self, node: NodeId, incarnation: Incarnation, stamp: Stamp) {
         self.who = LeaseId { node, incarnation, epoch: Epoch(1) };
         self.up = true;
@@ -271,26 +271,27 @@ impl LeaseHolder {
         self.stamp = stamp;
     }
 
-    /// Learns what the wall clock shows, and what the ledger counts for. While the ledger is behind, messages go out even if the node
-    /// is idle: the leader rolls the windows once a majority has reported the new ones.
+    /// Sets the quota windows of the wall clock and the ledger. While the ledger is behind, even an idle node sends
+    /// messages, because the leader needs a majority to report the new windows.
     pub fn set_windows(&mut self, shown: Windows, ledger: Windows) {
         self.windows = shown;
         self.ledger_windows = ledger;
         self.roll_is_due = shown.day > ledger.day || shown.month > ledger.month || shown.quarter > ledger.quarter;
     }
 
-    /// The group's level allows that nodes hold slices of all limits of callers, and not only of their quotas of tokens.
+    /// Enables slices of all caller limits instead of only token quotas. The cluster level must support this.
     pub fn hold_all_kinds(&mut self) {
         self.caller_slices.hold_all_kinds();
     }
 
-    /// Learns a pool's limits. A limit that is gone, or new, takes effect with the next admission.
+    /// Sets a pool's limits. Added and removed limits take effect at the next admission.
     pub fn set_pool(&mut self, id: PoolId, terms: impl Into<PoolTerms>) {
         self.urgent |= self.pools.set_terms(id, terms.into());
     }
 
-    /// Learns that a pool's provider wants to be left alone, by the entry at `index`: what is at hand goes back, and whoever comes waits for
-    /// the leader until that says otherwise.
+    /// Records that a pool's provider requested a backoff in the log entry at `index`.
+    ///
+    /// The node returns its unused capacity, and sends new requests to the leader until the leader lifts the backoff.
     pub fn rest_pool(&mut self, id: PoolId, index: u64) {
         let Some(holding) = self.pools.get_mut(id).filter(|holding| holding.reply_index < index) else { return };
         holding.reply_index = index;
@@ -298,7 +299,7 @@ impl LeaseHolder {
         self.urgent |= holding.release_all();
     }
 
-    /// Forgets pools that are no more, and gives the requests that waited for them.
+    /// Removes the pools that no longer exist, and returns the requests that were waiting for them.
     pub fn retain_pools(&mut self, known: impl Fn(PoolId) -> bool) -> Vec<WaitId> {
         self.pools.retain(&known);
         let gone = self.waiting.iter().filter(|(_, waiting)| !known(waiting.request.pool)).map(|(&id, _)| id);
@@ -309,30 +310,30 @@ impl LeaseHolder {
         gone
     }
 
-    /// Decides whether a request goes at once or waits for the leader.
+    /// Decides whether a request is admitted immediately or has to wait for the leader.
     pub fn admit(&mut self, now: Boot, request: &Request) -> Decision {
         self.now = now;
         let Some(holding) = self.pools.get_mut(request.pool) else { return Decision::NoPool };
 
-        // What is larger than the limit ever holds would wait for ever.
+        // A request that can never fit in a limit would wait forever.
         if let Some((dimension, most)) = holding.terms.never_fits(request.spend)
             && !self.own_shares.could_take(request)
         {
             return Decision::Never { dimension, most };
         }
 
-        // The pool is green while the lease is in force, nobody waits for the pool, and the node's slice covers the request. A pool
-        // without limits needs the lease, too: without one, the node may not know which keys were revoked.
+        // The pool is green if the lease is valid, no requests are queued, and the slice covers the request. Even a
+        // pool without limits needs a lease, because a node without a lease might have missed key revocations.
         let cost = holding.cost(request.spend);
         let leased = self.up && (!self.rules.holder_checks_expiry || now < self.lease_until);
-        // Only the leader knows which replica has room, and where the gaps are.
+        // Only the leader can place a request on a replica or find spare capacity for a batch request.
         let is_for_slices = request.replica.is_none() && !request.fills_gaps();
         let is_green = leased && !holding.contended && holding.covers(cost) && is_for_slices;
 
-        // The same holds for the limits of its caller, if it has any.
+        // If the caller has limits, a slice of those limits must also cover the request.
         let is_lendable = is_for_slices && self.caller_slices.may_hold(&request.tenants);
         let caller_slice = if !holding.contended && is_lendable && !request.tenants.is_empty() {
-            // Slices count for whole days.
+            // Slices count toward whole days.
             let days = Windows { quarter: 0, ..self.ledger_windows };
             self.caller_slices.admit(now, request, is_green, days, &mut self.next_seq, &mut self.urgent)
         } else {
@@ -341,12 +342,13 @@ impl LeaseHolder {
 
         if is_green && (caller_slice.is_some() || request.tenants.is_empty()) {
             if cost == Amounts::default() {
-                // Nothing in the counters shows that the pool is in use, and the next request needs the lease as well.
+                // The counters do not show that the pool is in use, but the next request will also need the lease.
                 self.free_until = Boot(now.0 + LEASE_US);
             }
             let slot = self.stamp.slot();
             holding.spend(cost, slot);
-            // More units are requested before the slice is used up: at once when the load grows, else a few times in a renewal at most.
+            // Request more units before the slice runs out. Do so immediately if the load is growing, and otherwise at
+            // most a few times per renewal interval.
             if holding.runs_low() && (holding.outgrows_slice() || now.0 >= self.last_sent.0 + RENEW_US / 4) {
                 self.urgent = true;
             }
@@ -368,17 +370,17 @@ impl LeaseHolder {
             });
         }
 
-        // The node's own share needs no leader, but those who wait here come first.
+        // The node's own share does not need the leader, but requests that are already waiting here go first.
         if holding.queue.before_gaps() == 0
             && let Some(ticket) = self.admit_from_share(now, request)
         {
             return Decision::Go(ticket);
         }
 
-        // The node never refuses here: the leader may have capacity that this node lacks.
+        // Never reject here, because the leader might have capacity that this node lacks.
         let id = self.wait(now, request);
         if let Some(holding) = self.pools.get_mut(request.pool) {
-            // A larger slice helps only where the node could have decided by itself.
+            // A larger slice helps only if the node could have admitted the request locally.
             if !holding.contended && is_lendable {
                 holding.note_miss(cost);
             }
@@ -387,22 +389,22 @@ impl LeaseHolder {
         Decision::Wait(id)
     }
 
-    /// Says whether the request's head may be written now (rule g).
+    /// Returns whether the request's headers can still be sent (rule g).
     pub fn may_send(&self, now: Boot, ticket: &Ticket) -> bool {
         !self.rules.send_checked_again || now < ticket.send_by
     }
 
-    /// Takes a ticket back whose request was not sent.
+    /// Releases the ticket of a request that was never sent.
     pub fn give_back(&mut self, ticket: Ticket) {
         self.finish(&ticket, None);
     }
 
-    /// Ends a reservation with what its request used.
+    /// Settles a ticket with the request's actual usage.
     pub fn settle(&mut self, ticket: Ticket, used: Spend) {
         self.finish(&ticket, Some(used));
     }
 
-    /// A waiting request leaves the queue.
+    /// Removes a waiting request from the queue.
     pub fn leave(&mut self, id: WaitId) {
         let Some(waiting) = self.waiting.remove(&id) else { return };
         self.by_seq.remove(&waiting.seq);
@@ -413,28 +415,28 @@ impl LeaseHolder {
         }
     }
 
-    /// Since when a message has been on its way without a reply.
+    /// Returns the time since which the node has been waiting for a reply, if it is waiting.
     pub fn unanswered_since(&self) -> Option<Boot> {
         self.unanswered_since
     }
 
-    /// The node and its life.
+    /// Returns the node's ID, incarnation and lease epoch.
     pub fn who(&self) -> LeaseId {
         self.who
     }
 
-    /// When the lease ends, by the node's own clock.
+    /// Returns the time at which the lease expires on the node's own clock.
     pub fn lease_until(&self) -> Boot {
         self.lease_until
     }
 
-    /// Requests in flight and units at hand of a pool: `(in flight, unspent tokens, unspent requests)`.
+    /// Returns the node's `(requests in flight, unspent tokens, unspent requests)` for a pool.
     pub fn holds(&self, pool: PoolId) -> (u64, u64, u64) {
         let unspent = |holding: &Holding| (holding.in_use, holding.free().tokens, holding.free().requests);
         self.pools.get(pool).map_or((0, 0, 0), unspent)
     }
 
-    /// Units of a caller's rates that the node has at hand: `(tokens, requests)`.
+    /// Returns the unspent `(tokens, requests)` that the node holds of a caller's rate limits.
     pub fn holds_of_caller(&self, tenants: &Tenants) -> (u64, u64) {
         self.caller_slices.unspent(tenants)
     }
@@ -446,7 +448,7 @@ impl LeaseHolder {
 
     fn send_by(&self, now: Boot) -> Boot {
         let soon = Boot(now.0 + SEND_WITHIN_US);
-        // The cap is part of rule (b): a holder that forgot its lease's end would not know it here either.
+        // This cap is part of rule (b), so disabling the expiration check must also disable the cap.
         if self.rules.holder_checks_expiry { soon.min(self.lease_until) } else { soon }
     }
 
@@ -455,7 +457,9 @@ impl LeaseHolder {
         self.next_wait += 1;
         let seq = self.number_request(id);
         let request = request.clone();
-        let (named_at, first_named_in, was_named) = (None, None, false);
+        let named_at = None;
+        let first_named_in = None;
+        let was_named = false;
         let waiting = Waiting { request, seq, since: now, stamp: self.stamp, named_at, first_named_in, was_named };
         self.waiting.insert(id, waiting);
         self.urgent = true;
@@ -469,7 +473,7 @@ impl LeaseHolder {
         seq
     }
 
-    /// Ends a request: `used` is none when it was never sent.
+    /// Completes a request. `used` is `None` if the request was never sent.
     fn finish(&mut self, ticket: &Ticket, used: Option<Spend>) {
         if ticket.is_without_lease() {
             self.finish_from_share(ticket, used);
@@ -478,17 +482,18 @@ impl LeaseHolder {
         let took_us = self.now.0.saturating_sub(ticket.since.0);
         let is_of_lease = ticket.epoch == self.who.epoch;
         if let Some(holding) = self.pools.get_mut(ticket.pool) {
-            let (permits, held) = (ticket.amounts.permits, ticket.amounts.rates());
-            // A request that was sent stays counted in a rate of requests.
+            let permits = ticket.amounts.permits;
+            let held = ticket.amounts.rates();
+            // A request that was sent still counts toward the request rate limit.
             let taken = used.map_or([0; 4], |used| used.rates(held[1]));
-            // What was used beyond the reservation is debt, whichever lease the reservation was from.
+            // Usage beyond the reservation is debt, regardless of which lease the reservation came from.
             for (kind, known) in holding.overruns.iter_mut().enumerate().filter(|&(kind, _)| held[kind] > 0) {
                 *known += taken[kind].saturating_sub(held[kind]);
             }
             if held.iter().zip(taken).any(|(&held, taken)| held > 0 && taken > held) {
                 holding.unacked.touch();
             }
-            // What was not used goes back within the same lease only: the ledger has burned the units of earlier ones (rule d).
+            // Refund only within the same lease, because the ledger has burned the units of earlier leases (rule d).
             if is_of_lease {
                 holding.refund(ticket.slot, std::array::from_fn(|kind| held[kind].saturating_sub(taken[kind])));
                 holding.close_slot(ticket.slot);
@@ -500,7 +505,7 @@ impl LeaseHolder {
                 self.urgent = true;
             }
         }
-        // What its caller's limits held ends with the reservation, or stays with the slice of quotas that it was from.
+        // Settle the caller's limits against the request's slice, or else end the request's own reservation.
         if let Some(seq) = ticket.seq
             && !self.caller_slices.finish(seq, ticket.worst, used, &mut self.urgent)
         {
@@ -509,7 +514,7 @@ impl LeaseHolder {
         }
     }
 
-    /// Reports the end of a reservation with the next message.
+    /// Queues the end of a reservation for the next message.
     fn end(&mut self, seq: u64, used: Option<Spend>) {
         self.report_end(End { seq, used, requests: 0 });
     }
@@ -524,12 +529,12 @@ impl LeaseHolder {
         self.pools.get_mut(pool).into_iter().for_each(|holding| _ = holding.queue.leave(id));
     }
 
-    /// A request's turn has come.
+    /// Removes a request from the local queue and counts it as served.
     fn leave_queue_served(&mut self, now: Boot, pool: PoolId, id: WaitId) {
         self.pools.get_mut(pool).into_iter().for_each(|holding| holding.queue.leave_served(now, id));
     }
 
-    /// Turns a granted hold into a ticket; a hold that came too late is given back.
+    /// Turns a granted hold into a ticket. Returns `None` if the grant arrived too late and must be returned.
     fn accept_grant(&mut self, now: Boot, waiting: &Waiting, epoch: Epoch, hold: &Hold) -> Option<Ticket> {
         let leased = !self.rules.holder_checks_expiry || now < self.lease_until;
         if epoch != self.who.epoch || !leased {
@@ -539,7 +544,7 @@ impl LeaseHolder {
         let holding = self.pools.get_mut(waiting.request.pool)?;
         let fills_gaps = waiting.request.fills_gaps();
         holding.absorb(hold.amounts, slot, fills_gaps);
-        // Where others wait, the leader is to know at once that the units are in use; else the next message is soon enough.
+        // If other requests are queued, report immediately that the units are in use. Otherwise, the report can wait.
         self.urgent |= holding.contended;
         let spent = holding.tokens_spent();
         let mut unacked = Unacked::default();
@@ -569,7 +574,7 @@ impl LeaseHolder {
 }
 
 impl Waiting {
-    /// The same request under another number, which no leader knows yet.
+    /// Returns the same request with a new sequence number that no leader has received yet.
     fn renumbered(self, seq: u64) -> Self {
         Self { seq, named_at: None, first_named_in: None, was_named: false, ..self }
     }

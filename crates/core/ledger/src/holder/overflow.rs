@@ -1,40 +1,45 @@
-//! What the node's own share of a pool gains in vain, being full: the common part gets that while it is short, so that `fair_share` leaves
-//! nothing idle.
+//! The transfer of refill that overflows a node's full share to the common part of the pool. While the common part is
+//! short of capacity, this keeps `fair_share` mode from wasting any.
 //!
-//! It goes there as refunds do (rule f): counted from before it began to come in, and never more than the common part would have kept, had it
-//! come there at once. So all parts together let through what the whole pool would.
+//! Overflow is transferred like a refund (rule f). It is dated to before it started to accrue, and never exceeds what
+//! the common part would have kept if it had received the refill directly. The shares and the common part together
+//! therefore admit as much as the undivided pool would.
 
 use super::LeaseHolder;
 use crate::model::{ByRate, PoolId};
 use crate::time::{Boot, Stamp, slowed};
 
-/// Without another look that finds the common part short, a share keeps what it gains from then on. Each look reads this node's own
-/// ledger, so distance cannot affect it.
+/// The time for which a share keeps donating its overflow after a check finds the common part short of capacity. Each
+/// check reads this node's own ledger, so network distance cannot affect it.
 const SHORT_FOR_US: u64 = 2_000_000;
 
-/// What is known of what a share gains in vain.
+/// The state for tracking a share's overflow.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Overflow {
-    /// By rate, what had found no room when some of it was last given away, and the slot that what comes since then counts from.
+    /// For each rate limit, the total overflow at the last donation, and the refund slot for any overflow since then.
     given: ByRate<Option<(u128, u64)>>,
-    /// The slot of the last look.
+    /// The slot of the last check.
     slot: u64,
-    /// The common part is short until then, as far as is known.
+    /// The time until which the common part is assumed to be short of capacity.
     short_until: Boot,
 }
 
 impl LeaseHolder {
-    /// Gives the common part of a pool what the node's share has gained in vain since the last look; `is_short`: more is wanted of the
-    /// common part than it has, by this node's copy of the ledger.
+    /// Donates the overflow of the node's share since the last check to the common part of the pool.
+    ///
+    /// `is_short` is whether demand exceeds the common part's capacity, according to this node's copy of the ledger.
     pub fn give_overflow(&mut self, now: Boot, id: PoolId, is_short: bool) {
-        let (slot, stamp, rules) = (self.stamp.slot(), Stamp(slowed(now)), self.rules);
+        let slot = self.stamp.slot();
+        let stamp = Stamp(slowed(now));
+        let rules = self.rules;
         let Some(share) = self.own_shares.pools.get_mut(&id).filter(|_| self.up) else { return };
         let overflow = &mut share.overflow;
         if is_short {
             overflow.short_until = Boot(now.0.saturating_add(SHORT_FOR_US));
         }
         let is_wanted = now < overflow.short_until;
-        // The unit that comes next has begun to come in since the last look, or all that came was given away then.
+        // Either the next unit started to accrue after the last check, or all earlier overflow was donated at that
+        // check.
         let last_slot = std::mem::replace(&mut overflow.slot, slot);
         if !is_wanted && overflow.given == [None; 4] {
             return;
@@ -57,7 +62,7 @@ impl LeaseHolder {
                 Some((lost, last_slot))
             });
             if next != *given {
-                // As long as more may come for a slot, the ledger has to remember it.
+                // The ledger must keep a slot for as long as more refunds can arrive for it.
                 next.iter().for_each(|(_, slot)| holding.open_slot(*slot));
                 given.iter().for_each(|(_, slot)| holding.close_slot(*slot));
                 *given = next;

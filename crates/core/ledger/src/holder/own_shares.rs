@@ -1,5 +1,5 @@
-//! What a node does without the leader: it serves from its own shares of pools, at any time, and it follows the pools' degraded modes
-//! while it has no contact with a majority.
+//! Admission without the leader. A node can serve requests from its own shares at any time, and follows each pool's
+//! degraded mode while it cannot reach a majority.
 
 use super::overflow::Overflow;
 use super::{LeaseHolder, RemainingQuota, Request, Ticket, TicketSource, WaitId, WaitOutcome};
@@ -11,39 +11,39 @@ use crate::state::Bucket;
 use crate::time::{Boot, SEND_WITHIN_US, Stamp, slowed};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Minima of headroom that a share's bucket remembers.
+/// The number of headroom minimums that a share's bucket keeps.
 const SHARE_SLOTS: usize = 1_024;
 
-/// The node's shares of all pools, and when their degraded modes begin.
+/// The node's shares of all pools, and the delay before degraded modes take effect.
 #[derive(Debug, Default)]
 pub(super) struct OwnShares {
-    /// How long requests queue without a lease before the modes begin; none: for ever.
+    /// The time that requests wait without a lease before degraded modes take effect. `None` means forever.
     after_us: Option<u64>,
     order: Option<Config>,
     pub(super) pools: BTreeMap<PoolId, OwnShare>,
-    /// Shares on this node's disk that are to be reported to the ledger.
+    /// The shares on this node's disk that must be reported to the ledger.
     pub(super) kept: Vec<(PoolId, u64)>,
     from_shares: u64,
     without_limits: u64,
 }
 
-/// One pool's mode, and the node's share of it.
+/// A pool's degraded mode, and the node's share of the pool.
 #[derive(Debug, Default)]
 pub(super) struct OwnShare {
     mode: DegradedMode,
-    /// None: the node owns nothing.
+    /// The limits of the share, or `None` if the node has no share.
     limits: Option<PoolLimits>,
     pub(super) buckets: ByRate<Option<Bucket>>,
     pub(super) overflow: Overflow,
-    /// Permits that may be used from now on, where they are to become fewer.
+    /// The permit limit that already applies while a reduction of the share is pending.
     permits_to_be: Option<u64>,
-    /// Requests of an earlier life may be in flight until then.
+    /// The time until which requests from an earlier process might still be in flight.
     permits_from: Boot,
     in_use: u64,
 }
 
 impl OwnShares {
-    /// Whether the node's share can ever hold what a request costs.
+    /// Returns whether the node's share could ever admit the request.
     pub(super) fn could_take(&self, request: &Request) -> bool {
         let limits = self.pools.get(&request.pool).and_then(|share| share.limits);
         request.tenants.is_empty()
@@ -81,7 +81,7 @@ impl OwnShare {
         }
     }
 
-    /// Takes what a request costs, if it is there; gives the slot that its refund counts from.
+    /// Takes a request's cost from the share if it is available, and returns the request's refund slot.
     fn take(&mut self, now: Boot, cost: Amounts, rules: Rules) -> Option<u64> {
         self.limits?;
         let stamp = Stamp(slowed(now));
@@ -104,7 +104,7 @@ impl OwnShare {
         Some(stamp.slot())
     }
 
-    /// Requests in flight, and the units of each rate that are used.
+    /// Returns the number of requests in flight and the used units of each rate limit.
     pub(super) fn used(&self, now: Stamp) -> (u64, ByRate<u64>) {
         let used = |bucket: &Option<Bucket>| {
             bucket.as_ref().map_or(0, |bucket| bucket.limit.burst.saturating_sub(bucket.level_at(now)))
@@ -113,7 +113,7 @@ impl OwnShare {
     }
 
     fn finish(&mut self, slot: u64, taken: Amounts, used: Option<Spend>, rules: Rules) {
-        // A request that was sent stays counted in a rate of requests.
+        // A request that was sent still counts toward the request rate limit.
         let spent = used.map_or([0; 4], |used| used.rates(taken.requests));
         for ((bucket, spent), taken) in self.buckets.iter_mut().zip(spent).zip(taken.rates()) {
             let Some(bucket) = bucket else { continue };
@@ -128,21 +128,25 @@ impl OwnShare {
 }
 
 impl LeaseHolder {
-    /// The process begins at `now`. Without an answer for so long after its lease's end the pools' modes begin; `order` is
-    /// the leader's order of those who wait.
+    /// Records that the process started at `now`.
+    ///
+    /// Degraded modes take effect when the node has had neither a lease nor a reply for `degraded_after_us`. `order` is
+    /// the leader's configuration for ordering waiting requests.
     pub fn begin(&mut self, now: Boot, degraded_after_us: u64, order: Config) {
         self.unanswered_since.get_or_insert(now);
         self.own_shares.after_us = Some(degraded_after_us);
         self.own_shares.order = Some(order);
     }
 
-    /// Learns how to go on with a pool without a majority.
+    /// Sets the mode that applies to a pool while the node cannot reach a majority.
     pub fn set_mode(&mut self, pool: PoolId, mode: DegradedMode) {
         self.own_shares.pools.entry(pool).or_default().mode = mode;
     }
 
-    /// Learns what the node owns of a pool, once that is on its disk. A share that it did not have begins empty; its
-    /// permits count from `permits_from` on, since requests of an earlier life may be in flight until then.
+    /// Sets the node's share of a pool, after the share has been written to disk.
+    ///
+    /// A new share starts empty. Its permits can be used from `permits_from`, because requests from an earlier process
+    /// might be in flight until then.
     pub fn set_share(&mut self, now: Boot, pool: PoolId, limits: Option<PoolLimits>, permits_from: Boot) {
         let rules = self.rules;
         let share = self.own_shares.pools.entry(pool).or_default();
@@ -152,9 +156,11 @@ impl LeaseHolder {
         }
     }
 
-    /// The share is to become this: no more permits than it will have are used from now on. Says whether those in use fit,
-    /// so that it may be written to disk. As long as requests of an earlier life may be in flight, nobody knows how many
-    /// those are, so that no permit may go.
+    /// Prepares to change the share to `next` by applying the new permit limit immediately. Returns whether the permits
+    /// in use fit, so that the change can be written to disk.
+    ///
+    /// While requests from an earlier process might be in flight, their number is unknown, so the share cannot give up
+    /// any permits.
     pub fn prepare_share(&mut self, now: Boot, pool: PoolId, next: Option<PoolLimits>) -> bool {
         let share = self.own_shares.pools.entry(pool).or_default();
         let most = next.map_or(Some(0), |next| next.concurrent);
@@ -163,28 +169,28 @@ impl LeaseHolder {
         most.is_none_or(|most| share.in_use <= most && (most >= had || now >= share.permits_from))
     }
 
-    /// Learns which shares are on this node's disk and not acknowledged in the ledger, by their versions.
+    /// Sets the versions of the shares that are on this node's disk but not yet acknowledged in the ledger.
     pub fn set_kept(&mut self, kept: Vec<(PoolId, u64)>) {
         self.own_shares.kept = kept;
     }
 
-    /// How the node goes on with a pool without a majority.
+    /// Returns the mode that applies to a pool while the node cannot reach a majority.
     pub fn mode(&self, pool: PoolId) -> DegradedMode {
         self.own_shares.pools.get(&pool).map_or(DegradedMode::FailClosed, |share| share.mode)
     }
 
-    /// Whether the node has been without a lease, and without an answer, for so long that the pools' modes are in force.
+    /// Returns whether the node has had neither a lease nor a reply for long enough that degraded modes are in effect.
     pub fn is_cut_off(&self, now: Boot) -> bool {
         let since = self.unanswered_since.map(|since| since.max(self.lease_until));
         since.zip(self.own_shares.after_us).is_some_and(|(since, after_us)| now.0 > since.0.saturating_add(after_us))
     }
 
-    /// Requests that were served from shares, and without any limit.
+    /// Returns the number of requests that were served from shares, and the number served without limits.
     pub fn served_without_lease(&self) -> (u64, u64) {
         (self.own_shares.from_shares, self.own_shares.without_limits)
     }
 
-    /// Whether waiting is pointless for a request: nobody can decide on it here.
+    /// Returns whether waiting is pointless, because the node is cut off and cannot admit the request itself.
     pub fn is_hopeless(&self, now: Boot, request: &Request) -> bool {
         self.is_cut_off(now)
             && match self.mode(request.pool) {
@@ -194,7 +200,7 @@ impl LeaseHolder {
             }
     }
 
-    /// Takes those out of the queue who wait for nothing.
+    /// Removes and returns the waiting requests that cannot be admitted while the node is cut off.
     pub fn give_up(&mut self, now: Boot) -> Vec<WaitId> {
         if !self.is_cut_off(now) {
             return Vec::new();
@@ -205,7 +211,8 @@ impl LeaseHolder {
         hopeless
     }
 
-    /// Serves those who wait out of the node's own shares, the most urgent first; and all of a pool that is without limits.
+    /// Admits waiting requests from the node's own shares in priority order. If a pool has failed open, its requests
+    /// are admitted without limits.
     pub fn serve(&mut self, now: Boot) -> Vec<(WaitId, WaitOutcome)> {
         let mut served = Vec::new();
         if self.own_shares.pools.is_empty() {
@@ -225,7 +232,7 @@ impl LeaseHolder {
         served
     }
 
-    /// The waiting requests of a pool that can be served here, in order.
+    /// Returns a pool's waiting requests that this node can serve itself, in the order in which to serve them.
     fn in_order(&self, now: Boot, pool: PoolId) -> Vec<WaitId> {
         let open = self.mode(pool) == DegradedMode::FailOpen;
         let ids = self.pools.get(pool).into_iter().flat_map(|holding| holding.queue.ids());
@@ -243,9 +250,9 @@ impl LeaseHolder {
         ordered.into_iter().map(|(.., id)| id).collect()
     }
 
-    /// A ticket from the node's own share, or without any limit where the pool is open.
+    /// Issues a ticket from the node's own share, or without limits if the pool has failed open.
     pub(super) fn admit_from_share(&mut self, now: Boot, request: &Request) -> Option<Ticket> {
-        // A session's budget is hard in every mode.
+        // A session's budget is enforced in every mode.
         let has_session = request.tenants.iter().any(|limits| limits.scope.kind == ScopeKind::Session);
         let is_open = !has_session && self.mode(request.pool) == DegradedMode::FailOpen && self.is_cut_off(now);
         let cost = self.pools.get(request.pool)?.cost(request.spend);
@@ -258,7 +265,8 @@ impl LeaseHolder {
             since: now,
             seq: None,
             worst: request.spend,
-            // Tenants' quotas do not count here: a request that touches one waits for the leader.
+            // Tenant quotas are not tracked here. A request with a quota waits for the leader unless the pool has
+            // failed open.
             left: RemainingQuota::default(),
             source,
             send_by: Boot(now.0 + SEND_WITHIN_US),

@@ -18,11 +18,11 @@ const MESSAGES_PER_ROUND_TRIP: u64 = 4;
 pub(super) struct SentContact {
     pub(super) number: u64,
     pub(super) at: Boot,
-    /// The leader may keep it for a while, so that one which cannot wait does not wait for its reply.
+    /// Whether the leader can delay this message. If so, an urgent message does not wait for its reply.
     pub(super) deferrable: bool,
 }
 
-/// The state that overtaking needs.
+/// The state for sending messages that overtake earlier messages.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
     /// The minimum time between urgent messages; `None` if they wait for the previous reply.
@@ -59,7 +59,8 @@ impl LeaseHolder {
         self.in_flight.is_some_and(|sent| !sent.deferrable && now.0 < sent.at.0 + REPLY_WITHIN_US)
     }
 
-    /// Overtaking stops when the leader is unresponsive, so that the last message times out and everything is sent again.
+    /// Returns the delay after which a message can overtake `sent`. Returns `None` if the leader is unresponsive, so
+    /// that the last message times out and everything is sent again.
     fn overtakes_after_us(&self, sent: SentContact) -> Option<u64> {
         let is_responsive = self.unanswered_since.is_none_or(|since| sent.at.0 < since.0 + 2 * REPLY_WITHIN_US);
         self.pacing.spacing_us.filter(|_| is_responsive).map(|spacing_us| spacing_us.min(REPLY_WITHIN_US))

@@ -1,23 +1,27 @@
-//! Replies that are ahead of the node's own copy of the ledger. A node that gets the leader's replies but not the log would renew its
-//! lease and never learn of a revocation. So replies wait until the node has applied the log as far as they are about.
+//! Handling of replies that are ahead of the node's own copy of the ledger.
+//!
+//! A node that receives the leader's replies but not the log would keep renewing its lease and miss key revocations.
+//! Replies are therefore held until the node has applied the log up to their index.
 
 use super::{LeaseHolder, WaitId, WaitOutcome};
 use crate::entry::Reply;
 use crate::time::{Boot, RENEW_US};
 
-/// For how long the node's ledger may be behind the replies: the log takes another connection. Nothing fails after this time:
-/// a reply from a distant leader waits for its log entry, which was sent at the same time.
+/// The time for which the node's ledger can lag behind the replies, because the log uses a separate connection.
+///
+/// Nothing fails after this time. A reply from a distant leader just waits for its log entry, which was sent at the
+/// same time.
 const BEHIND_US: u64 = 2 * RENEW_US;
 
-/// Replies that wait at the most. Any may be lost: whatever matters is sent again.
+/// The maximum number of held replies. Dropping a reply is safe, because everything important is resent.
 const HELD_MAX: usize = 64;
 
-/// How far the node's own ledger has come.
+/// The progress of the node's own ledger relative to the leader's replies.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaLag {
-    /// None: the caller never said, and the ledger counts as up to date.
+    /// The last applied log index. If it was never set, the ledger is considered up to date.
     applied: Option<u64>,
-    /// An index that a reply was about and that is not applied, and since when the node may have missed something.
+    /// A reply's log index that is not applied yet, and the time since which the node might have missed entries.
     awaited: Option<(u64, Boot)>,
     held: Vec<Reply>,
 }
@@ -33,7 +37,8 @@ impl ReplicaLag {
 }
 
 impl LeaseHolder {
-    /// Takes in a reply and gives the leader's decisions on waiting requests. While the node's ledger is behind, the reply waits.
+    /// Processes a reply, and returns the leader's decisions on waiting requests. The reply is held while the node's
+    /// ledger is lagging.
     pub fn reply(&mut self, now: Boot, reply: &Reply) -> Vec<(WaitId, WaitOutcome)> {
         if self.replica_lag.is_behind(now, reply.index, self.unanswered_since.unwrap_or(now)) {
             if self.replica_lag.held.len() == HELD_MAX {
@@ -45,7 +50,7 @@ impl LeaseHolder {
         self.apply_reply(now, reply)
     }
 
-    /// Learns how far the node's own ledger has come, and takes in what waited for that.
+    /// Records the last applied log index, and processes the replies that were held for it.
     pub fn set_applied(&mut self, now: Boot, index: u64) -> Vec<(WaitId, WaitOutcome)> {
         self.replica_lag.applied = Some(index);
         let held = std::mem::take(&mut self.replica_lag.held);

@@ -1,12 +1,12 @@
-//! Tests of the lease holder, beside the shipped policy and state: what it admits from memory, what it reports, and what becomes
-//! of replies that are lost, repeated or late.
+//! Tests of the lease holder with the production policy and state. They cover local admission, reports, and lost,
+//! duplicated or delayed replies.
 
-mod begins;
 mod callers;
 mod estimates;
 mod leases;
-mod many;
+mod many_pools;
 mod messages;
 mod own_shares;
 mod refunds;
 mod slices;
+mod sudden_load;

@@ -1,47 +1,47 @@
-//! What requests of one caller take of its limits, over its key, its user and its team.
+//! The amounts that a caller's requests consume from the limits of its key, user and team.
 
 use super::{ByRate, Spend};
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-/// Units of a caller's limits, for any number of requests.
+/// An amount of a caller's limits, for any number of requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallerAmounts {
-    /// Tokens and money, of rates and quotas.
+    /// The tokens and cost, which count toward rate limits and quotas.
     pub spend: Spend,
-    /// Requests, of a rate.
+    /// The number of requests that count toward a request rate limit.
     pub requests: u64,
-    /// Requests in flight.
+    /// The number of concurrency permits.
     pub permits: u64,
 }
 
 impl CallerAmounts {
-    /// Tokens of quotas, and nothing else. In groups below level 3, slices hold no more than that.
+    /// Creates an amount that consists only of quota tokens. Below cluster level 3, slices contain nothing else.
     pub fn tokens(tokens: u64) -> Self {
         Self { spend: Spend::tokens(tokens), ..Self::default() }
     }
 
-    /// One request.
+    /// Creates the amount for a single request.
     pub fn request(spend: Spend) -> Self {
         Self { spend, requests: 1, permits: 1 }
     }
 
-    /// What rates count of it.
+    /// Returns the units that count toward each rate limit.
     pub(crate) fn rates(self) -> ByRate<u64> {
         self.spend.rates(self.requests)
     }
 
-    /// Whether it is tokens of quotas, and nothing else.
+    /// Returns whether the amount consists only of quota tokens.
     pub fn is_of_tokens(self) -> bool {
         self == Self::tokens(self.spend.tokens)
     }
 
-    /// Whether it is permits, and nothing else.
+    /// Returns whether the amount consists only of permits.
     pub(crate) fn is_of_permits(self) -> bool {
         self.permits > 0 && self.requests == 0
     }
 
-    /// Both together.
+    /// Adds two amounts, saturating on overflow.
     pub(crate) fn saturating_add(self, other: Self) -> Self {
         Self {
             spend: self.spend.saturating_add(other.spend),
@@ -58,17 +58,17 @@ impl CallerAmounts {
         }
     }
 
-    /// What so many requests take if they are like these.
+    /// Scales the amount to `requests` requests of the same average size, without permits.
     pub(crate) fn of_requests(self, requests: u64) -> Self {
         Self { spend: self.spend.part(requests, self.requests), requests, permits: 0 }
     }
 
-    /// One of so many equal parts of it, permits apart.
+    /// Divides the amount into `parts` equal parts and returns one part, without permits.
     pub(crate) fn one_of(self, parts: u64) -> Self {
         Self { spend: self.spend.part(1, parts), requests: self.requests / parts, permits: 0 }
     }
 
-    /// As much of it, permits apart, as keeps one of its units within `most`.
+    /// Scales the amount down so that the value selected by `unit` does not exceed `most`. Permits are unchanged.
     pub(crate) fn within(self, unit: impl Fn(Self) -> u64, most: u64) -> Self {
         let units = unit(self);
         if units <= most {
@@ -78,12 +78,12 @@ impl CallerAmounts {
     }
 }
 
-/// So many of `of`.
+/// Scales `units` by the fraction `some / of`.
 pub(super) fn part(units: u64, some: u64, of: u64) -> u64 {
     u64::try_from(u128::from(units) * u128::from(some) / u128::from(of.max(1))).unwrap_or(u64::MAX)
 }
 
-/// People see what there is, and tokens in any case.
+/// Serializes `tokens` always, and the other fields only if they are nonzero.
 impl Serialize for CallerAmounts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let others = [
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_part_keeps_its_mix() {
+    fn a_fraction_of_the_amounts_keeps_their_proportions() {
         let spend = Spend { tokens: 100, cost_nano_usd: 1_000, extra_tokens: 300, ..Spend::default() };
         let all = CallerAmounts { spend, requests: 8, permits: 3 };
         assert_eq!(all.within(|amounts| amounts.spend.tokens_in_all(), 400), all);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_what_there_is() {
+    fn only_nonzero_amounts_are_displayed() {
         let shown = |amounts: CallerAmounts| serde_json::to_string(&amounts).unwrap();
         assert_eq!(shown(CallerAmounts::tokens(5)), r#"{"tokens":5}"#);
         let request = CallerAmounts::request(Spend { cost_nano_usd: 7, ..Spend::tokens(5) });

@@ -1,16 +1,17 @@
-//! Scopes whose ids are computed, so that every node finds the same without asking anybody.
+//! Scopes with derived IDs, which every node can compute without coordination.
 //!
-//! Shape: the last six bytes say which sort it is. All other ids are random, and end so once in 10^14.
+//! The last six bytes of a derived ID identify its type. All other IDs are random, and have a chance of about 1 in
+//! 10^14 of ending in the same bytes.
 
 use super::{Scope, ScopeKind};
 
 const OF_MODELS: &[u8; 6] = b"/model";
 const OF_PERSON: &[u8; 6] = b"/named";
-/// So many bytes of its owner's id a scope of models begins with.
+/// The number of leading bytes that a per-model scope copies from its owner's ID.
 const OWNER_BYTES: usize = 7;
 
 impl Scope {
-    /// What this key, user or team uses of some models, which `digest` tells from others.
+    /// Returns the scope that counts this key's, user's or team's usage of the set of models identified by `digest`.
     #[must_use]
     pub fn of_models(self, digest: [u8; 3]) -> Self {
         let mut id = self.id;
@@ -19,17 +20,17 @@ impl Scope {
         Self { id, ..self }
     }
 
-    /// Whether it counts what its owner uses of some models.
+    /// Returns whether this scope counts its owner's usage of a set of models.
     pub fn is_of_models(self) -> bool {
         self.id.ends_with(OF_MODELS)
     }
 
-    /// The lowest and the highest id that the owner of a scope of models can have.
+    /// Returns the lowest and highest possible IDs of this per-model scope's owner.
     pub fn owner_ids(self) -> [[u8; 16]; 2] {
         [0, 0xff].map(|rest| std::array::from_fn(|at| if at < OWNER_BYTES { self.id[at] } else { rest }))
     }
 
-    /// Somebody whom the requests of a key name.
+    /// Returns the scope of an end user who is identified in an API key's requests.
     pub fn named_person(digest: [u8; 10]) -> Self {
         let mut id = [0; 16];
         id[..10].copy_from_slice(&digest);
@@ -37,7 +38,7 @@ impl Scope {
         Self { kind: ScopeKind::User, id }
     }
 
-    /// Whether it is somebody whom the requests of a key name.
+    /// Returns whether this scope is an end user who is identified in an API key's requests.
     pub fn is_named_person(self) -> bool {
         self.id.ends_with(OF_PERSON)
     }

@@ -1,14 +1,14 @@
-//! Which rules of the firewall are in force. The nodes have the rules themselves: the log holds none of their words.
+//! The reference to the active guardrail rules. Nodes store the rules themselves, so the log never contains their text.
 
 use serde::{Deserialize, Serialize};
 
-/// A set of the firewall's rules.
+/// A reference to one version of the guardrail rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FirewallRules {
-    /// Grows by one with each change; 0: there never were any.
+    /// The version number, which increases by one with each change. 0 means that no rules were ever set.
     pub number: u64,
-    /// SHA-256 of the document that holds them.
+    /// The SHA-256 hash of the document that contains the rules.
     pub hash: [u8; 32],
-    /// Whether any of them redacts or refuses.
+    /// Whether any rule redacts or blocks.
     pub acts: bool,
 }

@@ -1,38 +1,39 @@
-//! The version of a tenant's limits, so that an older copy never replaces a newer one.
+//! Versioning of tenant limits, which ensures that an older copy never replaces a newer copy.
 //!
-//! Shape: the lower 40 bits are the version that the store of keys gave; the others, which change by a rule of time these limits are of.
-//! The store's version counts first: limits that were changed there are newer than all that rules have made of the ones before.
+//! The lower 40 bits of a version are the key store's version. The upper bits number the changes that schedules have
+//! made. The store's version is compared first, so limits that were changed in the store are newer than any scheduled
+//! variant of the previous limits.
 
 use super::{LocalClock, TenantLimits};
 
 const STORE_BITS: u32 = 40;
 
 impl TenantLimits {
-    /// Whether they take the place of limits of another version.
+    /// Returns whether these limits supersede limits with the given version.
     pub fn is_newer_than(&self, version: u64) -> bool {
         order(self.version) > order(version)
     }
 
-    /// Whether they say nothing else than limits of the same version, but let more requests go at once: builds from level 6 on do, where nobody
-    /// has said how many.
+    /// Returns whether these limits match `other`, which has the same version, except for a larger request burst.
+    /// Builds from level 6 onward use a larger default burst.
     pub(crate) fn bursts_more_than(&self, other: &Self) -> bool {
         let [own, others] = [self, other].map(|limits| limits.requests.map_or(0, |limit| limit.burst));
         own > others && Self { requests: other.requests, clock: other.clock, ..*self } == *other
     }
 
-    /// What the clocks of its time zone show, as the newer of two copies has it. They change without another version.
+    /// Returns the time zone offset from the newer of two copies. The offset can change without a new version.
     pub(crate) fn latest_clock(&self, other: &Self) -> Option<LocalClock> {
         let is_of_same = other.store_version() == self.store_version();
         let is_later = is_of_same && other.clock.map(|clock| clock.since) > self.clock.map(|clock| clock.since);
         if is_later || other.is_newer_than(self.version) { other.clock } else { self.clock }
     }
 
-    /// The version that the store of keys gave.
+    /// Returns the version that the key store assigned.
     pub fn store_version(&self) -> u64 {
         order(self.version).0
     }
 
-    /// The same limits, as rules by time have changed them for the `change`th time.
+    /// Returns the same limits with the version for schedule change number `change`.
     pub(crate) fn of_change(self, change: u64) -> Self {
         Self { version: self.store_version() | change << STORE_BITS, ..self }
     }
@@ -48,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_store_changed_is_newer_than_what_rules_made_of_the_version_before() {
+    fn a_store_update_is_newer_than_scheduled_changes_to_the_previous_version() {
         let scope = Scope { kind: ScopeKind::Key, id: [1; 16] };
         let quotas = Quotas::default();
         let of = |version| TenantLimits { quotas, ..TenantLimits::unlimited(scope, version) };

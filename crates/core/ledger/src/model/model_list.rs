@@ -1,12 +1,13 @@
-//! Which models were added to those of the nodes' files. The nodes have the list itself: keys of providers are in it.
+//! The reference to the models that were added on top of the nodes' config files. Nodes store the list itself, because
+//! it contains provider API keys.
 
 use serde::{Deserialize, Serialize};
 
-/// A list of models.
+/// A reference to one version of the model list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelList {
-    /// Grows by one with each change; 0: there never was any.
+    /// The version number, which increases by one with each change. 0 means that no list was ever set.
     pub number: u64,
-    /// SHA-256 of the document that holds it.
+    /// The SHA-256 hash of the document that contains the list.
     pub hash: [u8; 32],
 }

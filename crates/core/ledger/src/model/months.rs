@@ -1,16 +1,18 @@
-//! Months of the Gregorian calendar, as numbers. The ledger reads no clock, so it has no library that could.
+//! Conversions between day numbers and Gregorian month numbers. The ledger never reads a clock, so it does not depend
+//! on a date library.
 //!
-//! Years begin in March here, so that a leap day is the last of its year, and months have 153 days in five: after Howard Hinnant,
-//! <https://howardhinnant.github.io/date_algorithms.html>.
+//! Years start in March here, so that a leap day is the last day of its year and every five months have 153 days. The
+//! algorithms are by Howard Hinnant: <https://howardhinnant.github.io/date_algorithms.html>.
 
-/// Days from March 1st of the year 0 to 1970-01-01.
+/// The number of days from March 1 of the year 0 to 1970-01-01.
 const EPOCH: u64 = 719_468;
 const DAYS_OF_400_YEARS: u64 = 146_097;
 
-/// The month of a day, both counted since 1970 began.
+/// Returns the month that contains `day`. Both are counted from the start of 1970.
 pub(super) fn month_of(day: u64) -> u64 {
     let day = day.saturating_add(EPOCH);
-    let (age, day) = (day / DAYS_OF_400_YEARS, day % DAYS_OF_400_YEARS);
+    let age = day / DAYS_OF_400_YEARS;
+    let day = day % DAYS_OF_400_YEARS;
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     // March is the first month.
@@ -18,10 +20,11 @@ pub(super) fn month_of(day: u64) -> u64 {
     (age * 400 + year) * 12 + month + 2 - 1970 * 12
 }
 
-/// The first day of a month.
+/// Returns the first day of `month`.
 pub(super) fn first_day(month: u64) -> u64 {
     let month = month.saturating_add(1970 * 12 - 2);
-    let (year, month) = (month / 12, month % 12);
+    let year = month / 12;
+    let month = month % 12;
     365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 - EPOCH
 }
 
@@ -30,8 +33,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn months_are_as_long_as_calendars_have_them_for_five_hundred_years() {
-        let (mut day, mut month) = (0, 0);
+    fn month_lengths_match_the_calendar_for_five_hundred_years() {
+        let mut day = 0;
+        let mut month = 0;
         for year in 1970..2470 {
             let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
             for days in [31, if is_leap { 29 } else { 28 }, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31] {

@@ -1,44 +1,43 @@
-//! Which quotas there are: what each counts, and for how long.
+//! The quota types, each defined by a unit and a window.
 
 use super::{CallerAmounts, Dimension, Spend};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
-/// For how long a quota counts before it begins anew.
+/// The period after which a quota resets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaWindow {
-    /// An hour.
+    /// The quota resets every hour.
     Hour,
-    /// A day.
+    /// The quota resets every day.
     Day,
-    /// A week; it begins on Monday.
+    /// The quota resets every week, on Monday.
     Week,
-    /// A month.
+    /// The quota resets every month.
     Month,
-    /// It never begins anew.
+    /// The quota never resets.
     Total,
 }
 
-/// What a quota counts.
+/// The unit in which a quota is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaUnit {
-    /// Tokens.
+    /// The number of tokens.
     Tokens,
-    /// Money, in nano-USD.
+    /// Spend, in nano-USD.
     Money,
-    /// Requests.
+    /// The number of requests.
     Requests,
 }
 
-/// A quota: what it counts, and over which window.
-///
-/// Shape: its place in [`KINDS`].
+/// A quota type, which combines a unit and a window. It is represented as an index into [`KINDS`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaKind(u8);
 
-/// The quotas that there are, with their names in events. Stored limits, log entries, messages and usage rows have them by their places, so a
-/// new one goes to the end.
+/// All quota types, with the names that events use for them.
+///
+/// Stored limits, log entries, messages and usage records refer to the types by index, so new types must be appended.
 const KINDS: [(&str, QuotaUnit, QuotaWindow); 15] = [
     ("DayTokens", QuotaUnit::Tokens, QuotaWindow::Day),
     ("MonthTokens", QuotaUnit::Tokens, QuotaWindow::Month),
@@ -58,24 +57,24 @@ const KINDS: [(&str, QuotaUnit, QuotaWindow); 15] = [
 ];
 
 impl QuotaWindow {
-    /// The quota of tokens over this window.
+    /// Returns the token quota type for this window.
     pub const fn tokens(self) -> QuotaKind {
         QuotaKind::new(QuotaUnit::Tokens, self)
     }
 
-    /// The quota of money over this window, in nano-USD.
+    /// Returns the budget quota type for this window, which is measured in nano-USD.
     pub const fn money(self) -> QuotaKind {
         QuotaKind::new(QuotaUnit::Money, self)
     }
 
-    /// The quota of requests over this window.
+    /// Returns the request quota type for this window.
     pub const fn requests(self) -> QuotaKind {
         QuotaKind::new(QuotaUnit::Requests, self)
     }
 }
 
 impl QuotaKind {
-    /// Every kind, in the order of their numbers.
+    /// All quota types, ordered by number.
     pub const ALL: [Self; KINDS.len()] = {
         let mut all = [Self(0); KINDS.len()];
         let mut number = 0;
@@ -94,37 +93,37 @@ impl QuotaKind {
         Self(number as u8)
     }
 
-    /// The number that it is stored under.
+    /// Returns the number that identifies this type in storage.
     pub const fn number(self) -> u8 {
         self.0
     }
 
-    /// What it counts.
+    /// Returns the unit in which the quota is measured.
     pub fn unit(self) -> QuotaUnit {
         KINDS[usize::from(self.0)].1
     }
 
-    /// For how long it counts.
+    /// Returns the period after which the quota resets.
     pub fn window(self) -> QuotaWindow {
         KINDS[usize::from(self.0)].2
     }
 
-    /// Whether it never begins anew.
+    /// Returns whether the quota never resets.
     pub fn is_total(self) -> bool {
         self.window() == QuotaWindow::Total
     }
 
-    /// Whether it counts money.
+    /// Returns whether the quota is a budget.
     pub fn is_money(self) -> bool {
         self.unit() == QuotaUnit::Money
     }
 
-    /// What it counts of one request.
+    /// Returns the amount that one request counts toward the quota.
     pub fn of(self, spend: Spend) -> u64 {
         self.of_all(CallerAmounts::request(spend))
     }
 
-    /// What it counts of any number of requests.
+    /// Returns the amount that a group of requests counts toward the quota.
     pub(crate) fn of_all(self, amounts: CallerAmounts) -> u64 {
         match self.unit() {
             QuotaUnit::Tokens => amounts.spend.tokens_in_all(),
@@ -133,12 +132,12 @@ impl QuotaKind {
         }
     }
 
-    /// Whether nodes may hold slices of it.
+    /// Returns whether nodes can hold slices of this quota type.
     pub(crate) fn is_lendable(self) -> bool {
         self.unit() != QuotaUnit::Requests && self.window() != QuotaWindow::Hour
     }
 
-    /// The limit that a refusal names.
+    /// Returns the dimension that identifies this quota in a rejection.
     pub fn dimension(self) -> Dimension {
         Dimension::Quota(self)
     }
@@ -150,7 +149,7 @@ impl fmt::Debug for QuotaKind {
     }
 }
 
-/// Shape: that of an enum without fields.
+/// Serializes the quota type like an enum with unit variants.
 impl Serialize for QuotaKind {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_unit_variant("QuotaKind", self.0.into(), KINDS[usize::from(self.0)].0)
@@ -161,7 +160,7 @@ impl<'de> Deserialize<'de> for QuotaKind {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let number = u32::deserialize(deserializer)?;
         let known = Self::ALL.into_iter().find(|kind| u32::from(kind.0) == number);
-        known.ok_or_else(|| D::Error::custom(format!("there is no quota {number}")))
+        known.ok_or_else(|| D::Error::custom(format!("unknown quota type {number}")))
     }
 }
 
@@ -171,7 +170,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn there_is_one_for_each_unit_and_window_and_its_number_stays() {
+    fn each_unit_and_window_has_one_quota_kind_with_a_stable_number() {
         let all: BTreeSet<_> = QuotaKind::ALL.into_iter().map(|kind| (kind.unit(), kind.window())).collect();
         assert_eq!(all.len(), 15);
         assert_eq!((QuotaWindow::Day.tokens().number(), QuotaWindow::Total.requests().number()), (0, 14));

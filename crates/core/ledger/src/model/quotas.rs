@@ -1,4 +1,4 @@
-//! How much a tenant may use, by kind of quota.
+//! A tenant's quotas, indexed by quota type.
 
 use super::QuotaKind;
 use crate::state::form;
@@ -9,45 +9,46 @@ use std::fmt;
 
 const ALL: usize = QuotaKind::ALL.len();
 
-/// How many kinds the first release had, and how many people see where there is none beyond them.
+/// The number of quota types in release 1. Human-readable output shows only these unless a later type is set.
 const FIRST: usize = 4;
 const SHOWN: [usize; 3] = [FIRST, 6, ALL];
 
-/// How much a quota allows in one window.
+/// The limit of one quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct QuotaLimit {
-    /// The allowance, in tokens or nano-USD.
+    /// The maximum usage per window, in the quota's unit, such as tokens or nano-USD.
     pub most: u64,
-    /// It only warns: requests beyond it pass.
+    /// Whether the quota only warns. Requests that exceed a soft quota are still admitted.
     pub soft: bool,
 }
 
 impl QuotaLimit {
-    /// A quota that refuses what is beyond it.
+    /// Creates a quota that rejects requests beyond `most`.
     pub fn hard(most: u64) -> Self {
         Self { most, soft: false }
     }
 }
 
-/// A tenant's quotas, at most one of each kind. Small, since limits are copied and compared with every request.
+/// A tenant's quotas, with at most one of each type. The representation is compact because limits are copied and
+/// compared for every request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quotas {
     most: [u64; ALL],
-    /// A bit for each quota that there is.
+    /// A bit set of the quotas that are configured.
     there: u16,
-    /// A bit for each that only warns.
+    /// A bit set of the quotas that only warn.
     soft: u16,
 }
 
 impl Quotas {
-    /// The quota of a kind.
+    /// Returns the quota of the given type, if it is configured.
     pub fn get(&self, kind: QuotaKind) -> Option<QuotaLimit> {
         let bit = 1 << kind.number();
         (self.there & bit > 0)
             .then(|| QuotaLimit { most: self.most[usize::from(kind.number())], soft: self.soft & bit > 0 })
     }
 
-    /// These quotas with another of one kind.
+    /// Returns a copy in which the quota of the given type is replaced by `limit`.
     #[must_use]
     pub fn with(mut self, kind: QuotaKind, limit: Option<QuotaLimit>) -> Self {
         let bit = 1 << kind.number();
@@ -57,7 +58,7 @@ impl Quotas {
         self
     }
 
-    /// The quotas that there are.
+    /// Returns an iterator over the configured quotas.
     pub fn iter(&self) -> impl Iterator<Item = (QuotaKind, QuotaLimit)> + '_ {
         let mut there = self.there;
         std::iter::from_fn(move || {
@@ -68,7 +69,8 @@ impl Quotas {
     }
 }
 
-/// Shape: a tuple of the kinds that the form has. People, and digests with them, see later kinds only where there are any.
+/// Serializes the quotas as a tuple of the types that the format version supports. Human-readable output, which digests
+/// also use, includes later types only if any of them is set.
 impl Serialize for Quotas {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let kinds = if serializer.is_human_readable() {
@@ -89,7 +91,7 @@ impl<'de> Deserialize<'de> for Quotas {
     }
 }
 
-/// How many kinds the form has that is read or written.
+/// Returns the number of quota types in the format version that is being read or written.
 fn kinds() -> usize {
     if form::is_since(2) { ALL } else { FIRST }
 }
@@ -119,7 +121,7 @@ mod tests {
     use crate::model::QuotaWindow;
 
     #[test]
-    fn kinds_that_came_later_are_stored_only_in_forms_that_have_them() {
+    fn newer_quota_kinds_are_stored_only_in_formats_that_support_them() {
         let first = Quotas::default().with(QuotaWindow::Month.money(), Some(QuotaLimit::hard(7)));
         let all = first.with(QuotaWindow::Total.money(), Some(QuotaLimit::hard(9)));
         let write = |form, quotas: Quotas| {

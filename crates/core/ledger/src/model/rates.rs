@@ -1,38 +1,38 @@
-//! What rates count of requests, and the limits of a pool as they hold for one request.
+//! The rate limit types, and the way that a pool's limits apply to a single request.
 
 use super::{BucketLimit, Dimension, PoolLimits, Spend};
 use crate::entry::Amounts;
 
-/// What a rate counts.
+/// The unit that a rate limit counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RateKind {
-    /// Tokens, of prompts and answers together.
+    /// Input and output tokens combined.
     Tokens,
     /// Requests.
     Requests,
-    /// Tokens of prompts.
+    /// Input tokens.
     InputTokens,
-    /// Tokens of answers.
+    /// Output tokens.
     OutputTokens,
 }
 
-/// One value for each rate, in the order of [`RateKind::ALL`].
+/// One value for each rate limit type, in the order of [`RateKind::ALL`].
 pub type ByRate<T> = [T; RateKind::ALL.len()];
 
 impl RateKind {
-    /// Every kind.
+    /// All rate limit types.
     pub const ALL: [Self; 4] = [Self::Tokens, Self::Requests, Self::InputTokens, Self::OutputTokens];
 }
 
-/// The limits of a pool that hold, and how they bind one request.
+/// The effective limits of a pool, and the rules for applying them to a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolTerms {
-    /// The limits.
+    /// The effective limits.
     pub limits: PoolLimits,
-    /// Rates that nobody but the provider limits. A request that is larger than all that such a bucket holds takes all of it: whether that
-    /// is too much is the provider's to say.
+    /// Whether each rate is limited only by the provider. A request that is larger than such a bucket takes the whole
+    /// bucket, and the provider decides whether the request is too large.
     pub by_provider: ByRate<bool>,
-    /// Requests that are larger than a burst go when the bucket is full (rule t).
+    /// Whether a full bucket admits a request that is larger than the burst size (rule t).
     pub large_requests_go: bool,
 }
 
@@ -43,7 +43,7 @@ impl From<PoolLimits> for PoolTerms {
 }
 
 impl PoolTerms {
-    /// What a request takes of the limits that there are.
+    /// Returns the units that a request consumes from each configured limit.
     pub fn cost(&self, spend: Spend) -> Amounts {
         let mut rates = spend.rates(1);
         for ((units, limit), by_provider) in rates.iter_mut().zip(self.limits.rates()).zip(self.by_provider) {
@@ -56,15 +56,17 @@ impl PoolTerms {
         Amounts::new(rates, u64::from(self.limits.concurrent.is_some()))
     }
 
-    /// What has to be in each bucket for a request to go.
+    /// Returns the level that each bucket must reach before the request can be admitted.
     pub(crate) fn waits_for(&self, spend: Spend) -> ByRate<u64> {
-        let (units, limits) = (spend.rates(1), self.limits.rates());
+        let units = spend.rates(1);
+        let limits = self.limits.rates();
         std::array::from_fn(|kind| limits[kind].map_or(units[kind], |limit| units[kind].min(limit.burst)))
     }
 
-    /// The limit that a request can never fit in, with what that holds.
+    /// Returns a limit that the request can never fit in, together with the maximum that the limit admits.
     pub(crate) fn never_fits(&self, spend: Spend) -> Option<(Dimension, u64)> {
-        let (limits, costs) = (self.limits.rates(), self.cost(spend).rates());
+        let limits = self.limits.rates();
+        let costs = self.cost(spend).rates();
         let too_many = |kind: usize| {
             let most = limits[kind].map(|limit| if self.large_requests_go { limit.request_max() } else { limit.burst });
             Some((Dimension::RATES[kind], most.filter(|&most| costs[kind] > most)?))
@@ -80,7 +82,7 @@ mod tests {
     use crate::model::Rate;
 
     #[test]
-    fn one_request_may_take_what_fills_up_in_a_minute_or_a_longer_window_and_no_more() {
+    fn a_request_may_use_at_most_the_refill_of_a_minute_or_a_longer_window() {
         let never = |limit: BucketLimit, tokens| {
             let limits = PoolLimits { tokens: Some(limit), ..PoolLimits::default() };
             PoolTerms { large_requests_go: true, ..limits.into() }.never_fits(Spend::tokens(tokens))
@@ -103,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_takes_of_each_limit_what_that_counts_and_of_the_providers_no_more_than_they_hold() {
+    fn a_request_is_charged_in_each_limits_unit_and_capped_at_provider_capacity() {
         let limit = |burst| Some(BucketLimit { rate: Rate::per_sec(1), burst });
         let limits = PoolLimits { input_tokens: limit(50), output_tokens: limit(5), ..PoolLimits::default() };
         let spend = Spend { output_tokens: 20, ..Spend::tokens(120) };

@@ -1,39 +1,39 @@
-//! What a request takes of quotas and rates.
+//! The amounts that a request consumes from quotas and rate limits.
 
 use super::ByRate;
 use crate::state::form;
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-/// What a request takes of quotas, reserved or used.
+/// The tokens and cost that a request has reserved or used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct Spend {
-    /// Tokens.
+    /// The number of tokens.
     pub tokens: u64,
-    /// Money, by the prices of the node that served it.
+    /// The cost in nano-USD, at the prices of the node that served the request.
     pub cost_nano_usd: u64,
-    /// Tokens that quotas reserve on top, and rates do not: those of an answer that nobody gave a cap, at worst. Above 0 only in
-    /// groups of release 2.
+    /// Additional tokens that are reserved from quotas but not from rate limits. They cover the worst case of a
+    /// response without an output limit. Nonzero only from release 2 onward.
     #[serde(deserialize_with = "form::read::<2, _, _>")]
     pub extra_tokens: u64,
-    /// Of `tokens`, those of answers. Above 0 only in groups of release 2.
+    /// The part of `tokens` that is output tokens. Nonzero only from release 2 onward.
     #[serde(deserialize_with = "form::read::<2, _, _>")]
     pub output_tokens: u64,
 }
 
 impl Spend {
-    /// Tokens that cost nothing.
+    /// Creates an amount of tokens with no cost.
     pub fn tokens(tokens: u64) -> Self {
         Self { tokens, ..Self::default() }
     }
 
-    /// What rates count of it, for so many requests.
+    /// Returns the units that count toward each rate limit, given the number of requests.
     pub fn rates(self, requests: u64) -> ByRate<u64> {
         let Self { tokens, output_tokens, .. } = self;
         [tokens, requests, tokens.saturating_sub(output_tokens), output_tokens]
     }
 
-    /// Tokens as quotas count them.
+    /// Returns the number of tokens that count toward quotas.
     pub fn tokens_in_all(self) -> u64 {
         self.tokens.saturating_add(self.extra_tokens)
     }
@@ -46,7 +46,7 @@ impl Spend {
         self.with(other, u64::saturating_sub)
     }
 
-    /// Lowered to `most`: tokens as rates count them, as quotas do, and money, each by itself.
+    /// Caps the amount at `most`. Rate limit tokens, quota tokens and cost are each capped separately.
     pub(crate) fn at_most(self, most: Self) -> Self {
         let tokens = self.tokens.min(most.tokens);
         let in_all = self.tokens_in_all().min(most.tokens_in_all());
@@ -55,7 +55,7 @@ impl Spend {
         Self { tokens, cost_nano_usd, extra_tokens: in_all - tokens, output_tokens }
     }
 
-    /// So much of each as `some` is of `of`.
+    /// Scales every field by the fraction `some / of`.
     pub(super) fn part(self, some: u64, of: u64) -> Self {
         let part = |units| super::caller_amounts::part(units, some, of);
         Self {
@@ -76,11 +76,12 @@ impl Spend {
     }
 }
 
-/// People see later fields only where there is anything in them.
+/// In human-readable formats, omits the fields from later format versions if they are zero.
 impl Serialize for Spend {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_stored = !serializer.is_human_readable();
-        let (has_extra, has_output) = (is_stored || self.extra_tokens > 0, is_stored || self.output_tokens > 0);
+        let has_extra = is_stored || self.extra_tokens > 0;
+        let has_output = is_stored || self.output_tokens > 0;
         let fields = 2 + usize::from(has_extra) + usize::from(has_output);
         let mut fields = serializer.serialize_struct("Spend", fields)?;
         fields.serialize_field("tokens", &self.tokens)?;
@@ -95,7 +96,7 @@ impl Serialize for Spend {
     }
 }
 
-/// Units that came with a form.
+/// A number that is serialized only in format version `SINCE` and later.
 #[derive(Serialize)]
 pub(crate) struct SinceForm<const SINCE: u8>(#[serde(serialize_with = "form::write::<SINCE, _, _>")] pub(crate) u64);
 
@@ -104,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn extra_tokens_are_stored_only_in_forms_that_have_them() {
+    fn extra_tokens_are_stored_only_in_formats_that_support_them() {
         let spend = Spend { tokens: 100, cost_nano_usd: 7, extra_tokens: 900, ..Spend::default() };
         let write =
             |form| form::within(form, || bincode::serde::encode_to_vec(spend, bincode::config::standard()).unwrap());
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_extra_tokens_where_there_are_any() {
+    fn extra_tokens_are_displayed_when_present() {
         let shown = |extra_tokens| {
             let spend = Spend { tokens: 100, cost_nano_usd: 7, extra_tokens, ..Spend::default() };
             serde_json::to_string(&spend).unwrap()

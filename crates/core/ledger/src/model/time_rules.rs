@@ -1,123 +1,126 @@
-//! Rules by time: what they set, and of what. At which hours they are in force the nodes know: the ledger has no calendar.
+//! Schedules and the values that they set. Nodes determine when a schedule is active, because the ledger has no
+//! calendar.
 
 use super::{BucketLimit, NodeId, PoolLimits, QuotaKind, QuotaLimit, Scope, TenantLimits};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A rule that is in force at certain hours.
+/// A schedule, which overrides values at certain times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRule {
-    /// Its name.
+    /// The schedule's name.
     pub name: Arc<str>,
-    /// The rule as people gave it, with its hours. The ledger keeps it and does not read it.
+    /// The schedule as the user defined it, including its times. The ledger stores this text but does not interpret it.
     pub text: Arc<str>,
-    /// What holds while it is in force.
+    /// The values that apply while the schedule is active.
     pub sets: Vec<(TimedSubject, TimedValue)>,
 }
 
-/// What a rule sets a value of.
+/// The subject whose values a schedule sets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimedSubject {
-    /// A pool or one of its targets, by its label.
+    /// A pool or one of its targets, identified by its label.
     Pool(Arc<str>),
     /// A key, a user or a team.
     Tenant(Scope),
-    /// The keys of a tier that have no priority of their own.
+    /// The keys in a tier that do not have their own priority.
     Tier(Arc<str>),
 }
 
-/// What holds while a rule is in force. A limit of none is unlimited.
+/// A value that applies while a schedule is active. A limit of `None` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimedValue {
-    /// Requests over time.
+    /// The request rate limit.
     Requests(Option<BucketLimit>),
-    /// Tokens over time.
+    /// The token rate limit.
     Tokens(Option<BucketLimit>),
-    /// Requests in flight.
+    /// The concurrency limit.
     Concurrent(Option<u64>),
-    /// What a quota allows. It refuses or warns as the tenant's own does.
+    /// The limit of a quota. The tenant's own quota determines whether it rejects requests or only warns.
     Quota(QuotaKind, Option<u64>),
-    /// The share of a target.
+    /// The routing weight of a target.
     Weight(u32),
-    /// How urgent requests are.
+    /// The request priority.
     Priority(u8),
-    /// Tokens of prompts over time.
+    /// The input token rate limit.
     InputTokens(Option<BucketLimit>),
-    /// Tokens of answers over time.
+    /// The output token rate limit.
     OutputTokens(Option<BucketLimit>),
 }
 
-/// Which value it is.
+/// The type of a value that a schedule can set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimedKind {
-    /// Requests over time.
+    /// The request rate limit.
     Requests,
-    /// Tokens over time.
+    /// The token rate limit.
     Tokens,
-    /// Requests in flight.
+    /// The concurrency limit.
     Concurrent,
-    /// What a quota allows.
+    /// The limit of a quota.
     Quota(QuotaKind),
-    /// The share of a target.
+    /// The routing weight of a target.
     Weight,
-    /// How urgent requests are.
+    /// The request priority.
     Priority,
-    /// Tokens of prompts over time.
+    /// The input token rate limit.
     InputTokens,
-    /// Tokens of answers over time.
+    /// The output token rate limit.
     OutputTokens,
 }
 
-/// A change of the rules by time, or of what they do.
+/// A change to the schedules or to their effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "few, and of short lives")]
 pub enum TimeRuleChange {
-    /// Puts a rule in, or in the place of the one of its name.
+    /// Adds a schedule, or replaces the schedule with the same name.
     Set {
-        /// The rule.
+        /// The schedule to store.
         rule: TimeRule,
-        /// The version of the rules that it was made over; with another one it changes nothing.
+        /// The version of the schedules that this change is based on. The change has no effect on any other version.
         over: u64,
-        /// The limits of the tenants that it names, as the store of keys has them.
+        /// The key store's limits for the tenants that the schedule refers to.
         limits: Vec<TenantLimits>,
     },
-    /// Forgets a rule.
+    /// Removes a schedule.
     Remove(Arc<str>),
-    /// Says which rules a node's wall clock shows to be in force. They are once a majority's clocks show the same.
+    /// Reports the schedules that are active according to a node's wall clock. They take effect once a majority of the
+    /// nodes agree.
     Show {
-        /// The node.
+        /// The reporting node.
         node: NodeId,
-        /// Who votes in the group.
+        /// The cluster's voting nodes.
         voters: Vec<NodeId>,
-        /// The rules, by name.
+        /// The names of the active schedules.
         rules: Vec<Arc<str>>,
     },
-    /// Says that values were set by hand, so that rules leave them as they are.
+    /// Records that values were set manually, so that schedules do not override them.
     Hold {
-        /// Of what.
+        /// The subject whose values were set.
         of: TimedSubject,
-        /// Which values.
+        /// The types of the values that were set.
         kinds: Vec<TimedKind>,
-        /// Until they are set again; else until the next change of the rule's own value.
+        /// Whether the manual values last until they are set again. Otherwise, they last until the scheduled value next
+        /// changes.
         keep: bool,
-        /// The tenant's limits as the store of keys has them now.
+        /// The tenant's current limits in the key store.
         limits: Option<TenantLimits>,
     },
-    /// Replaces the limits that a pool returns to when the active rules end. Only groups of release 4 use it.
+    /// Replaces the limits that a pool returns to when its active schedules end. Used only from release 4 onward.
     SetBase {
         /// The pool's name.
         pool: Arc<str>,
-        /// The pool's limits without rules.
+        /// The pool's limits when no schedule is active.
         limits: PoolLimits,
     },
 }
 
 impl TimedKind {
-    /// What a tenant has of it; none of what is no limit of theirs.
+    /// Returns the tenant's value of this type, or `None` if the type is not a tenant limit.
     pub fn of_tenant(self, limits: &TenantLimits) -> Option<TimedValue> {
         match self {
             Self::Requests => Some(TimedValue::Requests(limits.requests)),
@@ -130,7 +133,7 @@ impl TimedKind {
         }
     }
 
-    /// What a pool has of it; none of what pools do not have in the ledger.
+    /// Returns the pool's value of this type, or `None` if the ledger does not store this type for pools.
     pub fn of_pool(self, limits: &PoolLimits) -> Option<TimedValue> {
         match self {
             Self::Requests => Some(TimedValue::Requests(limits.requests)),
@@ -144,7 +147,7 @@ impl TimedKind {
 }
 
 impl TimedValue {
-    /// Which value it is.
+    /// Returns the type of this value.
     pub fn kind(&self) -> TimedKind {
         match self {
             Self::Requests(_) => TimedKind::Requests,
@@ -158,7 +161,7 @@ impl TimedValue {
         }
     }
 
-    /// Puts it among the limits of a pool.
+    /// Applies this value to a pool's limits.
     pub fn set_in_pool(self, limits: &mut PoolLimits) {
         match self {
             Self::Requests(limit) => limits.requests = limit,
@@ -170,7 +173,7 @@ impl TimedValue {
         }
     }
 
-    /// Puts it among the limits of a tenant.
+    /// Applies this value to a tenant's limits.
     pub fn set_in_tenant(self, limits: &mut TenantLimits) {
         match self {
             Self::Requests(limit) => limits.requests = limit,

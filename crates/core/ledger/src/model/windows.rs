@@ -1,7 +1,8 @@
-//! The windows that quotas count for, by their numbers.
+//! The numbering of quota windows.
 //!
-//! Which day and month it is where `quotas.time_zone` is, the nodes compute from their wall clocks. A tenant with a time zone of its own brings
-//! how far that is ahead of UTC, and its windows follow from the quarter of an hour, with which days of all time zones begin.
+//! Nodes compute the current day and month in `quotas.time_zone` from their wall clocks. A tenant with a custom time
+//! zone carries its UTC offset, and its windows are derived from the current quarter hour. This works because days
+//! start on a quarter hour in every time zone.
 
 use super::months;
 use super::{QuotaKind, QuotaWindow, TenantLimits};
@@ -10,32 +11,33 @@ use serde::{Deserialize, Serialize};
 
 const QUARTERS_OF_HOUR: u64 = 4;
 const QUARTERS_OF_DAY: u64 = 96;
-/// From the Monday before it, the first day of 1970 was the fourth.
+/// The number of days from the preceding Monday to 1970-01-01, which was a Thursday.
 const FIRST_WEEKDAY: u64 = 3;
 
-/// The windows of one moment; 0 is not known yet.
+/// The quota windows at one point in time. A value of 0 means that the window is not known yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Windows {
     /// Days since 1970-01-01.
     pub day: u64,
     /// Months since January 1970.
     pub month: u64,
-    /// Quarters of an hour since 1970 began in UTC. Above 0 only in groups of level 5, and where something goes by it.
+    /// Quarter hours since the start of 1970 in UTC. Nonzero only from cluster level 5, and only if something depends
+    /// on it.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub quarter: u64,
 }
 
-/// What the clocks of a time zone show beside UTC.
+/// The UTC offset of a time zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LocalClock {
-    /// Quarters of an hour that they are ahead; below 0 they are behind.
+    /// The number of quarter hours that the time zone is ahead of UTC, or a negative number if it is behind.
     pub ahead: i16,
-    /// The quarter of an hour since which they have been: of two, the later one holds.
+    /// The quarter hour at which this offset took effect. Of two offsets, the later takes precedence.
     pub since: u64,
 }
 
 impl Windows {
-    /// The window that a quota counts in.
+    /// Returns the number of the window that a quota of this type counts toward.
     pub fn of(&self, kind: QuotaKind) -> u64 {
         match kind.window() {
             QuotaWindow::Hour => self.quarter / QUARTERS_OF_HOUR,
@@ -46,7 +48,7 @@ impl Windows {
         }
     }
 
-    /// The same, but none before the one that a quota counts in already.
+    /// Returns these windows, advanced if necessary so that the window for `kind` is not before `window`.
     #[must_use]
     pub(crate) fn not_before(mut self, kind: QuotaKind, window: u64) -> Self {
         if self.of(kind) >= window {
@@ -62,7 +64,7 @@ impl Windows {
         self
     }
 
-    /// The same where clocks are so many quarters of an hour ahead of UTC.
+    /// Returns the windows for the same moment in a time zone that is `ahead` quarter hours ahead of UTC.
     #[must_use]
     pub fn at(self, ahead: i16) -> Self {
         let quarter = self.quarter.saturating_add_signed(i64::from(ahead));
@@ -72,7 +74,7 @@ impl Windows {
 }
 
 impl LocalClock {
-    /// The quarter of an hour, in UTC, with which the window behind this one begins.
+    /// Returns the UTC quarter hour at which the window after `window` starts.
     pub fn next(self, kind: QuotaKind, window: u64) -> u64 {
         let local = match kind.window() {
             QuotaWindow::Hour => (window + 1) * QUARTERS_OF_HOUR,
@@ -83,7 +85,7 @@ impl LocalClock {
 }
 
 impl TenantLimits {
-    /// The windows that it counts for when these are the group's.
+    /// Returns the tenant's quota windows, given the cluster's windows.
     pub fn windows(&self, group: Windows) -> Windows {
         let goes_by_hours = || self.quotas.iter().any(|(kind, _)| kind.window() == QuotaWindow::Hour);
         match self.clock {
@@ -94,7 +96,7 @@ impl TenantLimits {
     }
 }
 
-/// The first day of a window that is no shorter than one.
+/// Returns the first day of a window that is at least one day long.
 fn first_day(of: QuotaWindow, window: u64) -> u64 {
     match of {
         QuotaWindow::Week => (window * 7).saturating_sub(FIRST_WEEKDAY),
@@ -107,7 +109,7 @@ fn first_day(of: QuotaWindow, window: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// 2026-10-31, a Saturday, at 22:45 in UTC.
+    /// Saturday, 2026-10-31, at 22:45 UTC.
     const EVENING: Windows = Windows { day: 20_757, month: 681, quarter: 20_757 * 96 + 91 };
 
     #[test]
@@ -123,15 +125,15 @@ mod tests {
     }
 
     #[test]
-    fn weeks_begin_on_monday() {
+    fn weeks_start_on_monday() {
         let week = |day| Windows { day, ..EVENING }.of(QuotaWindow::Week.tokens());
-        // 2026-11-02 is one.
+        // 2026-11-02 is a Monday.
         assert_eq!((week(20_758), week(20_759), week(20_765), week(20_766)), (2_965, 2_966, 2_966, 2_967));
         assert_eq!(first_day(QuotaWindow::Week, 2_966), 20_759);
     }
 
     #[test]
-    fn the_next_window_begins_at_midnight_of_its_zone() {
+    fn the_next_window_starts_at_midnight_in_its_zone() {
         let berlin = LocalClock { ahead: 4, since: 0 };
         let next = |kind, window| berlin.next(kind, window);
         assert_eq!(next(QuotaWindow::Day.tokens(), 20_757), EVENING.quarter + 1);
@@ -141,9 +143,10 @@ mod tests {
     }
 
     #[test]
-    fn no_window_goes_back() {
+    fn windows_never_move_backward() {
         for kind in QuotaKind::ALL {
-            let (now, later) = (EVENING.of(kind), EVENING.not_before(kind, EVENING.of(kind) + 1));
+            let now = EVENING.of(kind);
+            let later = EVENING.not_before(kind, EVENING.of(kind) + 1);
             assert_eq!(later.of(kind), if kind.is_total() { 1 } else { now + 1 }, "{kind:?}");
             assert_eq!(EVENING.not_before(kind, now), EVENING);
         }

@@ -1,6 +1,8 @@
-//! Requests that fill gaps ([`Priority::GAPS`]): they go when nobody else waits, and leave half of each burst, so that whoever comes next finds
-//! something at hand. A bucket that is half full fills as fast as an empty one, so the whole rate is used all the same. Nodes keep their
-//! slices of that half, so that others need no leader.
+//! Scheduling of batch requests ([`Priority::GAPS`]), which use only spare capacity.
+//!
+//! A batch request is admitted only if no other request is waiting. It must leave half of each burst available, so that
+//! the next request finds capacity. A half-full bucket refills as fast as an empty bucket, so the full rate is still
+//! used. Nodes keep their slices of the remaining half, so other requests do not need the leader.
 //!
 //! [`Priority::GAPS`]: crate::model::Priority::GAPS
 
@@ -10,20 +12,24 @@ use crate::rules::Rules;
 use crate::state::Pool;
 use crate::time::Stamp;
 
-/// The tenants in whose limits a request counts while it waits. Nobody is refused for one that would go behind them.
+/// Returns the tenants whose limits a request counts toward while it is queued. A batch request counts toward none, so
+/// it never causes the rejection of a request that would be served first.
 pub(super) fn demanded(request: &Request) -> &[TenantLimits] {
     if request.fills_gaps() { &[] } else { &request.tenants }
 }
 
-/// What nodes have in their slices of each rate.
+/// Returns the units of each rate limit that nodes hold in their slices.
 pub(super) fn in_slices(pool: &Pool) -> ByRate<u64> {
     std::array::from_fn(|kind| pool.leases.values().map(|lease| lease.rates()[kind].out()).sum())
 }
 
-/// What has to be in each bucket for such a request to go. Slices count for the half that is left, but for a quarter of the burst, which is
-/// there for nodes without one. A request that takes more than half waits for a full bucket.
+/// Returns the level that each bucket must reach before a batch request can be admitted.
+///
+/// Slices count toward the half that must remain, but a quarter of the burst always stays in the bucket for nodes
+/// without a slice. A request that needs more than half of the burst waits for a full bucket.
 pub(super) fn levels(terms: &PoolTerms, spend: Spend, in_slices: ByRate<u64>) -> ByRate<u64> {
-    let (units, limits) = (terms.cost(spend).rates(), terms.limits.rates());
+    let units = terms.cost(spend).rates();
+    let limits = terms.limits.rates();
     std::array::from_fn(|kind| {
         limits[kind].filter(|_| units[kind] > 0).map_or(0, |limit| {
             let left = (limit.burst / 2).saturating_sub(in_slices[kind]).max(limit.burst / 4);
@@ -32,7 +38,8 @@ pub(super) fn levels(terms: &PoolTerms, spend: Spend, in_slices: ByRate<u64>) ->
     })
 }
 
-/// Whether a request that waits lacks nothing that nodes may hold: it fills gaps, finds a permit, and fits into each bucket beside the slices.
+/// Returns whether nodes can keep their slices while this request waits. This holds for a batch request that has a free
+/// permit and fits in each bucket alongside the slices.
 pub(super) fn leaves_slices(pool: &Pool, request: &Request) -> bool {
     let cost = pool.cost(request.spend);
     let mut rates = pool.buckets().into_iter().zip(cost.rates());
@@ -42,7 +49,7 @@ pub(super) fn leaves_slices(pool: &Pool, request: &Request) -> bool {
         && rates.all(|(bucket, units)| bucket.is_none_or(|bucket| units <= bucket.limit.burst / 4))
 }
 
-/// When a pool has what any request waits for, if nothing else happens.
+/// Returns the time at which a pool will have refilled enough for a request of any priority, if nothing else changes.
 pub(super) fn filled_for(pool: &Pool, request: &Request, rules: Rules) -> Option<Stamp> {
     let filled = pool.filled_for(request.spend, rules)?;
     if !request.fills_gaps() {
@@ -50,7 +57,7 @@ pub(super) fn filled_for(pool: &Pool, request: &Request, rules: Rules) -> Option
     }
     let mut wanted = pool.buckets().into_iter().zip(levels(&pool.terms(rules), request.spend, in_slices(pool)));
     wanted.try_fold(filled, |latest, (bucket, level)| match bucket {
-        // What nodes hold has to come back before it fills so far.
+        // The bucket cannot reach this level until nodes return their slices.
         Some(bucket) if level > 0 && level > bucket.limit.burst.saturating_sub(bucket.outstanding) => None,
         Some(bucket) if level > 0 => Some(latest.max(bucket.reaches(level)?)),
         _ => Some(latest),

@@ -1,6 +1,6 @@
-//! Slices for nodes to admit from in memory, and the forecast of what a round may give out.
+//! Grants of pool slices for local admission, and the forecast of the capacity that a round can allocate.
 
-use super::{Plan, Policy, gaps};
+use super::{Plan, Policy, batch_requests};
 use crate::entry::{Amounts, Contact, LeaseId, LeaseRequest, Op, Request};
 use crate::model::{ByRate, NodeId, PoolId, PoolTerms, Spend};
 use crate::rules::Rules;
@@ -9,7 +9,8 @@ use crate::time::Stamp;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// What the pools of a round will have at hand once its reports are applied. It never decides alone: the ledger checks again.
+/// A forecast of the capacity that each pool will have once a round's reports are applied. The forecast is only
+/// advisory, because the ledger checks every grant again.
 pub(super) struct Forecast<'a> {
     state: &'a State,
     stamp: Stamp,
@@ -20,24 +21,24 @@ struct PoolForecast {
     level: Amounts,
     outstanding: Amounts,
     burst: Amounts,
-    /// What nodes held before the round.
+    /// The units that nodes held in slices before the round.
     in_slices: ByRate<u64>,
     terms: PoolTerms,
     usable: bool,
-    /// Its provider is left alone; or one request may go, before all others.
+    /// The provider's backoff state.
     rest: Rest,
-    /// Units of each rate and permits of each node, as its messages so far leave them.
+    /// Each node's rate and permit balances after the messages processed so far.
     known: BTreeMap<NodeId, (ByRate<Balance>, Balance)>,
 }
 
-/// Whether the provider of a pool may be called.
+/// The backoff state of a pool's provider.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rest {
-    /// By anybody.
+    /// There is no backoff, so any request can be sent.
     None,
-    /// By one request.
+    /// The backoff has ended, and a single request can be sent before all others.
     First,
-    /// By nobody.
+    /// No request can be sent.
     All,
 }
 
@@ -53,7 +54,7 @@ impl PoolForecast {
             level: Amounts::new(buckets.map(|bucket| bucket.map_or(u64::MAX, level)), pool.permits_free()),
             outstanding: Amounts::new(outstanding, pool.permits_out()),
             burst: Amounts::new(bursts, pool.common.concurrent.unwrap_or(0)),
-            in_slices: gaps::in_slices(pool),
+            in_slices: batch_requests::in_slices(pool),
             terms: pool.terms(rules),
             usable: pool.frozen.is_none(),
             rest: match (pool.rests_until(stamp, rules), pool.is_resting()) {
@@ -65,9 +66,11 @@ impl PoolForecast {
         }
     }
 
-    /// Whether one request may take so much; see [`Bucket::lets_through`].
+    /// Returns whether the pool can admit a single request with this cost. See [`Bucket::lets_through`].
     fn lets_through(&self, cost: Amounts, rules: Rules) -> bool {
-        let (level, out, burst) = (self.level.rates(), self.outstanding.rates(), self.burst.rates());
+        let level = self.level.rates();
+        let out = self.outstanding.rates();
+        let burst = self.burst.rates();
         let is_there = |(kind, units): (usize, u64)| {
             let is_large = self.terms.limits.rates()[kind].is_some_and(|limit| limit.admits_above_burst(units, rules));
             units <= level[kind] || is_large && out[kind] == 0 && level[kind] >= burst[kind]
@@ -97,10 +100,10 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    /// Adds what a report will give back.
+    /// Adds the capacity that a node's report will return to the forecast.
     pub(super) fn add_returned(&mut self, contact: &Contact) {
         let state = self.state;
-        // Of an ended lease nothing comes back (rule d).
+        // An expired lease cannot return anything (rule d).
         if state.who(contact.who.node) != Some(contact.who) {
             return;
         }
@@ -112,10 +115,11 @@ impl<'a> Forecast<'a> {
             if lease.incarnation != contact.who.incarnation || lease.permits_unsettled {
                 continue;
             }
-            // A message may be there twice, and an older one behind a newer one: each unit comes back once.
+            // Messages can be duplicated or reordered, so make sure that each unit is returned only once.
             let known = pool.known.entry(contact.who.node);
             let (rates, permits) = known.or_insert_with(|| (lease.rates(), lease.permits));
-            let (mut spent, mut returned) = ([0; 4], [0; 4]);
+            let mut spent = [0; 4];
+            let mut returned = [0; 4];
             for (kind, (balance, rate)) in rates.iter_mut().zip(report.rates).enumerate() {
                 (spent[kind], returned[kind], _) = balance.raise(rate.spent, rate.returned);
             }
@@ -127,20 +131,20 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    /// Whether a request fills gaps, and would leave too little for whoever comes next.
+    /// Returns whether a request is a batch request that would leave too little capacity for other requests.
     pub(super) fn holds_back(&mut self, request: &Request) -> bool {
         request.fills_gaps() && !self.leaves_room(request.pool, request.spend)
     }
 
-    /// Whether a request that fills gaps leaves others their part of each burst.
+    /// Returns whether a batch request would leave enough of each burst for other requests.
     fn leaves_room(&mut self, id: PoolId, spend: Spend) -> bool {
         self.pool(id).is_some_and(|pool| {
-            let wanted = gaps::levels(&pool.terms, spend, pool.in_slices);
+            let wanted = batch_requests::levels(&pool.terms, spend, pool.in_slices);
             pool.level.rates().into_iter().zip(wanted).all(|(level, wanted)| level >= wanted)
         })
     }
 
-    /// Takes a request out of the forecast, if it fits.
+    /// Subtracts a request from the forecast if it fits, and returns whether it did.
     pub(super) fn take(&mut self, id: PoolId, spend: Spend) -> bool {
         let rules = self.state.rules_in_force();
         let Some(pool) = self.pool(id) else { return false };
@@ -155,8 +159,10 @@ impl<'a> Forecast<'a> {
         fits
     }
 
-    /// How much of a requested slice can be granted: all slices together stay within half of the burst, and permits within three
-    /// quarters, so that something is left for requests that no slice covers.
+    /// Subtracts as much of a requested slice as can be granted from the forecast, and returns that amount.
+    ///
+    /// All slices together stay within half of the burst size and three quarters of the permits. The rest remains
+    /// available for requests that no slice covers.
     fn slice(&mut self, id: PoolId, requested: Amounts) -> Amounts {
         let is_resting = self.state.pools.get(&id).is_some_and(Pool::is_resting);
         let Some(pool) = self.pool(id).filter(|pool| pool.usable && !is_resting) else { return Amounts::default() };
@@ -172,13 +178,15 @@ impl<'a> Forecast<'a> {
 }
 
 impl Policy {
-    /// Whether somebody waits for a pool who needs what nodes would hold of it.
+    /// Returns whether a queued request needs the capacity that nodes would hold in their slices of the pool.
     pub(super) fn is_waited_for(&self, state: &State, id: PoolId) -> bool {
         let head = self.queues.get(id).and_then(|queue| queue.head(&self.config));
-        head.is_some_and(|head| state.pools.get(&id).is_none_or(|pool| !gaps::leaves_slices(pool, &head.request)))
+        head.is_some_and(|head| {
+            state.pools.get(&id).is_none_or(|pool| !batch_requests::leaves_slices(pool, &head.request))
+        })
     }
 
-    /// Leases slices of pools that nobody waits for.
+    /// Proposes the requested slices of uncontended pools.
     pub(super) fn grant(
         &self,
         plan: &mut Plan,

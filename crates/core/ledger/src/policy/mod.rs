@@ -1,18 +1,20 @@
-//! The leader's choice: who gets what, and when. Nothing here can break a limit, since [`State::apply`] takes only what there is; a
-//! mistake here is unfair, or wastes capacity.
+//! The leader's policy for deciding which requests get capacity and when.
 //!
-//! The leader works in rounds. [`Policy::plan`] turns the messages at hand into one log entry; once that is applied,
-//! [`Policy::finish`] turns its outcomes into replies. While a round is in flight, messages gather for the next: that
-//! is the batching, and there is no timer in it.
+//! The policy cannot violate a limit, because [`State::apply`] grants only capacity that is available. A bug here can
+//! only cause unfairness or waste capacity.
+//!
+//! The leader works in rounds. [`Policy::plan`] turns the pending messages into one log entry. Once the entry is
+//! applied, [`Policy::finish`] turns its outcomes into replies. Messages that arrive while a round is in flight are
+//! collected for the next round, which batches them without a timer.
 
-mod finish;
-mod gaps;
+mod batch_requests;
 mod grants;
 mod permit_checks;
 mod placement;
 mod queue;
 mod queues;
 mod recall;
+mod replies;
 mod windows;
 
 #[cfg(test)]
@@ -29,38 +31,40 @@ use queues::Queues;
 use recall::Recalls;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Reservations in one entry, those of slices with them, which bounds an entry's size.
+/// The maximum number of reservations in one log entry, including slices. This bounds the size of an entry.
 const RESERVES_MAX: usize = 200;
 
 /// The leader's longest sleep while requests are queued, so that they age in time. Local to the leader.
 const AGE_EVERY_US: u64 = 50_000;
 
-/// A node that says nothing for so long gets nothing: while its requests wait it says something at least every two [`RENEW_US`],
-/// with or without a reply. Distance delays these messages equally and does not widen the gaps between them.
+/// The time without a message after which a node gets no more grants.
+///
+/// A node with waiting requests sends a message at least every two [`RENEW_US`], with or without a reply. Network
+/// distance delays these messages equally, and does not widen the gaps between them.
 const QUIET_US: u64 = 5 * RENEW_US / 2;
 
-/// How often rows that hold nothing are dropped.
+/// The interval at which empty rows are dropped from the ledger.
 const CHECKPOINT_US: u64 = 60_000_000;
 
-/// How requests of different priorities share what there is.
+/// The way that capacity is divided among requests with different priorities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discipline {
-    /// The more urgent first, always.
+    /// Higher priorities are always served first.
     Strict,
-    /// Each priority gets a share: `levels - priority` parts.
+    /// Each priority gets a share with the weight `levels - priority`.
     WeightedFair,
-    /// Priority 0 first, always; the others share.
+    /// Priority 0 is always served first, and the other priorities get weighted shares.
     Hybrid,
 }
 
-/// How the leader schedules.
+/// The leader's scheduling settings.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// How priorities share.
+    /// The way that capacity is divided among priorities.
     pub discipline: Discipline,
-    /// How many priorities there are.
+    /// The number of priority levels.
     pub levels: u8,
-    /// A waiting request gains one priority in this time; 0 is never.
+    /// The wait after which a request moves up one priority level, in microseconds. 0 disables aging.
     pub aging_us: u64,
 }
 
@@ -82,14 +86,15 @@ impl Config {
     }
 }
 
-/// What the leader knows beside the ledger. Every new leader builds it anew from the nodes' messages.
+/// The leader's scheduling state, which is not part of the ledger. Each new leader rebuilds it from the nodes'
+/// messages.
 #[derive(Debug)]
 pub struct Policy {
     config: Config,
     term: u64,
     queues: Queues,
     peers: BTreeMap<NodeId, Peer>,
-    /// Messages for the next round, each since when: renewals wait for each other.
+    /// The messages for the next round, with their arrival times. Renewals are held here to be batched.
     gathered: Vec<(Boot, Contact)>,
     queued_demand: BTreeMap<Scope, CallerAmounts>,
     recalls: Recalls,
@@ -102,16 +107,19 @@ pub struct Policy {
 struct Peer {
     who: LeaseId,
     last_contact: Boot,
-    /// Its newest message. An older one that comes later requests nothing that this one did not, or that was decided on.
+    /// The number of the node's newest message. Anything that a late, older message requests was either repeated in
+    /// this message or already decided.
     number: u64,
-    /// The windows that its wall clock shows.
+    /// The quota windows according to the node's wall clock.
     windows: Windows,
-    /// The contended pools, by the last reply to it.
+    /// The pools that were contended according to the last reply to the node.
     contended: BTreeSet<PoolId>,
-    /// The newest recall of quotas that it has followed.
+    /// The number of the newest recall that the node has processed.
     recalled: u64,
-    /// Requests that were refused lately. Until the node knows that, it may name them again. Each is refused again then, though there may
-    /// be room by now: a grant would take units for a request that nobody waits for any more.
+    /// The node's recently rejected requests, which it can resend until it receives the rejection.
+    ///
+    /// A resent request is rejected again even if capacity is now available, because a grant would reserve units for a
+    /// request that is no longer waiting.
     refused: BTreeMap<u64, (Boot, LeaderDecision)>,
 }
 
@@ -129,7 +137,7 @@ impl Peer {
         }
     }
 
-    /// Forgets refusals that no message on its way can be about. The first ones are the oldest.
+    /// Drops the rejections that no message in flight can still refer to. The first entries are the oldest.
     fn forget_refused(&mut self, now: Boot) {
         while self.refused.first_key_value().is_some_and(|(_, (refused, _))| now.0 > refused.0 + LEASE_US) {
             self.refused.pop_first();
@@ -137,23 +145,23 @@ impl Peer {
     }
 }
 
-/// One round: the operations to propose, and what their outcomes are for.
+/// The plan for one round: the operations to propose, and the context for interpreting their outcomes.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The operations. More may be appended; their outcomes follow behind.
+    /// The operations to propose. More operations can be appended, and their outcomes then come last.
     pub ops: Vec<Op>,
     contacts: Vec<ReceivedContact>,
     reserves: Vec<(usize, LeaseId, Waiter)>,
-    /// Requests that came, or came back, into a queue in this round.
+    /// The requests that entered or re-entered a queue in this round.
     new_requests: Vec<(PoolId, NodeId, u64)>,
-    /// Refusals of requests that were named again.
+    /// The rejections to repeat for requests that were resent.
     repeated_refusals: Vec<(NodeId, u64, LeaderDecision)>,
-    /// Pools that replies are to be about, by node.
+    /// The pools to include in the reply to each node.
     touched: BTreeSet<(NodeId, PoolId)>,
-    /// Slices of callers' limits that were requested, and those that are proposed.
+    /// The caller slices that nodes requested. `lends` lists the slices that are proposed.
     slices: Vec<(LeaseId, CallerSliceRequest)>,
     lends: Vec<(usize, LeaseId, u64)>,
-    /// Requests on replicas whose ends are in this round.
+    /// The requests on replicas whose completion is reported in this round.
     ended: BTreeSet<RequestKey>,
     /// Requests whose permit check of a scope completed in this round.
     checked: BTreeSet<(NodeId, u64, Scope)>,
@@ -169,7 +177,7 @@ struct ReceivedContact {
 }
 
 impl Policy {
-    /// A policy that knows of nobody yet.
+    /// Creates a policy with no known nodes or waiting requests.
     pub fn new(config: Config) -> Self {
         Self {
             config,
@@ -185,19 +193,20 @@ impl Policy {
         }
     }
 
-    /// Begins to lead: nothing is known of who waits until the nodes say so.
+    /// Resets the policy for a new term as leader. The queues are empty until the nodes resend their waiting requests.
     pub fn begin_term(&mut self, term: u64, now: Boot) {
         let inversion_us_max = self.inversion_us_max;
         let recalls = Recalls::of_term(term);
         *self = Self { term, checkpoint: now, inversion_us_max, recalls, ..Self::new(self.config.clone()) };
     }
 
-    /// Plans one round from the messages at hand: the operations of one entry, in the order in which they are applied.
+    /// Plans one round from the pending messages. The plan contains the operations for one log entry, in the order in
+    /// which they are applied.
     pub fn plan(&mut self, now: Boot, stamp: Stamp, state: &State, contacts: Vec<Contact>) -> Plan {
         let mut plan = Plan { planned: now, ..Plan::default() };
         let mut forecast = grants::Forecast::new(state, stamp);
 
-        // Messages first: what they give back is granted to others within the same entry.
+        // Process the messages first, so that the capacity they return can be granted again in the same entry.
         let mut lease_requests = Vec::new();
         for contact in self.gather(now, contacts) {
             lease_requests.extend(contact.lease_requests.iter().map(|request| (contact.who, *request)));
@@ -205,13 +214,13 @@ impl Policy {
             self.receive(now, state, contact, &mut plan);
         }
 
-        // Then what time brings: new windows of quotas, leases that ended, and quotas that nodes have given back or kept too long.
+        // Then handle what depends on time: new quota windows, expired leases, and recalls that completed or timed out.
         self.roll(stamp, state, &mut plan);
         self.drop_silent(now, stamp, state, &mut plan);
         self.follow_recalls(stamp, &mut plan);
         self.follow_permit_checks(now, &mut plan);
 
-        // Those who wait come before slices: a slice only saves messages.
+        // Queued requests take precedence over slices, because a slice only saves messages.
         self.serve_queues(now, state, &mut forecast, &mut plan);
         self.grant(&mut plan, &mut forecast, lease_requests);
         self.lend(&mut plan, stamp, state);
@@ -224,9 +233,9 @@ impl Policy {
         plan
     }
 
-    /// Proposes reservations for the heads of all queues, as far as the forecast covers them.
+    /// Proposes reservations for the requests at the head of each queue, while the forecast covers them.
     fn serve_queues(&mut self, now: Boot, state: &State, forecast: &mut grants::Forecast<'_>, plan: &mut Plan) {
-        // Slices of quotas are reservations, too: half of an entry is kept for them, if there are so many.
+        // Caller slices are also reservations, so keep up to half of the entry for them.
         let reserves_max = RESERVES_MAX - plan.slices.len().min(RESERVES_MAX / 2);
         let Queues { by_pool, places, .. } = &mut self.queues;
         for (&pool, queue) in by_pool {
@@ -238,7 +247,8 @@ impl Policy {
                     plan.reserve(self.peers.get(&waiter.node).map(|peer| peer.who), waiter, Some(replica));
                 }
             }
-            // A head that does not fit saves up: whatever is behind it waits, however small.
+            // If the head does not fit, capacity accumulates for it. All requests behind it wait, however small they
+            // are.
             while let Some(head) = queue.head(&self.config).filter(|head| head.request.replica.is_none()) {
                 let is_held_back = forecast.holds_back(&head.request);
                 if plan.reserves.len() >= reserves_max || is_held_back || !forecast.take(pool, head.request.spend) {
@@ -251,25 +261,27 @@ impl Policy {
         }
     }
 
-    /// When the next round is due without any message: a refill serves a head, a lost permit comes back, renewals waited
-    /// long enough.
+    /// Returns the time at which the next round is due if no message arrives.
+    ///
+    /// A round is due when refill covers the head of a queue, when a lost permit is released, or when renewals have
+    /// waited long enough.
     pub fn wake(&self, now: Boot, clock: &LedgerClock, state: &State) -> Option<Boot> {
         let mut due: Option<Boot> = None;
         let mut at = |when: Boot| due = Some(due.map_or(when, |due| due.min(when)));
         for (id, queue) in self.queues.iter() {
-            // Those who wait age, so the head may be another one soon.
+            // Waiting requests age, so the head of the queue can change soon.
             at(Boot(now.0 + AGE_EVERY_US));
             let (Some(head), Some(pool)) = (queue.head(&self.config), state.pools.get(&id)) else { continue };
-            if let Some(filled) = gaps::filled_for(pool, &head.request, state.rules_in_force()) {
+            if let Some(filled) = batch_requests::filled_for(pool, &head.request, state.rules_in_force()) {
                 let opens = pool.rests_until(state.stamp(), state.rules).unwrap_or_default();
                 let when = clock.boot_at(filled.max(opens));
-                // Room on a replica comes with a message, not with time.
+                // Capacity on a replica is freed by a message, and not by the passage of time.
                 if when > now || head.request.replica.is_none() {
                     at(when.max(now));
                 }
             }
         }
-        // Nodes that have to give quotas back may send nothing more: parked requests do not wait for them for ever.
+        // A node whose slice was recalled might never respond, and parked requests must not wait for it forever.
         if self.recalls.has_parked() {
             at(Boot(now.0 + AGE_EVERY_US));
         }
@@ -285,7 +297,7 @@ impl Policy {
         due
     }
 
-    /// Requests that wait, by pool and class.
+    /// Returns the number of queued requests for each pool and priority class.
     pub fn depth(&self) -> impl Iterator<Item = (PoolId, Vec<u64>)> + '_ {
         self.queues.iter().map(|(pool, queue)| {
             let [_, requests, ..] = queue.waiting();
@@ -293,18 +305,23 @@ impl Policy {
         })
     }
 
-    /// The longest time, in microseconds, that a request known to the leader had waited when a less urgent one of its pool was granted.
-    /// Urgency includes aging. Under strict priorities this happens only where the ledger had less than the forecast; where priorities
-    /// share, it is how long the more urgent ones had to wait for the others.
+    /// Returns the longest time, in microseconds, that a request had waited at the leader when a lower-priority request
+    /// for the same pool was granted.
+    ///
+    /// Priorities include aging. Under strict priorities, such an inversion happens only if the ledger had less
+    /// capacity than forecast. With weighted shares, the value shows how long higher priorities had to wait for lower
+    /// priorities.
     pub fn inversion_us_max(&self) -> u64 {
         self.inversion_us_max
     }
 
-    /// The messages for this round. Renewals wait until there is one of every node, for an interval at the most, and make one entry; a
-    /// message that cannot wait takes them along.
+    /// Returns the messages to process in this round.
+    ///
+    /// Renewals are held until every node has sent a message, but for at most one renewal interval, so that they share
+    /// a log entry. An urgent message flushes the held renewals.
     fn gather(&mut self, now: Boot, contacts: Vec<Contact>) -> Vec<Contact> {
         for contact in contacts {
-            // A newer message of the node contains all of an older renewal.
+            // A node's newer message contains everything in its older renewal.
             self.gathered.retain(|(_, old)| !old.deferrable || old.who != contact.who || old.number >= contact.number);
             self.gathered.push((now, contact));
         }
@@ -316,11 +333,11 @@ impl Policy {
         if is_due { self.gathered.drain(..).map(|(_, contact)| contact).collect() } else { Vec::new() }
     }
 
-    /// Takes in a node's message: its report goes into the entry, its waiting requests into the queues.
+    /// Processes a node's message by adding its report to the log entry and its waiting requests to the queues.
     fn receive(&mut self, now: Boot, state: &State, contact: Contact, plan: &mut Plan) {
         let who = contact.who;
         let peer = self.peers.entry(who.node).or_insert_with(|| Peer::new(who, now));
-        // Nobody waits any more for what an earlier process requested.
+        // The requests of an earlier process are no longer waiting.
         if who.incarnation > peer.who.incarnation {
             *peer = Peer::new(who, now);
             self.drop_node(who.node);
@@ -350,7 +367,8 @@ impl Policy {
         for request in &contact.lease_requests {
             plan.touched.insert((who.node, request.pool));
         }
-        // An old message would bring back requests that have left since. Its report is applied in any case: counters only grow.
+        // An old message could re-add requests that have since left. Its report is still safe to apply, because
+        // counters only grow.
         if is_newest {
             for request in contact.queued {
                 self.enqueue(now, state, who.node, request, plan);
@@ -361,7 +379,7 @@ impl Policy {
         plan.ops.push(Op::Contact { who, report: contact.report });
     }
 
-    /// Puts a request that a node named into its queue, unless it is known or decided on.
+    /// Adds a request from a node to its pool's queue, unless it is already queued or decided.
     fn enqueue(&mut self, now: Boot, state: &State, node: NodeId, queued: QueuedRequest, plan: &mut Plan) {
         let QueuedRequest { seq, request, waited_us } = queued;
         let ended = state.node(node).is_some_and(|row| row.has_ended(seq));
@@ -371,7 +389,8 @@ impl Policy {
         if ended || known || !state.pools.contains_key(&request.pool) {
             return;
         }
-        // The reply repeats a grant that the node has missed. In the queue, the request would count toward its limits twice.
+        // The node missed this grant, so the reply repeats it. Queuing the request would count it toward its limits
+        // twice.
         if state.node(node).is_some_and(|row| row.open.contains_key(&seq)) {
             plan.touched.insert((node, request.pool));
             return;
@@ -380,7 +399,7 @@ impl Policy {
             plan.repeated_refusals.push((node, seq, refused.clone()));
             return;
         }
-        for limits in gaps::demanded(&request) {
+        for limits in batch_requests::demanded(&request) {
             let queued_demand = self.queued_demand.entry(limits.scope).or_default();
             *queued_demand = queued_demand.saturating_add(CallerAmounts::request(request.spend));
         }
@@ -415,7 +434,7 @@ impl Policy {
     }
 
     fn release_demand(&mut self, request: &Request) {
-        for limits in gaps::demanded(request) {
+        for limits in batch_requests::demanded(request) {
             let Some(queued_demand) = self.queued_demand.get_mut(&limits.scope) else { continue };
             *queued_demand = queued_demand.saturating_sub(CallerAmounts::request(request.spend));
             if *queued_demand == CallerAmounts::default() {
@@ -424,7 +443,7 @@ impl Policy {
         }
     }
 
-    /// Ends leases that nobody renewed, and forgets requests of nodes that send nothing any more.
+    /// Expires the leases that were not renewed, and drops the requests of unresponsive nodes.
     fn drop_silent(&mut self, now: Boot, stamp: Stamp, state: &State, plan: &mut Plan) {
         let silent: Vec<NodeId> = self
             .peers
@@ -436,7 +455,7 @@ impl Policy {
             self.peers.remove(&node);
             self.drop_node(node);
         }
-        // A grant to a node that is gone would be lost to others: its permit for as long as a request may last.
+        // A grant to a dead node would waste capacity, and would tie up a permit for the maximum request duration.
         let quiet = self.peers.iter().filter(|(_, peer)| now.0 > peer.last_contact.0 + QUIET_US);
         quiet.for_each(|(&node, _)| self.queues.set_aside(node));
         plan.ops.extend(state.due_expiries(stamp).map(|who| Op::Expire { who }));
@@ -451,7 +470,8 @@ impl Plan {
         let Some(who) = who else { return };
         self.touched.insert((waiter.node, waiter.request.pool));
         let Request { pool, spend, ref tenants, .. } = waiter.request;
-        let (seq, tenants) = (waiter.seq, tenants.clone());
+        let seq = waiter.seq;
+        let tenants = tenants.clone();
         let op = match replica.zip(waiter.request.replica.clone()) {
             Some((replica, need)) => Op::Place { who, seq, pool, spend, tenants, replica, need },
             None => Op::Reserve { who, seq, pool, spend, tenants },

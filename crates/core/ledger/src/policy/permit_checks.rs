@@ -72,7 +72,7 @@ impl PermitChecks {
 
     /// Returns the recall number that each node has yet to echo.
     pub(super) fn pending(&self) -> BTreeMap<NodeId, u64> {
-        // Numbers grow with each check, so the last one of a node wins.
+        // Numbers increase with each check, so a node's last check wins.
         self.checks.iter().flat_map(|check| check.pending.iter().map(|&node| (node, check.number))).collect()
     }
 
@@ -100,8 +100,8 @@ impl Policy {
         !matches!(refusal, Some((Dimension::Concurrent, _)))
     }
 
-    /// Starts the checks for the requests that were parked in this round. `rejected` are those that a concurrency limit rejected in it;
-    /// the ones that need no check are returned.
+    /// Starts the checks for the requests that were parked in this round. `rejected` lists the round's concurrency
+    /// rejections. Returns the rejections that need no check.
     pub(super) fn start_permit_checks(
         &mut self,
         now: Boot,
@@ -128,7 +128,8 @@ impl Policy {
         local
     }
 
-    /// Completes checks early whose limit has enough free permits again, which is the usual case for a sequential client.
+    /// Completes a check early if its limit has enough free permits again, which is the usual case for a sequential
+    /// client.
     pub(super) fn shorten_permit_checks(&mut self, state: &State) {
         let mut checks = std::mem::take(&mut self.permit_checks.checks);
         for check in &mut checks {

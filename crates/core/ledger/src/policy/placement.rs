@@ -1,5 +1,7 @@
-//! Which waiting request goes to which replica (decision 0045). The request is chosen first, by guarantees and priority; then the replica,
-//! among those with room, by what each would have to read and how busy it is.
+//! Placement of queued requests on replicas (decision 0045).
+//!
+//! The request is chosen first, by guarantees and priority. The replica is then chosen from the replicas with free
+//! capacity, by its load and by the number of uncached prompt tokens that it would have to process.
 
 use super::Config;
 use super::grants::Forecast;
@@ -10,27 +12,29 @@ use crate::state::{ReplicaRow, ReplicaSet, RequestKey, Room, State};
 use crate::time::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What each request that runs on a replica counts against it, in tokens of a prompt to be read.
+/// The cost of each running request when replicas are compared, expressed in prompt tokens to process.
 const RUNNING_TOKENS: u64 = 64;
 
-/// Requests that may let others pass in one round, while they wait for the replica that knows them.
+/// The maximum number of requests per round that let others pass while they wait for the replica that has their prompt
+/// cached.
 const PASSED_MAX: usize = 128;
 
-/// The replicas of one model as a round will leave them. It never decides alone: the ledger checks again.
+/// A forecast of one model's replicas after the current round. The forecast is only advisory, because the ledger checks
+/// every placement again.
 pub(super) struct Placer<'a> {
     set: &'a ReplicaSet,
     replicas: BTreeMap<ReplicaId, Candidate<'a>>,
     teams: BTreeMap<Scope, TeamUse>,
 }
 
-/// A replica that is ready.
+/// A ready replica that requests can be placed on.
 struct Candidate<'a> {
     row: &'a ReplicaRow,
     room: Room,
     lead: u64,
 }
 
-/// What belongs to a team, and what it uses.
+/// A team's guaranteed share and current usage.
 #[derive(Default)]
 struct TeamUse {
     percent: u64,
@@ -38,17 +42,18 @@ struct TeamUse {
     held_tokens: u64,
 }
 
-/// What becomes of the request whose turn it is.
+/// The placement decision for the next request.
 enum Choice {
     Go(ReplicaId),
-    /// It waits for this replica, and others may go elsewhere meanwhile.
+    /// The request waits for this replica, and other requests can be placed elsewhere in the meantime.
     WaitFor(ReplicaId),
-    /// No replica has room: it saves up, and whoever is behind it waits.
+    /// No replica has enough capacity. Capacity accumulates for this request, and all requests behind it wait.
     Full,
 }
 
 impl<'a> Placer<'a> {
-    /// Of a pool, once these requests have ended.
+    /// Creates the forecast for a pool, treating the requests in `ended` as complete. Returns `None` if the pool has no
+    /// replica set.
     pub(super) fn new(state: &'a State, pool: PoolId, ended: &BTreeSet<RequestKey>) -> Option<Self> {
         let set = state.replicas.sets.get(&pool)?;
         let candidate = |row: &'a ReplicaRow| Candidate { row, room: row.room(&set.terms), lead: row.lead };
@@ -68,7 +73,7 @@ impl<'a> Placer<'a> {
         Some(placer)
     }
 
-    /// Takes the requests out of a queue that go in this round, at most so many, each with its replica.
+    /// Removes up to `most` requests from the queue to run in this round, and returns each request with its replica.
     pub(super) fn serve(
         mut self,
         queue: &mut Queue,
@@ -76,12 +81,15 @@ impl<'a> Placer<'a> {
         forecast: &mut Forecast<'_>,
         most: usize,
     ) -> Vec<(Waiter, ReplicaId)> {
-        let (mut served, mut passed) = (Vec::new(), Vec::new());
+        let mut served = Vec::new();
+        let mut passed = Vec::new();
         while served.len() < most {
             let owed = self.owed(queue);
             let Some(next) = owed.or_else(|| queue.head(config)) else { break };
             let Some(need) = next.request.replica.clone() else { break };
-            let (node, seq, is_owed) = (next.node, next.seq, owed.is_some());
+            let node = next.node;
+            let seq = next.seq;
+            let is_owed = owed.is_some();
             match self.choose(next, &need, now, is_owed || passed.len() >= PASSED_MAX) {
                 Choice::Full => break,
                 Choice::Go(_) if forecast.holds_back(&next.request) => break,
@@ -92,7 +100,7 @@ impl<'a> Placer<'a> {
                     let waiter = if is_owed { queue.remove(node, seq) } else { queue.pop(config) };
                     served.extend(waiter.map(|waiter| (waiter, id)));
                 }
-                // What becomes free there is kept for it.
+                // Keep the capacity that becomes free on that replica for this request.
                 Choice::WaitFor(id) => {
                     self.take(id, &need);
                     passed.extend(queue.remove(node, seq));
@@ -105,7 +113,8 @@ impl<'a> Placer<'a> {
         served
     }
 
-    /// The next request of the team that is furthest below what belongs to it, if any such team waits.
+    /// Returns the next request of the team that is furthest below its guarantee, if any such team has a queued
+    /// request.
     fn owed<'q>(&self, queue: &'q Queue) -> Option<&'q Waiter> {
         if self.teams.is_empty() {
             return None;
@@ -124,10 +133,11 @@ impl<'a> Placer<'a> {
     fn choose(&self, waiter: &Waiter, need: &ReplicaNeed, now: Boot, goes_first: bool) -> Choice {
         let has_others = self.replicas.keys().any(|id| !need.avoided.contains(id));
         let allowed = self.replicas.iter().filter(|(id, _)| !has_others || !need.avoided.contains(id));
-        let (mut free, mut full) = (None, None);
+        let mut free = None;
+        let mut full = None;
         for (&id, replica) in allowed {
             let to_read = need.prompt_tokens - replica.row.cached(need);
-            // Conversations that are new to a replica even them out, since moving these costs least.
+            // Balance the replicas with conversations that are new to them, because those are the cheapest to move.
             let lead = if need.continues && to_read * 2 < need.prompt_tokens { 0 } else { replica.lead / 2 };
             let cost = (to_read.saturating_add(replica.room.running * RUNNING_TOKENS + lead), id, to_read);
             let best = if replica.room.takes(need.tokens()) { &mut free } else { &mut full };
@@ -137,7 +147,8 @@ impl<'a> Placer<'a> {
         let Some((_, warm, to_read_there)) = full.filter(|&(there, ..)| there < cost && !goes_first) else {
             return Choice::Go(id);
         };
-        // Reading a prompt again holds up all who run beside it, too. The less urgent a request is, the more their time counts.
+        // Reprocessing a prompt also delays the replica's other requests. The lower this request's priority, the more
+        // their delay counts.
         let others = self.replicas[&id].room.running * u64::from(waiter.request.priority.0.min(8)) / 8;
         let saved_us = self.set.terms.reading_us(to_read.saturating_sub(to_read_there)).saturating_mul(1 + others);
         let passed_us = waiter.passed_since.map_or(0, |since| now.0.saturating_sub(since.0));
@@ -145,7 +156,7 @@ impl<'a> Placer<'a> {
         if wait_us < saved_us.min(self.set.terms.wait_aim_us) { Choice::WaitFor(warm) } else { Choice::Go(id) }
     }
 
-    /// How long until enough requests have ended at a full replica.
+    /// Estimates the time until enough requests complete on a full replica.
     fn wait_us(&self, room: Room, need: &ReplicaNeed) -> u64 {
         let running = room.running.max(1);
         let short = room.kv_tokens.map_or(0, |most| (room.held_tokens + need.tokens()).saturating_sub(most));

@@ -1,9 +1,11 @@
-//! The queue of one pool over the whole cluster: by priority, fair by tenant within one, then first come.
+//! The cluster-wide queue of one pool. Requests are ordered by priority, then fairly among tenants, and then by arrival
+//! time.
 //!
-//! Fairness is start-time fair queuing over what requests weigh. Source: Goyal, Vin, Cheng, "Start-time fair queueing",
-//! SIGCOMM 1996. It orders as deficit round robin does, without a quantum to choose. Its *virtual time* counts weight served, not
-//! seconds: each tenant has a start on it, the smallest start is served next, and serving moves that start on by the request's weight.
-//! Where priorities share, they are ordered among each other in the same way.
+//! Fairness uses start-time fair queuing over request weights (Goyal, Vin and Cheng, "Start-time fair queueing",
+//! SIGCOMM 1996). It orders requests like deficit round robin, but needs no quantum. Its *virtual time* measures the
+//! weight served instead of seconds. Each tenant has a start tag, and the tenant with the smallest tag is served next.
+//! Serving a request advances the tag by the request's weight. Priorities with weighted shares are ordered in the same
+//! way.
 
 use super::{Config, Discipline};
 use crate::entry::Request;
@@ -12,30 +14,30 @@ use crate::time::Boot;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Scales weights, so that shares of small requests stay exact enough.
+/// The factor by which weights are scaled, so that integer division stays precise enough for small requests.
 const SCALE: u64 = 1_000;
 
 /// The interval at which waiting requests are checked for aging. Local to the leader.
 const AGING_EVERY_US: u64 = 50_000;
 
-/// The class at which aging ends.
+/// The highest priority class that a request can reach by aging.
 const OLDEST: usize = 1;
 
 /// A request in the queue.
 #[derive(Clone, Debug)]
 pub(super) struct Waiter {
     pub(super) node: NodeId,
-    /// Its number, given by its node.
+    /// The sequence number that the request's node assigned.
     pub(super) seq: u64,
     pub(super) request: Request,
     pub(super) since: Boot,
-    /// Since when the leader knows of it.
+    /// The time at which the leader received the request.
     pub(super) known_since: Boot,
-    /// Its priority with aging.
+    /// The request's effective priority, including aging.
     pub(super) class: usize,
-    /// Its place when it came, from 1; none while that is not known.
+    /// The request's 1-based queue position on arrival, or `None` if it is not known yet.
     pub(super) position: Option<u32>,
-    /// Since when it lets others pass, for the replica that knows its prompt.
+    /// The time since which the request has let others pass, while waiting for the replica that has its prompt cached.
     pub(super) passed_since: Option<Boot>,
 }
 
@@ -51,49 +53,51 @@ impl Waiter {
 
 type QueuePosition = (Boot, NodeId, u64);
 
-/// Everything that waits at one pool.
+/// All requests that are waiting for one pool.
 #[derive(Debug)]
 pub(super) struct Queue {
     classes: Vec<PriorityClass>,
-    /// By node and number. In boxes, so that the tree moves little.
+    /// The requests by node and sequence number. They are boxed so that tree updates move little data.
     waiters: BTreeMap<(NodeId, u64), Box<Waiter>>,
-    /// Requests for replicas, by their teams and then in their order.
+    /// The requests that need a replica, ordered by team and then by queue order.
     of_teams: BTreeSet<(Scope, usize, QueuePosition)>,
-    /// Among priorities.
+    /// The virtual time for fair queuing among priorities.
     virtual_now: u64,
-    /// When its requests were last checked for aging.
+    /// The time at which the requests were last checked for aging.
     aged: Boot,
 }
 
 #[derive(Debug, Default)]
 struct PriorityClass {
     tenants: BTreeMap<Option<Scope>, TenantQueue>,
-    /// Tenants of whom somebody waits, by whose turn it is: by their starts, and then by who came first.
+    /// The tenants with waiting requests in service order: by start tag, and then by arrival time.
     order: BTreeSet<(u64, QueuePosition)>,
-    /// The others, by their starts. Each stays until that is past, so that it cannot come back with a fresh one.
+    /// The idle tenants by start tag. Each is kept until virtual time reaches its tag, so that it cannot return with a
+    /// fresh tag.
     resting: BTreeSet<(u64, Option<Scope>)>,
     length: usize,
-    /// The priorities that its requests have by themselves, a bit each; also of those that have left since it was empty.
+    /// A bit set of the original priorities of all requests that have been in this class since it was last empty.
     owns: u64,
-    /// What all who wait take of each rate.
+    /// The units of each rate limit that the waiting requests need in total.
     waiting: ByRate<u64>,
-    /// Among its tenants.
+    /// The virtual time for fair queuing among this class's tenants.
     virtual_now: u64,
-    /// Where the next request of this priority starts among priorities.
+    /// The start tag of this class's next request, for fair queuing among priorities.
     finish: u64,
 }
 
 #[derive(Debug)]
 struct TenantQueue {
-    /// Its requests, with the priorities that they have by themselves.
+    /// The tenant's requests, with their original priorities.
     waiters: BTreeMap<QueuePosition, u8>,
-    /// Where the tenant's next request starts. Never before the class's `virtual_now` while somebody waits.
+    /// The start tag of the tenant's next request. It is never before the class's `virtual_now` while the tenant has
+    /// waiting requests.
     start: u64,
 }
 
 impl Queue {
     pub(super) fn new(levels: u8) -> Self {
-        // The last one is that of requests which fill gaps.
+        // The last class is for batch requests.
         let classes = (0..=levels.max(1)).map(|_| PriorityClass::default()).collect();
         Self { classes, waiters: BTreeMap::new(), of_teams: BTreeSet::new(), virtual_now: 0, aged: Boot(0) }
     }
@@ -106,7 +110,7 @@ impl Queue {
         self.waiters.get(&(node, seq)).map(Box::as_ref)
     }
 
-    /// Notes on a request that has just come which place it has, counted from 1.
+    /// Records the 1-based queue position of a request that has just arrived.
     pub(super) fn note_position(&mut self, node: NodeId, seq: u64) {
         let Some(waiter) = self.waiters.get_mut(&(node, seq)) else { return };
         let position: usize = self.classes.iter().take(waiter.class + 1).map(|class| class.length).sum();
@@ -125,7 +129,7 @@ impl Queue {
         self.take(node, seq, None)
     }
 
-    /// Takes a request out; its tenant is charged `served` for it.
+    /// Removes a request, and charges the weight `served` to its tenant.
     fn take(&mut self, node: NodeId, seq: u64, served: Option<u64>) -> Option<Waiter> {
         let waiter = *self.waiters.remove(&(node, seq))?;
         self.classes[waiter.class].take(&waiter, served);
@@ -135,7 +139,7 @@ impl Queue {
         Some(waiter)
     }
 
-    /// Moves a request to a more urgent class, in which it keeps its place by the time at which it came.
+    /// Moves a request to a higher priority class, where it is still ordered by its arrival time.
     fn promote(&mut self, node: NodeId, seq: u64, class: usize) {
         let Some(waiter) = self.waiters.get_mut(&(node, seq)).filter(|waiter| class < waiter.class) else { return };
         self.classes[waiter.class].take(waiter, None);
@@ -147,27 +151,29 @@ impl Queue {
         self.classes[class].add(waiter);
     }
 
-    /// The most urgent request of a team that waits for a replica.
+    /// Returns the team's highest-priority request that is waiting for a replica.
     pub(super) fn first_of_team(&self, team: Scope) -> Option<&Waiter> {
         let &(of, _, (_, node, seq)) = self.of_teams.range((team, 0, QueuePosition::default())..).next()?;
         self.get(node, seq).filter(|_| of == team)
     }
 
-    /// The request that is next, by the discipline.
+    /// Returns the next request to serve under the configured discipline.
     pub(super) fn head(&self, config: &Config) -> Option<&Waiter> {
         let &(_, (_, node, seq)) = self.classes[self.next_class(config)?].order.first()?;
         self.get(node, seq)
     }
 
-    /// Takes the next request out and charges its tenant and its priority for it.
+    /// Removes the next request, and charges its weight to its tenant and its priority class.
     pub(super) fn pop(&mut self, config: &Config) -> Option<Waiter> {
         let head = self.head(config)?;
-        let (node, seq, index) = (head.node, head.seq, head.class);
+        let node = head.node;
+        let seq = head.seq;
+        let index = head.class;
         let weight = head.request.weight.max(1).saturating_mul(SCALE);
         let class = &mut self.classes[index];
 
-        // The priority's next request starts behind this one by its weight over its share. Under `Hybrid` the most urgent is served first
-        // in any case: it takes no share from the others, and moves nothing among them.
+        // Advance the class's start tag by the request's weight divided by the class's share. Under `Hybrid`, priority
+        // 0 is always served first, so it has no share and does not affect the order of the other classes.
         if (config.discipline != Discipline::Hybrid || index > 0) && index < usize::from(config.levels.max(1)) {
             let start = self.virtual_now.max(class.finish);
             self.virtual_now = start;
@@ -176,7 +182,7 @@ impl Queue {
         self.take(node, seq, Some(weight))
     }
 
-    /// Whether a request more urgent by itself than `priority` waits.
+    /// Returns whether a request is waiting whose original priority is higher than `priority`.
     pub(super) fn has_more_urgent(&self, priority: u8) -> bool {
         self.classes
             .iter()
@@ -186,8 +192,8 @@ impl Queue {
             .any(|queue| queue.waiters.values().next().is_some_and(|&own| own < priority))
     }
 
-    /// Since when the leader knows of a request that is more urgent than `class` and waits: of the one, among the first of
-    /// each tenant, that it has known longest.
+    /// Returns the earliest time at which the leader received a waiting request in a higher class than `class`. Only
+    /// each tenant's first request is considered.
     pub(super) fn more_urgent_since(&self, class: usize) -> Option<Boot> {
         let waiting = self.classes.iter().take(class).filter(|class| class.length > 0);
         let tenants = waiting.flat_map(|class| class.tenants.values());
@@ -195,34 +201,37 @@ impl Queue {
         firsts.map(|waiter| waiter.known_since).min()
     }
 
-    /// What waits, of each rate by class.
+    /// Returns the queued units for each rate limit and priority class.
     pub(super) fn waiting(&self) -> ByRate<Vec<u64>> {
         std::array::from_fn(|kind| self.levels().iter().map(|class| class.waiting[kind]).collect())
     }
 
-    /// The classes of all who do not fill gaps.
+    /// Returns all priority classes except the batch class.
     fn levels(&self) -> &[PriorityClass] {
         &self.classes[..self.classes.len() - 1]
     }
 
-    /// Lets waiting requests age: by one priority for each quantum, never into the first.
+    /// Ages the waiting requests by one priority level per aging interval. No request ages into priority 0.
     pub(super) fn age(&mut self, now: Boot, config: &Config) {
         if config.aging_us == 0 || now.0 < self.aged.0 + AGING_EVERY_US {
             return;
         }
         self.aged = now;
-        // All are checked, not only the first of each tenant: one behind it may have come later and be due sooner, being more urgent by
-        // itself. Nobody ages out of the two most urgent priorities.
+        // Check more than each tenant's first request, because a later request with a higher original priority can be
+        // due sooner. Requests never age out of the two highest classes.
         let mut overdue = Vec::new();
-        // By own priority, the most urgent one that a request of it has come to; and for each tenant its first such request.
+        // `reached` maps each original priority to the highest class that one of its requests has reached. `firsts`
+        // lists each tenant's first request for each original priority.
         let mut reached: BTreeMap<u8, usize> = BTreeMap::new();
         let mut firsts: Vec<(Option<Scope>, u8, usize, QueuePosition)> = Vec::new();
         for (class, waiting) in self.classes.iter().enumerate().filter(|(_, waiting)| waiting.length > 0) {
-            // Priorities of which a request has aged as far as any does.
+            // The original priorities for which a request has reached the end of aging.
             let mut at_end = 0;
             for (tenant, queue) in &waiting.tenants {
-                // Priorities of which one was seen, and of which one was not due: nor is any behind it, then.
-                let (mut seen, mut settled) = (0, 0);
+                // `seen` has the priorities encountered so far. `settled` has the priorities with a request that is not
+                // due, which means that no later request with that priority is due either.
+                let mut seen = 0;
+                let mut settled = 0;
                 for (&(since, node, seq), &own) in &queue.waiters {
                     let aged = config.aged(own, now.0.saturating_sub(since.0));
                     let bit = own_bit(own);
@@ -232,7 +241,7 @@ impl Queue {
                         settled |= bit;
                         at_end |= if aged <= OLDEST { bit } else { 0 };
                     }
-                    // Of those with one priority of their own, the first has waited longest.
+                    // Among requests with the same original priority, the first has waited longest.
                     if seen & bit == 0 {
                         seen |= bit;
                         let most = reached.entry(own).or_insert(aged);
@@ -243,14 +252,14 @@ impl Queue {
                         break;
                     }
                 }
-                // Most of a long queue stands here, and has nothing more to tell.
+                // Most of a long queue is in this class, and scanning the rest of it would change nothing.
                 if class <= OLDEST && at_end == waiting.owns {
                     break;
                 }
             }
         }
-        // Tenants of one priority take turns, however long the requests of one of them have waited for each other: the first one of each
-        // other tenant goes along with those that have aged.
+        // Tenants with the same priority must take turns, even if one tenant's backlog has aged. So promote the first
+        // request of every other tenant along with the aged requests.
         firsts.sort_unstable();
         firsts.dedup_by_key(|(tenant, own, ..)| (*tenant, *own));
         for (tenant, own, class, (_, node, seq)) in firsts {
@@ -296,17 +305,19 @@ impl PriorityClass {
         self.waiting.iter_mut().zip(units).for_each(|(known, units)| *known = work(*known, units));
     }
 
-    /// Whether a request of a tenant waits here that has this priority by itself.
+    /// Returns whether the tenant has a request in this class with the original priority `own`.
     fn has(&self, tenant: Option<Scope>, own: u8) -> bool {
         self.tenants.get(&tenant).is_some_and(|queue| queue.waiters.values().any(|&known| known == own))
     }
 
     fn add(&mut self, waiter: &Waiter) {
-        let (tenant, own, place) = (waiter.request.tenant, waiter.request.priority.0, waiter.place());
+        let tenant = waiter.request.tenant;
+        let own = waiter.request.priority.0;
+        let place = waiter.place();
         self.owns = own_bit(own) | if self.length == 0 { 0 } else { self.owns };
         self.length += 1;
         self.count(waiter, u64::saturating_add);
-        // Who comes back saves nothing up from the time in which it did not wait.
+        // A returning tenant gets no credit for the time that it was idle.
         let queue =
             self.tenants.entry(tenant).or_insert(TenantQueue { waiters: BTreeMap::new(), start: self.virtual_now });
         let first = queue.first();
@@ -320,10 +331,11 @@ impl PriorityClass {
         self.order.insert((queue.start, place));
     }
 
-    /// Takes a request out. One that is `served` with a weight moves its tenant's start on by that, so that tenants with less behind them
-    /// come first.
+    /// Removes a request. If it was `served`, its weight advances the tenant's start tag, so that tenants that have
+    /// received less service go first.
     fn take(&mut self, waiter: &Waiter, served: Option<u64>) {
-        let (tenant, place) = (waiter.request.tenant, waiter.place());
+        let tenant = waiter.request.tenant;
+        let place = waiter.place();
         self.length -= 1;
         self.count(waiter, u64::saturating_sub);
         let Entry::Occupied(mut entry) = self.tenants.entry(tenant) else { return };
@@ -345,7 +357,7 @@ impl PriorityClass {
         self.forget_past();
     }
 
-    /// Drops the queues in which nobody waits and that a new one would equal.
+    /// Drops the idle tenant queues that are equivalent to a newly created queue.
     fn forget_past(&mut self) {
         while let Some(&(_, tenant)) = self.resting.first().filter(|(start, _)| *start <= self.virtual_now) {
             self.resting.pop_first();
@@ -367,7 +379,8 @@ mod tests {
 
     fn waiter(seq: u64, tenant: u8) -> Waiter {
         let tenant = Some(Scope { kind: ScopeKind::Key, id: [tenant; 16] });
-        let (spend, priority) = (Spend::tokens(100), Priority(0));
+        let spend = Spend::tokens(100);
+        let priority = Priority(0);
         let request =
             Request { pool: PoolId(0), priority, spend, weight: 100, tenant, tenants: [].into(), replica: None };
         Waiter {
@@ -383,14 +396,14 @@ mod tests {
     }
 
     #[test]
-    fn who_was_served_is_forgotten_once_others_had_as_much() {
+    fn a_served_tenant_is_forgotten_once_the_others_catch_up() {
         let config = Config { discipline: Discipline::Strict, levels: 1, aging_us: 0 };
         let mut queue = Queue::new(1);
         (0..3).for_each(|seq| queue.push(waiter(seq, 0)));
         (3..10).for_each(|seq| queue.push(waiter(seq, u8::try_from(seq).unwrap())));
         let mut serve = || queue.pop(&config).map(|served| (served.seq, queue.classes[0].tenants.len()));
         let served: Vec<_> = std::iter::from_fn(&mut serve).collect();
-        // One of each tenant first; the second one of the first tenant finds that all others had as much.
+        // Each tenant is served once. By the first tenant's second request, all others have caught up and are dropped.
         let first = [(0, 8), (3, 8), (4, 8), (5, 8), (6, 8), (7, 8), (8, 8), (9, 8)];
         assert_eq!(served, [&first[..], &[(1, 1), (2, 1)]].concat());
         assert_eq!(queue.waiting(), [const { vec![] }; 4].map(|_: Vec<u64>| vec![0]));

@@ -1,7 +1,8 @@
-//! Slices of callers' limits: who gets one, and how they come back before a limit refuses.
+//! Granting of caller slices, and their recall before a limit rejects a request.
 //!
-//! Only the leader refuses, and only once no node holds more of the limit than its running requests may use. A request that a limit would
-//! refuse is parked until the nodes with slices have given back what they do not use, and is decided on then.
+//! Only the leader rejects requests, and only once no node holds more of the limit than its running requests can use. A
+//! request that would be rejected is parked until the nodes with slices have returned their unused capacity. The
+//! request is then decided again.
 
 use super::queue::Waiter;
 use super::{Plan, Policy};
@@ -11,10 +12,10 @@ use crate::state::State;
 use crate::time::{LEASE_US, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A slice for fewer requests is not worth its message.
+/// The minimum number of requests that a slice must cover to be worth a message.
 const REQUESTS_MIN: u64 = 4;
 
-/// Limits that nodes are to give back, and the requests that wait for that.
+/// The limits that are being recalled from nodes, and the requests that are waiting for those recalls.
 #[derive(Debug, Default)]
 pub(super) struct Recalls {
     rows: BTreeMap<Scope, OpenRecall>,
@@ -26,23 +27,26 @@ pub(super) struct Recalls {
 struct OpenRecall {
     number: u64,
     since: Stamp,
-    /// Nodes that have not followed; without any, a refusal is final until the next slice is granted.
+    /// The nodes that have not processed the recall. Once this set is empty, rejections are final until the next slice
+    /// is granted.
     holders: BTreeSet<NodeId>,
 }
 
 impl Recalls {
-    /// Numbers of later terms are larger.
+    /// Creates the recall state for a term. Recall numbers in later terms are always larger.
     pub(super) fn of_term(term: u64) -> Self {
         Self { last: term << 32, ..Self::default() }
     }
 
-    /// Returns a number that is larger than all earlier ones. A node that echoes it has followed every recall that was open before.
+    /// Returns a number that is larger than all earlier numbers. A node that echoes it has processed every recall that
+    /// was open before.
     pub(super) fn next_number(&mut self) -> u64 {
         self.last += 1;
         self.last
     }
 
-    /// Whether a refusal is final; else nodes are to give back first.
+    /// Returns whether a rejection by this scope's limits is final. If nodes might hold slices of the limits, starts a
+    /// recall first.
     pub(super) fn is_refusal_final(&mut self, state: &State, scope: Scope) -> bool {
         if scope.kind == ScopeKind::Session {
             return true;
@@ -54,7 +58,7 @@ impl Recalls {
         recall.holders.is_empty()
     }
 
-    /// The recall that replies carry, and the nodes that have yet to follow it.
+    /// Returns the recall to include in replies, and the nodes that have not processed it yet.
     pub(super) fn open(&self) -> (SliceRecall, BTreeSet<NodeId>) {
         let open = self.rows.iter().filter(|(_, recall)| !recall.holders.is_empty());
         let number = open.clone().map(|(_, recall)| recall.number).max().unwrap_or(0);
@@ -62,7 +66,7 @@ impl Recalls {
         (SliceRecall { number, scopes: open.map(|(&scope, _)| scope).collect() }, holders)
     }
 
-    /// Has a request wait until a quota was given back.
+    /// Parks a request until the recall of the scope's limits is complete.
     pub(super) fn park(&mut self, scope: Scope, waiter: Waiter) {
         self.parked.insert((waiter.node, waiter.seq), (scope, waiter));
     }
@@ -83,7 +87,7 @@ impl Recalls {
         self.parked.extract_if(.., |&(owner, _), _| owner == node).map(|(_, (_, waiter))| waiter).collect()
     }
 
-    /// Forgets recalls that were followed; the next refusal begins another.
+    /// Drops the completed recalls, so that the next rejection starts a new recall.
     pub(super) fn clear(&mut self) {
         self.rows.retain(|_, recall| !recall.holders.is_empty());
     }
@@ -94,10 +98,10 @@ impl Recalls {
 }
 
 impl Policy {
-    /// Puts parked requests back into their queues once every node with a slice has given back.
+    /// Returns parked requests to their queues once every node with a slice has returned its unused capacity.
     pub(super) fn follow_recalls(&mut self, stamp: Stamp, plan: &mut Plan) {
         for recall in self.recalls.rows.values_mut() {
-            // A node that does not answer keeps what it has: its lease has ended by then.
+            // Stop waiting for an unresponsive node once its lease has expired. The node keeps what it holds.
             let is_late = stamp.0 >= recall.since.0 + LEASE_US;
             let followed = |node: &NodeId| self.peers.get(node).is_some_and(|peer| peer.recalled >= recall.number);
             recall.holders.retain(|node| !is_late && !followed(node));
@@ -111,7 +115,7 @@ impl Policy {
         }
     }
 
-    /// Proposes slices of limits of which much is left.
+    /// Proposes the requested caller slices for limits that have plenty of capacity left.
     pub(super) fn lend(&mut self, plan: &mut Plan, stamp: Stamp, state: &State) {
         let mut taken: BTreeMap<Scope, CallerAmounts> = BTreeMap::new();
         for (who, CallerSliceRequest { seq, amounts, tenants }) in std::mem::take(&mut plan.slices) {

@@ -1,4 +1,4 @@
-//! From the outcomes of a round to the replies.
+//! Conversion of a round's outcomes into replies to the nodes.
 
 use super::{Plan, Policy, ReceivedContact, Waiter};
 use crate::entry::{
@@ -9,7 +9,7 @@ use crate::state::State;
 use crate::time::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a reply to one node will contain.
+/// The contents of a reply to one node, while the reply is being built.
 #[derive(Default)]
 struct PendingReply {
     answers_to: Option<(u64, Boot)>,
@@ -28,7 +28,8 @@ struct OverConcurrency {
 }
 
 impl OverConcurrency {
-    /// Sessions need no check: a request waits at its node while its session is at the limit.
+    /// Returns whether a rejection must wait for a permit check. Sessions need no check, because a request waits on its
+    /// node while its session is at the limit.
     fn needs_check(&self, waiter: &Waiter, scope: Scope, dimension: Dimension) -> bool {
         dimension == Dimension::Concurrent
             && scope.kind != ScopeKind::Session
@@ -37,7 +38,7 @@ impl OverConcurrency {
 }
 
 impl Policy {
-    /// Turns the outcomes of a round into replies. `state` is the ledger after it.
+    /// Turns the outcomes of a round into replies. `state` is the ledger state after the round.
     pub fn finish(&mut self, state: &State, plan: Plan, applied: &Applied) -> Vec<Reply> {
         if applied.void {
             self.abandon(plan);
@@ -48,7 +49,7 @@ impl Policy {
 
         let mut over = OverConcurrency { checked: plan.checked, unchecked: Vec::new() };
 
-        // Decisions on those who were proposed: reservations of single requests, and slices of quotas.
+        // Decide the proposed reservations, first for individual requests and then for caller slices.
         for (op, who, waiter) in plan.reserves {
             let outcome = applied.outcomes.get(op).cloned().unwrap_or(Outcome::Short);
             if matches!(outcome, Outcome::Reserved(_)) {
@@ -62,13 +63,13 @@ impl Policy {
                 replies.entry(who.node).or_default().decisions.push((seq, granted));
             }
         }
-        // A reply may be lost: grants that their node has not started are repeated until it has.
+        // A reply can be lost, so repeat each grant until its node has started the request.
         for (node, reply) in &mut replies {
             let decided: BTreeSet<u64> = reply.decisions.iter().map(|&(seq, _)| seq).collect();
             reply.decisions.extend(grants_not_started(state, *node).filter(|(seq, _)| !decided.contains(seq)));
         }
 
-        // Those who came in this round and must wait: a tenant's limit refuses them now, not after the wait.
+        // If a tenant's limit rejects a newly queued request, reject it now instead of after its wait.
         self.refuse_new(state, &plan.new_requests, &mut over, &mut replies);
         for (scope, waiter) in self.start_permit_checks(plan.planned, state, over.unchecked) {
             self.release_demand(&waiter.request);
@@ -81,7 +82,7 @@ impl Policy {
             replies.entry(node).or_default().decisions.push((seq, refused));
         }
 
-        // What nodes need to know of pools, and which quotas they are to give back.
+        // Add the pool updates and the recalls that each node needs.
         for &(node, pool) in &plan.touched {
             replies.entry(node).or_default().pools.insert(pool);
         }
@@ -98,7 +99,8 @@ impl Policy {
         replies.collect()
     }
 
-    /// Every node whose message was in the round gets a reply, which acknowledges the newest message that the ledger took.
+    /// Creates a reply for every node with a message in this round. The reply acknowledges the node's newest message
+    /// that the ledger accepted.
     fn acknowledge(
         &self,
         state: &State,
@@ -113,12 +115,13 @@ impl Policy {
             if is_newest && applied.outcomes.get(contact.op) == Some(&Outcome::Done) {
                 reply.answers_to = Some((contact.number, contact.sent));
             }
-            // Every reply names the pools at which others wait, should an earlier one be lost: the node may hold units of them.
+            // Every reply lists the contended pools in case an earlier reply was lost, because the node might still
+            // hold their units.
             reply.pools.extend(&contended);
         }
     }
 
-    /// Takes a plan back that was not applied: what it would have served waits on.
+    /// Discards a plan that was not applied, and returns its requests to their queues.
     pub fn abandon(&mut self, plan: Plan) {
         for (_, _, waiter) in plan.reserves {
             self.requeue(waiter);
@@ -131,7 +134,7 @@ impl Policy {
         self.inversion_us_max = self.inversion_us_max.max(waited_us);
     }
 
-    /// What becomes of a request whose reservation was proposed: it is decided on, or waits on.
+    /// Handles the outcome of a request's proposed reservation. The request either gets a decision or keeps waiting.
     fn decide(
         &mut self,
         state: &State,
@@ -141,8 +144,10 @@ impl Policy {
         over: &mut OverConcurrency,
         replies: &mut PendingReplies,
     ) {
-        let (node, seq, pool) = (waiter.node, waiter.seq, waiter.request.pool);
-        // A process that began its life within this very entry must not get what its predecessor requested.
+        let node = waiter.node;
+        let seq = waiter.seq;
+        let pool = waiter.request.pool;
+        // A process that started in this same entry must not receive a decision on its predecessor's request.
         let same_life = state.who(node).is_some_and(|now| now.incarnation == who.incarnation);
         let decision = match outcome {
             Outcome::Reserved(hold) => {
@@ -151,7 +156,7 @@ impl Policy {
                 let aged = waiter.class < usize::from(priority) && passed();
                 Some(LeaderDecision::Granted { epoch: who.epoch, hold, position: waiter.position, aged })
             }
-            // Nodes may hold unused slices of the quota: those come back first.
+            // Nodes might hold unused slices of the limit, which must be recalled first.
             Outcome::Refused { scope, .. } if !self.recalls.is_refusal_final(state, scope) => {
                 self.recalls.park(scope, waiter);
                 return;
@@ -174,7 +179,8 @@ impl Policy {
         }
     }
 
-    /// Refuses those new requests that a tenant's limit will not let pass beside what waits already. The others learn their place.
+    /// Rejects the new requests that a tenant's limit cannot admit in addition to the requests already queued. Records
+    /// the queue position of the other new requests.
     fn refuse_new(
         &mut self,
         state: &State,
@@ -219,7 +225,7 @@ impl Policy {
         }
     }
 
-    /// Every node gets a reply as soon as others begin to wait for a pool, and when that is over.
+    /// Adds a reply for every node when a pool becomes contended or stops being contended.
     fn note_contention(&mut self, state: &State, replies: &mut PendingReplies) {
         self.queues.forget_empty();
         let contended = self.contended(state);
@@ -232,7 +238,8 @@ impl Policy {
         }
     }
 
-    /// Pools of which nodes admit nothing by themselves: others wait for them, or their provider is left alone.
+    /// Returns the pools for which nodes must not admit requests locally, because requests are queued or the provider
+    /// requested a backoff.
     fn contended(&self, state: &State) -> BTreeSet<PoolId> {
         let waited_for = self.queues.iter().map(|(pool, _)| pool).filter(|&pool| self.is_waited_for(state, pool));
         waited_for.chain(state.pools.resting()).collect()
@@ -264,7 +271,7 @@ impl Policy {
         let now = state.stamp();
         let mut waiting = queue.map(|queue| queue.waiting()).unwrap_or_default();
         for (waiting, bucket) in waiting.iter_mut().zip(pool.buckets()) {
-            // Debt is paid before anybody is served, so it stands with the most urgent.
+            // Debt is repaid before any request is served, so it counts toward the highest priority.
             let debt = bucket.map_or(0, |bucket| bucket.debt_at(now));
             if debt > 0 {
                 waiting.resize(waiting.len().max(1), 0);
@@ -278,7 +285,7 @@ impl Policy {
     }
 }
 
-/// Reservations that their node has not started, as grants.
+/// Returns a grant for each reservation that the node has not started yet.
 fn grants_not_started(state: &State, node: NodeId) -> impl Iterator<Item = (u64, LeaderDecision)> + '_ {
     let open = state.nodes.get(&node).into_iter().flat_map(|row| row.open.iter().map(move |open| (row.epoch, open)));
     let attached = open.filter(|(epoch, (_, reservation))| reservation.attached && reservation.epoch == *epoch);

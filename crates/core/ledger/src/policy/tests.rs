@@ -1,8 +1,9 @@
-//! Tests of the leader's choice, through lease holders and ledger: who is served when, and what refusals name.
+//! Tests of the leader's policy with real lease holders and a real ledger. They cover the order of service and the
+//! contents of rejections.
 
+mod batch_requests;
 mod estimates;
 mod fairness;
-mod gaps;
 mod labelled_rig;
 mod order;
 mod repeats;

@@ -1,4 +1,5 @@
-//! When the next day, month and quarter of an hour begin: once a majority's wall clocks are past the end of the present ones.
+//! Rollover of quota windows. A new day, month or quarter hour starts once the wall clocks of a majority of the nodes
+//! have reached it.
 
 use super::{Plan, Policy};
 use crate::entry::Op;
@@ -6,15 +7,16 @@ use crate::model::Windows;
 use crate::state::State;
 use crate::time::Stamp;
 
-/// Windows that one round rolls at the most, when the group was down for long.
+/// The maximum number of windows that one round advances after the cluster has been down for a long time.
 const ROLLS_MAX: usize = 400;
 
-/// A node that sent nothing for so long does not count. Every node in contact sends a message at least once a day, when a day ends.
+/// The time without a message after which a node no longer counts toward the majority. Every connected node sends a
+/// message at least once a day, when the day ends.
 const SILENT_US: u64 = 2 * 86_400_000_000;
 
 impl Policy {
-    /// Rolls to what a majority of the group's nodes shows, one window after the other. The first windows of all are there
-    /// before any node sends a message.
+    /// Advances the quota windows one at a time to the windows that a majority of the nodes report. The very first
+    /// windows are set before any node sends a message.
     pub(super) fn roll(&self, stamp: Stamp, state: &State, plan: &mut Plan) {
         let ledger = state.windows();
         let day = self.agreed(stamp, state, |windows| windows.day);
@@ -25,7 +27,7 @@ impl Policy {
         plan.ops.extend((quarter > ledger.quarter).then_some(Op::RollQuarter { quarter }));
     }
 
-    /// The latest window that a majority's clocks have reached; 0 when there is no majority.
+    /// Returns the latest window that a majority of the clocks have reached, or 0 if there is no majority.
     fn agreed(&self, stamp: Stamp, state: &State, window: impl Fn(Windows) -> u64) -> u64 {
         let nodes = state.nodes().filter(|(_, row)| stamp.0 < row.renewed().0.saturating_add(SILENT_US)).count();
         let mut shown: Vec<u64> = self.peers.values().map(|peer| window(peer.windows)).collect();

@@ -1,4 +1,5 @@
-//! Directed schedules of callers' rates: the rules of leases bind slices of callers' limits as they do those of pools.
+//! Scripted scenarios for callers' rate limits. The lease rules apply to caller slices in the same way as to pool
+//! slices.
 
 use super::rig::{Rig, request_of, tokens};
 use super::{BURST, HOLDER, SECOND, SPENDER};
@@ -10,7 +11,7 @@ use crate::time::LEASE_US;
 
 const COST: u64 = 20;
 
-/// Slow enough that little comes beside what was saved up.
+/// A rate that is low enough for the refill to be small compared with the burst.
 const RATE: BucketLimit = BucketLimit { rate: Rate { units: 2_000, per_us: SECOND }, burst: BURST };
 
 fn caller(tokens: u64) -> Request {
@@ -20,7 +21,8 @@ fn caller(tokens: u64) -> Request {
     request_of(5, tokens, None, &[limits])
 }
 
-/// So many requests at a node, all sent that are admitted. Each uses what it reserved.
+/// Submits `requests` requests to a node, sends the admitted requests, and returns their number. Each request uses its
+/// whole reservation.
 fn spend(rig: &mut Rig, node: usize, requests: usize, tokens: u64) -> usize {
     let tickets = rig.admit_copies(node, requests, &caller(tokens));
     let sent: Vec<_> = tickets.into_iter().filter_map(|ticket| rig.send(node, ticket, tokens)).collect();
@@ -29,20 +31,20 @@ fn spend(rig: &mut Rig, node: usize, requests: usize, tokens: u64) -> usize {
     count
 }
 
-/// The node with a slice uses it up.
+/// Exhausts the holder's slice.
 fn spend_slice(rig: &mut Rig) {
     let (tokens, _) = rig.holder(HOLDER).holds_of_caller(&caller(COST).tenants);
     spend(rig, HOLDER, usize::try_from(tokens / COST).unwrap(), COST);
 }
 
-/// Another uses nearly all that the ledger has, in few requests, so that it gets no slice.
+/// Has another node use nearly all capacity left in the ledger, in so few requests that the node gets no slice.
 fn spend_rest(rig: &mut Rig) {
     for part in [2, 4, 8, 16, 32] {
         spend(rig, SPENDER, 1, BURST / part);
     }
 }
 
-/// Three nodes, of which one has a slice of the caller's rate, and the bucket is full beside it.
+/// Creates three nodes, one of which holds a slice of the caller's rate limit. The rest of the bucket is full.
 fn with_slice(rules: Rules) -> Rig {
     let plenty = BucketLimit { rate: Rate::per_sec(100 * BURST), burst: 100 * BURST };
     let mut rig = Rig::new(3, rules, tokens(plenty));
@@ -51,7 +53,7 @@ fn with_slice(rules: Rules) -> Rig {
         rig.run(2_000);
         assert_eq!(spend(&mut rig, HOLDER, 1, COST), 1);
         if rig.holder(HOLDER).holds_of_caller(&caller(COST).tenants).0 >= BURST / 8 {
-            // Slices before this one have gone back by then.
+            // Wait for the earlier slices to be returned.
             rig.run(SECOND / 2);
             assert!(rig.holder(HOLDER).holds_of_caller(&caller(COST).tenants).0 >= BURST / 8);
             return rig;
@@ -60,7 +62,7 @@ fn with_slice(rules: Rules) -> Rig {
     panic!("the node never had a slice of an eighth of the burst");
 }
 
-/// Runs a schedule with every rule on, and again without one.
+/// Runs a scenario with all rules enabled, and again with the rule `letter` disabled.
 fn check(letter: char, schedule: impl Fn(&mut Rig)) {
     let run = |rules| {
         let mut rig = with_slice(rules);
@@ -97,7 +99,7 @@ fn with_rule_b_off_a_cut_off_node_admits_past_its_lease() {
 }
 
 #[test]
-fn with_rule_d_off_what_a_lost_node_has_spent_of_a_rate_is_spent_again() {
+fn with_rule_d_off_the_rate_spent_by_a_lost_node_is_spent_again() {
     check('d', |rig| {
         rig.cut_off(HOLDER);
         rig.pass(LEASE_US - SECOND / 2);
@@ -109,7 +111,7 @@ fn with_rule_d_off_what_a_lost_node_has_spent_of_a_rate_is_spent_again() {
 }
 
 #[test]
-fn with_rule_a_off_a_rate_refills_while_an_answer_is_on_its_way() {
+fn with_rule_a_off_a_rate_refills_while_a_reply_is_in_flight() {
     let run = |rules| {
         let plenty = BucketLimit { rate: Rate::per_sec(100 * BURST), burst: 100 * BURST };
         let mut rig = Rig::new(3, rules, tokens(plenty));
@@ -119,7 +121,7 @@ fn with_rule_a_off_a_rate_refills_while_an_answer_is_on_its_way() {
         let Decision::Wait(_) = rig.admit(HOLDER, &caller(BURST / 2)) else { panic!("it has no slice") };
         let contact = rig.next_contact(HOLDER).unwrap();
         let replies = rig.replies_to(vec![contact]);
-        // Held back by the network, for nearly as long as the lease lasts.
+        // The network delays the reply for almost the whole lease.
         rig.cut_off(HOLDER);
         rig.pass(LEASE_US - SECOND / 2);
         rig.join(HOLDER);
@@ -137,7 +139,7 @@ fn with_rule_a_off_a_rate_refills_while_an_answer_is_on_its_way() {
 }
 
 #[test]
-fn a_rate_is_used_in_full_and_no_further_while_all_nodes_ask_for_more() {
+fn a_rate_is_fully_used_but_not_exceeded_while_all_nodes_demand_more() {
     let mut rig = with_slice(Rules::ALL);
     let from = rig.elapsed_us();
     for _ in 0..500 {

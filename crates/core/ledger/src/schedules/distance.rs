@@ -1,4 +1,5 @@
-//! Schedules with a network between the nodes: how long decisions take, and how concurrency limits behave.
+//! Scripted scenarios with network latency between the nodes. They test how long decisions take and how concurrency
+//! limits behave.
 
 use super::SECOND;
 use super::rig::{Rig, request, request_of};
@@ -9,8 +10,10 @@ use crate::rules::Rules;
 
 const STEP_US: u64 = 1_000;
 
-/// Three nodes, of which the first is the leader. As in `raft::leader::pipeline`, the leader plans eight rounds per round trip on the
-/// ledger after its last entry, and sends the replies when the entry is committed.
+/// A network of three nodes, the first of which is the leader.
+///
+/// As in `raft::leader::pipeline`, the leader plans eight rounds per round trip against the state after its last entry,
+/// and sends the replies when the entry is committed.
 struct Network {
     rig: Rig,
     /// The round trip from each node to the leader.
@@ -135,7 +138,7 @@ struct Totals {
     served: u64,
     rejected: u64,
     running_max: u64,
-    /// The sum of the time for which requests ran.
+    /// The total running time of all requests.
     busy_us: u64,
 }
 
@@ -144,7 +147,8 @@ fn limited(kind: ScopeKind, id: u8, concurrent: u64) -> Request {
     request_of(5, 1, None, &[TenantLimits { concurrent: Some(concurrent), ..unlimited }])
 }
 
-/// Pools without and with limits, because reservations of the first kind look like slices to a recall.
+/// Returns a pool without limits and a pool with limits. Both are tested because a recall treats reservations in a pool
+/// without limits like slices.
 fn pools() -> [PoolLimits; 2] {
     [PoolLimits::default(), PoolLimits { concurrent: Some(100), ..PoolLimits::default() }]
 }
@@ -208,7 +212,7 @@ fn a_rejection_waits_for_other_nodes_only_if_they_hold_permits_and_not_for_long(
     assert!((SECOND..SECOND + 100_000).contains(&rejected_after_us(2, &[1])));
 }
 
-/// The formula in `docs/limits.md`.
+/// Verifies the formula in `docs/limits/rate-limits.md`.
 #[test]
 fn a_permit_of_a_saturated_model_is_idle_for_at_most_two_and_a_half_round_trips_per_request() {
     const PERMITS: u64 = 6;

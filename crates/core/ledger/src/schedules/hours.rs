@@ -1,4 +1,4 @@
-//! A directed schedule of rules by time: without their rule one wrong clock gives a limit of the night at noon.
+//! A scripted scenario for time-based schedules. Without rule (p), one wrong clock applies a nighttime limit at noon.
 
 use super::rig::{Rig, tokens};
 use super::{BURST, LIMIT, SECOND};
@@ -6,7 +6,8 @@ use crate::entry::Op;
 use crate::model::{BucketLimit, NodeId, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
 use crate::rules::Rules;
 
-/// A pool has four times as much at night. One of three clocks shows the night, and all that there is is used.
+/// Drains a pool whose burst is four times as large at night, while one of three clocks shows nighttime. Returns the
+/// tokens that were sent.
 fn spent_at_noon(rules: Rules) -> u64 {
     let mut rig = Rig::new(3, rules, tokens(LIMIT));
     let at_night = TimedValue::Tokens(Some(BucketLimit { burst: 4 * BURST, ..LIMIT }));
@@ -25,7 +26,7 @@ fn spent_at_noon(rules: Rules) -> u64 {
 }
 
 #[test]
-fn with_rule_p_off_one_wrong_clock_gives_the_limit_of_the_night_at_noon() {
+fn with_rule_p_off_one_wrong_clock_applies_the_night_limit_at_noon() {
     assert!(spent_at_noon(Rules::ALL) <= BURST + BURST / 16);
     assert!(spent_at_noon(Rules::without('p')) > 3 * BURST, "without rule (p) the limit must break");
 }

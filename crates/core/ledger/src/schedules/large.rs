@@ -1,4 +1,5 @@
-//! Requests that are larger than the burst: they go when the bucket is full, and those behind them wait until that is paid back.
+//! Tests of requests that are larger than the burst size. Such a request is admitted when the bucket is full, and later
+//! requests wait until its debt is repaid.
 
 use super::rig::{Rig, request, request_of, tokens};
 use super::{LIMIT, SECOND};
@@ -7,7 +8,7 @@ use crate::holder::{Decision, WaitOutcome};
 use crate::model::{BucketLimit, Dimension, Rate, Scope, ScopeKind, Spend, TenantLimits};
 use crate::rules::Rules;
 
-/// Two and a half times the burst, and five seconds' worth.
+/// The size of a large request: 2.5 times the burst size, or five seconds of refill.
 const LARGE: u64 = 20_000;
 
 fn rig(rules: Rules, level: u32) -> Rig {
@@ -18,9 +19,9 @@ fn rig(rules: Rules, level: u32) -> Rig {
 }
 
 #[test]
-fn a_request_larger_than_the_burst_goes_when_the_bucket_is_full_and_others_wait_until_it_is_paid_back() {
+fn an_oversized_request_is_admitted_on_a_full_bucket_and_others_wait_out_the_debt() {
     let mut rig = rig(Rules::ALL, 6);
-    // Another node has a slice: it comes back as soon as somebody waits.
+    // Another node holds a slice, which it returns as soon as a request is queued.
     rig.take_slice(1, LIMIT.burst);
     assert_eq!(rig.spend(0, 1, LARGE), 0, "the bucket is not full yet");
     let mut waited = 0..12;
@@ -41,7 +42,7 @@ fn a_request_larger_than_the_burst_goes_when_the_bucket_is_full_and_others_wait_
 }
 
 #[test]
-fn with_rule_t_off_or_in_an_older_group_a_request_larger_than_the_burst_never_goes() {
+fn with_rule_t_off_or_in_an_older_cluster_a_request_over_the_burst_is_not_admitted() {
     for (rules, level) in [(Rules::without('t'), 6), (Rules::ALL, 5)] {
         let decision = rig(rules, level).admit(0, &request(LARGE));
         let Decision::Never { dimension, most } = decision else { panic!("{decision:?}") };
@@ -81,7 +82,7 @@ fn a_new_or_dropped_tenant_is_admitted_one_minute_of_its_rate_and_no_more() {
 }
 
 #[test]
-fn with_rule_u_off_or_in_an_older_group_a_first_request_of_any_size_is_admitted() {
+fn with_rule_u_off_or_in_an_older_cluster_a_first_request_of_any_size_is_admitted() {
     for (rules, level) in [(Rules::without('u'), 7), (Rules::ALL, 6)] {
         assert!(is_admitted(&mut rig(rules, level), 0, 1_500));
     }

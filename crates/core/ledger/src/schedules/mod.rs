@@ -1,6 +1,8 @@
-//! Directed schedules: for each of the rules that make leases and shares exact, the shortest history that breaks the limit
-//! when the rule is off. Each runs the shipped ledger, lease holder and policy, twice: with every rule on, what reaches the
-//! upstream stays within B + R x (t + delta) over every interval; with that one rule off, it does not.
+//! Scripted scenarios for the rules that keep leases and shares exact. Each scenario is the shortest history that
+//! violates the limit when its rule is disabled.
+//!
+//! Each scenario runs the production ledger, lease holder and policy twice. With all rules enabled, upstream traffic
+//! stays within B + R x (t + delta) over every interval. With the one rule disabled, traffic exceeds that bound.
 
 mod callers;
 mod distance;
@@ -21,11 +23,11 @@ const SECOND: u64 = 1_000_000;
 const BURST: u64 = 8_000;
 const LIMIT: BucketLimit = BucketLimit { rate: Rate { units: 4_000, per_us: SECOND }, burst: BURST };
 
-/// The node that has a slice, and the one that then uses whatever the ledger still has.
+/// The node that holds a slice. `SPENDER` is the node that then uses whatever the ledger has left.
 const HOLDER: usize = 0;
 const SPENDER: usize = 1;
 
-/// Runs a schedule with every rule on, and again without one.
+/// Runs a scenario with all rules enabled, and again with the rule `letter` disabled.
 fn check(letter: char, schedule: impl Fn(Rules) -> Rig) {
     let sound = schedule(Rules::ALL);
     assert_eq!(sound.excess(LIMIT), 0, "with every rule on the limit must hold");
@@ -36,7 +38,7 @@ fn check(letter: char, schedule: impl Fn(Rules) -> Rig) {
 }
 
 fn leader_and_holder(rules: Rules) -> Rig {
-    // The leader is a third node, so that cutting the holder off leaves the ledger at work.
+    // The leader is a third node, so that the ledger keeps working when the holder is cut off.
     let mut rig = Rig::new(3, rules, tokens(LIMIT));
     rig.lead(2);
     rig
@@ -70,7 +72,7 @@ fn with_rule_b_off_a_cut_off_holder_admits_past_its_lease() {
 }
 
 #[test]
-fn with_rule_c_off_a_late_reply_makes_a_lease_longer_than_the_ledger_gave() {
+fn with_rule_c_off_a_late_reply_extends_a_lease_beyond_its_grant() {
     check('c', |rules| {
         let mut rig = leader_and_holder(rules);
         rig.take_slice(HOLDER, BURST);
@@ -105,7 +107,7 @@ fn with_rule_d_off_units_that_a_lost_holder_has_spent_are_spent_again() {
 }
 
 #[test]
-fn with_rule_e_off_a_leader_whose_clock_is_ahead_fills_the_bucket_at_once() {
+fn with_rule_e_off_a_leader_whose_clock_is_ahead_fills_the_bucket_immediately() {
     check('e', |rules| {
         let ahead_us = 3_600 * SECOND;
         let mut rig = Rig::with_clocks(&[(0, 0), (ahead_us, 0)], rules, tokens(LIMIT));
@@ -119,14 +121,14 @@ fn with_rule_e_off_a_leader_whose_clock_is_ahead_fills_the_bucket_at_once() {
 }
 
 #[test]
-fn with_rule_f_off_a_refund_comes_back_that_the_bucket_had_no_room_for() {
+fn with_rule_f_off_a_refund_exceeding_the_bucket_headroom_is_credited() {
     check('f', |rules| {
         let mut rig = leader_and_holder(rules);
         let tickets = rig.admit_all(HOLDER, 8, 1_000);
         let long: Vec<_> = tickets.into_iter().filter_map(|ticket| rig.send(HOLDER, ticket, 10)).collect();
         assert_eq!(long.len(), 8);
         rig.run(3 * SECOND);
-        // The bucket is full again. All of it goes, and then the long requests turn out to have used next to nothing.
+        // The bucket is full again. Drain it, and then settle the long requests with almost no usage.
         assert_eq!(rig.spend(SPENDER, 8, 1_000), 8);
         long.into_iter().for_each(|ticket| rig.holder(HOLDER).settle(ticket, crate::model::Spend::tokens(10)));
         rig.run(SECOND / 5);
@@ -154,11 +156,11 @@ fn with_rule_g_off_a_stopped_process_writes_after_its_lease() {
 }
 
 #[test]
-fn with_rule_l_off_a_node_is_fenced_that_still_spends_its_slice() {
+fn with_rule_l_off_a_node_is_fenced_while_it_still_spends_its_slice() {
     check('l', |rules| {
         let mut rig = leader_and_holder(rules);
         rig.take_slice(HOLDER, BURST);
-        // No message of it arrives any more, and an operator takes it for dead at once.
+        // The node's messages stop arriving, and an operator immediately declares it dead.
         rig.cut_off(HOLDER);
         let node = NodeId(HOLDER as u64);
         let incarnation = rig.state.who(node).unwrap().incarnation;
@@ -170,8 +172,8 @@ fn with_rule_l_off_a_node_is_fenced_that_still_spends_its_slice() {
     });
 }
 
-/// Two nodes ask for the probe of one open circuit, one after another, while the first probe is at the upstream. Gives how
-/// many were out at once.
+/// Has nodes request the probe of an open circuit one after another, while the first probe is still in flight. Returns
+/// the number of concurrent probes granted.
 fn probes_at_once(rules: Rules) -> usize {
     let mut rig = Rig::new(3, rules, tokens(LIMIT));
     let failed = |failures, probe| Op::ReportCalls {
@@ -194,19 +196,19 @@ fn probes_at_once(rules: Rules) -> usize {
 }
 
 #[test]
-fn with_rule_k_off_a_second_node_probes_while_the_first_probe_is_out() {
+fn with_rule_k_off_a_second_node_probes_while_the_first_probe_is_in_flight() {
     assert_eq!(probes_at_once(Rules::ALL), 1);
     assert!(probes_at_once(Rules::without('k')) > 1, "without rule (k) L8 must break");
 }
 
 #[test]
-fn drifting_clocks_cannot_bring_holder_and_ledger_apart() {
+fn clock_drift_cannot_make_holder_and_ledger_diverge() {
     for (holder, leader) in [(500, -500), (-500, 500)] {
         let mut rig = Rig::with_clocks(&[(7, holder), (99, 0), (0, leader)], Rules::ALL, tokens(LIMIT));
         rig.lead(2);
         rig.take_slice(HOLDER, BURST);
         rig.cut_off(HOLDER);
-        // Every millisecond around the lease's end: whoever can, spends.
+        // Both nodes try to spend in every millisecond around the lease's expiration.
         rig.pass(LEASE_US - SECOND / 50);
         for _ in 0..40 {
             rig.pass(SECOND / 1_000);

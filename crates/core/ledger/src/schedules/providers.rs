@@ -1,4 +1,5 @@
-//! Directed schedules of providers: without their rules, nodes together send more than a provider allows, or while it wants to be left alone.
+//! Scripted scenarios for provider limits. Without the provider rules, the nodes together exceed a provider's limit or
+//! send requests during its backoff.
 
 use super::rig::Rig;
 use super::{BURST, LIMIT, SECOND, check, tokens};
@@ -15,7 +16,7 @@ fn hear(rig: &mut Rig, report: ProviderReport) {
 #[test]
 fn with_rule_q_off_nodes_send_more_than_their_provider_allows() {
     check('q', |rules| {
-        // Nobody set a limit.
+        // The pool has no configured limit.
         let mut rig = Rig::new(3, rules, PoolLimits::default());
         hear(&mut rig, ProviderReport { limits: tokens(LIMIT), ..ProviderReport::default() });
         for _ in 0..4 {
@@ -27,10 +28,10 @@ fn with_rule_q_off_nodes_send_more_than_their_provider_allows() {
 }
 
 #[test]
-fn with_rule_r_off_nodes_go_on_calling_a_provider_that_wants_to_be_left_alone() {
+fn with_rule_r_off_nodes_keep_calling_a_provider_that_requested_a_backoff() {
     let sent = |rules| {
         let mut rig = Rig::new(3, rules, tokens(LIMIT));
-        // One node has a slice of what there is.
+        // One node holds a slice of the pool.
         rig.take_slice(1, BURST);
         hear(&mut rig, ProviderReport { rest_us: Some(2 * SECOND), ..ProviderReport::default() });
         rig.run(SECOND / 10);

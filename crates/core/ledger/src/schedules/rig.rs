@@ -1,5 +1,7 @@
-//! A tiny rig around the shipped State, Lease holder and Policy: true time, clocks that drift, and messages that a schedule
-//! carries by hand. It holds no admission logic: what a schedule delivers arrives, twice and out of order.
+//! A small test rig around the production `State`, `LeaseHolder` and `Policy`, with a true time, drifting clocks, and
+//! messages that a scenario delivers manually.
+//!
+//! The rig contains no admission logic. The messages that a scenario exchanges arrive twice and out of order.
 
 use crate::entry::{Contact, Entry, LogPos, Op, Outcome, Reply};
 use crate::holder::{Decision, LeaseHolder, Request, Ticket, WaitId, WaitOutcome};
@@ -11,23 +13,24 @@ use crate::time::{Boot, LedgerClock, SEND_WITHIN_US, Stamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The one pool of a rig.
+/// The rig's only pool.
 pub(crate) const POOL: PoolId = PoolId(0);
 
-/// Its longest request.
+/// The maximum duration of a request to the pool.
 pub(crate) const REQUEST_US_MAX: u64 = 3_000_000;
 
 const START_US: u64 = 10_000_000;
 
-/// How long a node queues without a lease before the pool's mode begins.
+/// The time for which a node queues requests without a lease before the pool's degraded mode takes effect.
 pub(crate) const DEGRADED_AFTER_US: u64 = 5_000_000;
 
-/// A request of priority 5 without tenants.
+/// Creates a request with priority 5 and no tenants.
 pub(crate) fn request(tokens: u64) -> Request {
     request_of(5, tokens, None, &[])
 }
 
-/// A request of a priority; `tenant` is whose it is for fairness, `tenants` bind it.
+/// Creates a request with the given priority. `tenant` identifies it for fair queuing, and `tenants` are the limits
+/// that apply to it.
 pub(crate) fn request_of(
     priority: u8,
     tokens: u64,
@@ -46,7 +49,7 @@ pub(crate) fn request_of(
     }
 }
 
-/// Tokens only.
+/// Creates pool limits that consist only of a token rate limit.
 pub(crate) fn tokens(limit: BucketLimit) -> PoolLimits {
     PoolLimits { tokens: Some(limit), ..PoolLimits::default() }
 }
@@ -73,7 +76,7 @@ impl Node {
     }
 }
 
-/// Nodes, their leader, the log and the upstream.
+/// A simulated cluster with its nodes, leader, log and upstream.
 pub(crate) struct Rig {
     rules: Rules,
     config: Config,
@@ -81,26 +84,27 @@ pub(crate) struct Rig {
     pub(crate) state: State,
     pub(crate) policy: Policy,
     pub(crate) log: Vec<(LogPos, Entry)>,
-    /// Contacts that reached the leader, without repeats.
+    /// The number of contacts that reached the leader, excluding duplicates.
     pub(crate) contacts: usize,
-    /// How waits ended, in order: node, wait, outcome.
+    /// The completed waits in order, as `(node, wait, outcome)`.
     pub(crate) outcomes: Vec<(usize, WaitId, WaitOutcome)>,
     nodes: Vec<Node>,
     term: u64,
     leader: usize,
-    /// Charges at the upstream: when, and how many tokens.
+    /// The requests that reached the upstream, as `(time, tokens charged)`.
     arrivals: Vec<(u64, u64)>,
-    /// Slices of callers' limits hold quotas of tokens only.
+    /// Whether caller slices are restricted to token quotas.
     is_of_earlier_level: bool,
 }
 
 impl Rig {
-    /// Nodes with true clocks; the first leads. Every process is up, and the pool is set.
+    /// Creates a rig whose nodes have accurate clocks. The first node is the leader, all processes are up, and the pool
+    /// exists.
     pub(crate) fn new(nodes: usize, rules: Rules, limits: PoolLimits) -> Self {
         Self::with_clocks(&vec![(0, 0); nodes], rules, limits)
     }
 
-    /// As `new`, in a group below level 3.
+    /// Creates a rig like `new`, for a cluster below level 3.
     pub(crate) fn of_earlier_level(nodes: usize, limits: PoolLimits) -> Self {
         let mut rig = Self::new(nodes, Rules::ALL, limits);
         rig.is_of_earlier_level = true;
@@ -108,13 +112,13 @@ impl Rig {
         rig
     }
 
-    /// As `new`, with each node's boot clock: how far it is ahead, in microseconds, and how fast, in ppm.
+    /// Creates a rig like `new`, with each node's boot clock given as `(offset in microseconds, drift in ppm)`.
     pub(crate) fn with_clocks(clocks: &[(u64, i64)], rules: Rules, limits: PoolLimits) -> Self {
         let config = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
         Self::with_config(clocks, rules, limits, config)
     }
 
-    /// As `with_clocks`, with another discipline.
+    /// Creates a rig like `with_clocks`, with custom scheduling settings.
     pub(crate) fn with_config(clocks: &[(u64, i64)], rules: Rules, limits: PoolLimits, config: Config) -> Self {
         let nodes = clocks.iter().map(|&(offset_us, drift_ppm)| {
             let holder = LeaseHolder::new(rules);
@@ -142,12 +146,12 @@ impl Rig {
         rig
     }
 
-    /// Microseconds since the rig was made.
+    /// Returns the microseconds since the rig was created.
     pub(crate) fn elapsed_us(&self) -> u64 {
         self.now_us - START_US
     }
 
-    /// Lets time pass in which nobody does or sends anything.
+    /// Advances time without running the nodes or sending any messages.
     pub(crate) fn pass(&mut self, us: u64) {
         self.now_us += us;
     }
@@ -157,7 +161,7 @@ impl Rig {
         self.nodes.iter_mut().for_each(|node| node.holder.set_pool(POOL, limits));
     }
 
-    /// Every node reads from its ledger which limits hold, and whether a provider wants to be left alone.
+    /// Updates every node with the pool's effective limits and provider backoff from the ledger.
     pub(crate) fn learn_pools(&mut self) {
         let pool = self.state.pools(self.state.stamp()).remove(0);
         let index = self.state.at().index;
@@ -169,7 +173,7 @@ impl Rig {
         }
     }
 
-    /// A process begins its life, with an empty memory.
+    /// Starts a new process with empty state on a node.
     pub(crate) fn bring_up(&mut self, node: usize, boot_id: &str, life: u64) {
         let up = Op::NodeUp { node: NodeId(node as u64), boot_id: boot_id.into(), life };
         let outcomes = self.propose(vec![up]);
@@ -187,7 +191,7 @@ impl Rig {
         (this.last_contact, this.last_reply) = (None, None);
     }
 
-    /// Shares so much of the pool out to all nodes, and lets those that are reached take their shares.
+    /// Divides `percent` of the pool into shares for all nodes, and lets the reachable nodes take their shares.
     pub(crate) fn share_out(&mut self, percent: u8) {
         self.set_mode(DegradedMode::FairShare, percent);
         for _ in 0..3 {
@@ -208,7 +212,7 @@ impl Rig {
         nodes.for_each(|node| node.holder.set_mode(POOL, mode));
     }
 
-    /// The node reads from its ledger what it owns, and has it on its disk at once.
+    /// Has a node read its share from the ledger, and treats the share as immediately written to disk.
     pub(crate) fn take_share(&mut self, node: usize) {
         let common = self.state.pools(Stamp(0))[0].common;
         let (limits, version) = self.state.share(POOL, NodeId(node as u64));
@@ -221,7 +225,7 @@ impl Rig {
         }
     }
 
-    /// Every node that hears of the others lets them have what its share gains in vain.
+    /// Has every reachable node donate its share's overflow to the other nodes.
     pub(crate) fn give_overflow(&mut self) {
         let leader = &self.nodes[self.leader];
         let shared = self.state.shared_pools(leader.clock.stamp(leader.boot(self.now_us)));
@@ -231,7 +235,7 @@ impl Rig {
         }
     }
 
-    /// Another node leads from now on.
+    /// Makes `node` the leader in a new term.
     pub(crate) fn lead(&mut self, node: usize) {
         self.term += 1;
         self.leader = node;
@@ -241,7 +245,7 @@ impl Rig {
         self.propose(Vec::new());
     }
 
-    /// Nothing from or to the node gets through, until it is joined again.
+    /// Drops all messages to and from a node until `join` is called.
     pub(crate) fn cut_off(&mut self, node: usize) {
         self.nodes[node].cut_off = true;
     }
@@ -254,21 +258,22 @@ impl Rig {
         &mut self.nodes[node].holder
     }
 
-    /// The node's own clock.
+    /// Returns the current time on a node's boot clock.
     pub(crate) fn boot(&self, node: usize) -> Boot {
         self.nodes[node].boot(self.now_us)
     }
 
-    /// The message that the lease holder sends now, if one is due.
+    /// Returns a node's next message, if one is due.
     pub(crate) fn next_contact(&mut self, node: usize) -> Option<Contact> {
         let now = self.boot(node);
         self.nodes[node].holder.contact(now)
     }
 
-    /// The leader's round on some messages.
+    /// Runs one leader round on the given messages, and returns the replies without delivering them.
     pub(crate) fn replies_to(&mut self, contacts: Vec<Contact>) -> Vec<Reply> {
         let leader = &self.nodes[self.leader];
-        let (now, stamp) = (leader.boot(self.now_us), leader.clock.stamp(leader.boot(self.now_us)));
+        let now = leader.boot(self.now_us);
+        let stamp = leader.clock.stamp(leader.boot(self.now_us));
         let plan = self.policy.plan(now, stamp, &self.state, contacts);
         if plan.ops.is_empty() {
             return Vec::new();
@@ -279,7 +284,7 @@ impl Rig {
         self.policy.finish(&self.state, plan, &applied)
     }
 
-    /// A reply arrives at its node.
+    /// Delivers a reply to its node.
     pub(crate) fn deliver(&mut self, reply: &Reply) {
         let node = usize::try_from(reply.who.node.0).unwrap();
         let now = self.boot(node);
@@ -287,8 +292,8 @@ impl Rig {
         self.outcomes.extend(outcomes.into_iter().map(|(wait, outcome)| (node, wait, outcome)));
     }
 
-    /// One exchange: the node sends its message if one is due, and the leader's replies arrive at every node. Each message
-    /// comes twice, with an old one between.
+    /// Sends a node's message if one is due, and delivers the leader's replies to all nodes. Each message is delivered
+    /// twice, with an older message in between.
     pub(crate) fn exchange(&mut self, node: usize) -> bool {
         let Some(contact) = self.next_contact(node) else { return false };
         if self.nodes[node].cut_off {
@@ -303,7 +308,7 @@ impl Rig {
         true
     }
 
-    /// The leader's round, with its replies delivered to whom they reach.
+    /// Runs one leader round, and delivers the replies to the reachable nodes.
     pub(crate) fn round(&mut self, contacts: Vec<Contact>) {
         for reply in self.replies_to(contacts) {
             let node = usize::try_from(reply.who.node.0).unwrap();
@@ -318,7 +323,7 @@ impl Rig {
         }
     }
 
-    /// Exchanges at this instant until no message is due.
+    /// Exchanges messages without advancing time until no message is due.
     pub(crate) fn exchange_all(&mut self) {
         let mut left = 1_000;
         while (0..self.nodes.len()).any(|node| self.exchange(node)) {
@@ -327,7 +332,7 @@ impl Rig {
         }
     }
 
-    /// Lets time pass with every message sent when due, over a network that takes no time.
+    /// Advances time, sending every message when it is due over a network without latency.
     pub(crate) fn run(&mut self, us: u64) {
         let end = self.now_us + us;
         self.exchange_all();
@@ -348,13 +353,13 @@ impl Rig {
         holders.chain(wake.map(|boot| leader.when(boot))).min()
     }
 
-    /// A request comes in at a node.
+    /// Submits a request to a node.
     pub(crate) fn admit(&mut self, node: usize, request: &Request) -> Decision {
         let now = self.boot(node);
         self.nodes[node].holder.admit(now, request)
     }
 
-    /// Writes a request to the upstream, unless it is too late: then it is given back.
+    /// Sends a request upstream, or returns its ticket to the holder if the send deadline has passed.
     pub(crate) fn send(&mut self, node: usize, ticket: Ticket, charged: u64) -> Option<Ticket> {
         let now = self.boot(node);
         if !self.nodes[node].holder.may_send(now, &ticket) {
@@ -365,18 +370,19 @@ impl Rig {
         Some(ticket)
     }
 
-    /// Requests of one size come in at a node, and what is admitted, now or after an exchange, is sent. Says how many were.
+    /// Submits requests of the same size to a node, and sends those that are admitted immediately or after an exchange.
+    /// Returns the number sent.
     pub(crate) fn spend(&mut self, node: usize, requests: usize, tokens: u64) -> usize {
         let tickets = self.admit_all(node, requests, tokens);
         tickets.into_iter().filter_map(|ticket| self.send(node, ticket, tokens)).count()
     }
 
-    /// As `spend`, but nothing is sent yet.
+    /// Submits requests like `spend`, but returns the tickets without sending the requests.
     pub(crate) fn admit_all(&mut self, node: usize, requests: usize, tokens: u64) -> Vec<Ticket> {
         self.admit_copies(node, requests, &request(tokens))
     }
 
-    /// As `admit_all`, of any kind.
+    /// Submits copies of an arbitrary request, like `admit_all`.
     pub(crate) fn admit_copies(&mut self, node: usize, requests: usize, request: &Request) -> Vec<Ticket> {
         let mut tickets = Vec::new();
         for _ in 0..requests {
@@ -392,7 +398,7 @@ impl Rig {
         tickets
     }
 
-    /// Takes the tickets that the leader granted to a node since this was last asked.
+    /// Removes and returns the tickets that were granted to a node since the last call.
     pub(crate) fn granted(&mut self, node: usize) -> Vec<Ticket> {
         let outcomes = std::mem::take(&mut self.outcomes);
         let (mine, others): (Vec<_>, Vec<_>) = outcomes.into_iter().partition(|&(owner, ..)| owner == node);
@@ -404,19 +410,19 @@ impl Rig {
         tickets.collect()
     }
 
-    /// Gives a node a slice of half the burst: it misses a quarter of the burst once, and is helped.
+    /// Gives a node a slice of half the burst size, by causing one miss for a request of a quarter of the burst size.
     pub(crate) fn take_slice(&mut self, node: usize, burst: u64) {
         assert_eq!(self.spend(node, 1, burst / 4), 1);
         let (_, unspent, _) = self.holder(node).holds(POOL);
         assert_eq!(unspent, burst / 2, "the slice");
     }
 
-    /// Tokens that reached the upstream since an elapsed time.
+    /// Returns the tokens that reached the upstream since `elapsed_us`.
     pub(crate) fn arrived_since(&self, elapsed_us: u64) -> u64 {
         self.arrivals.iter().filter(|&&(at, _)| at >= START_US + elapsed_us).map(|&(_, charged)| charged).sum()
     }
 
-    /// Tokens by which the worst interval of all exceeds B + R x (t + delta).
+    /// Returns the number of tokens by which the worst interval exceeds B + R x (t + delta).
     pub(crate) fn excess(&self, limit: BucketLimit) -> u128 {
         let delta = SEND_WITHIN_US + SEND_WITHIN_US / 1_000;
         let per = u128::from(limit.rate.per_us);
@@ -432,7 +438,7 @@ impl Rig {
         worst.div_ceil(per)
     }
 
-    /// Commits an entry of the leader's.
+    /// Commits an entry as the leader, and returns its outcomes.
     pub(crate) fn propose(&mut self, ops: Vec<Op>) -> Vec<Outcome> {
         let at = self.append(ops);
         let entry = self.log[self.log.len() - 1].1.clone();
@@ -441,19 +447,19 @@ impl Rig {
         applied.outcomes
     }
 
-    /// Invariants L1 and L5 hold after every entry.
+    /// Asserts invariants L1 and L5, which must hold after every entry.
     fn assert_whole(&self) {
         assert_eq!(self.state.breach(), None);
     }
 
-    /// L9: another node that replays the log has the same ledger.
+    /// Returns the digest that another node gets by replaying the log. By L9, it must match the rig's digest.
     pub(crate) fn digest_of_replay(&self) -> Digest {
         let mut state = State::new(self.rules);
         self.log.iter().for_each(|(at, entry)| _ = state.apply(*at, entry));
         state.digest()
     }
 
-    /// The waits that were refused.
+    /// Returns the waits that ended in a rejection.
     pub(crate) fn refused(&self) -> BTreeMap<(usize, WaitId), &WaitOutcome> {
         let refused = self.outcomes.iter().filter(|(.., outcome)| matches!(outcome, WaitOutcome::Refused { .. }));
         refused.map(|(node, wait, outcome)| ((*node, *wait), outcome)).collect()
@@ -464,7 +470,8 @@ impl Rig {
         let stamp = leader.clock.stamp(leader.boot(self.now_us));
         let at = LogPos { term: self.term, index: self.log.len() as u64 + 1 };
         self.log.push((at, Entry { proposer_term: self.term, stamp, ops }));
-        let (now_us, leader) = (self.now_us, self.leader);
+        let now_us = self.now_us;
+        let leader = self.leader;
         for (number, node) in self.nodes.iter_mut().enumerate() {
             if number != leader && !node.cut_off {
                 let now = node.boot(now_us);

@@ -1,4 +1,4 @@
-//! Directed schedules of sessions: each of their rules, when it is off, lets a run of an agent spend more than its budget.
+//! Scripted scenarios for sessions. Disabling any of the session rules lets an agent run exceed its budget.
 
 use super::rig::{Rig, request_of};
 use super::{BURST, LIMIT, SECOND, tokens};
@@ -7,10 +7,10 @@ use crate::model::{QuotaLimit, QuotaWindow, Quotas, Scope, Spend, TenantLimits};
 use crate::rules::Rules;
 
 const BUDGET: u64 = 500;
-/// What a request may cost at worst, and does.
+/// The maximum cost of a request, which is also its actual cost.
 const COST: u64 = 400;
 
-/// Nodes that share one session, and what its requests have cost.
+/// A cluster whose nodes share one session, and the total cost of the session's requests.
 struct Run {
     rig: Rig,
     session: TenantLimits,
@@ -32,7 +32,7 @@ impl Run {
         Self { rig, session, spent: 0 }
     }
 
-    /// A request at a node, sent if it may go.
+    /// Submits a request to a node, and sends it if it is admitted.
     fn call(&mut self, node: usize) -> Option<crate::holder::Ticket> {
         let mut request = request_of(5, BURST / 100, None, &[self.session]);
         request.spend.cost_nano_usd = COST;
@@ -49,7 +49,7 @@ impl Run {
     }
 }
 
-/// Runs a schedule with every rule on, and again without one.
+/// Runs a scenario with all rules enabled, and again with the rule `letter` disabled.
 fn check(letter: char, schedule: impl Fn(&mut Run)) {
     let spent = |rules| {
         let mut run = Run::new(rules);
@@ -70,7 +70,7 @@ fn with_rule_m_off_sub_agents_in_parallel_spend_the_budget_several_times() {
 }
 
 #[test]
-fn with_rule_n_off_what_a_lost_process_spent_is_spent_again() {
+fn with_rule_n_off_the_budget_spent_by_a_lost_process_is_spent_again() {
     check('n', |run| {
         let lost = run.call(1);
         assert!(lost.is_some());
@@ -80,7 +80,7 @@ fn with_rule_n_off_what_a_lost_process_spent_is_spent_again() {
 }
 
 #[test]
-fn with_rule_o_off_an_agent_that_pauses_begins_with_a_new_budget() {
+fn with_rule_o_off_an_agent_that_pauses_resumes_with_a_new_budget() {
     check('o', |run| {
         let ticket = run.call(0).unwrap();
         run.end(0, ticket);

@@ -1,4 +1,4 @@
-//! Directed schedules of shares: each of their rules, when it is off, lets more than the limit through.
+//! Scripted scenarios for shares. Disabling any of the share rules lets traffic exceed the limit.
 
 use super::rig::Rig;
 use super::{BURST, HOLDER, LIMIT, SECOND, SPENDER, check, tokens};
@@ -6,11 +6,11 @@ use crate::model::DegradedMode;
 use crate::rules::Rules;
 use crate::time::LEASE_US;
 
-/// Nearly all of the pool: a third of it for each of three nodes.
+/// The percentage of the pool that is divided into shares, which gives each of three nodes about a third.
 const PERCENT: u8 = 99;
 const SHARE: u64 = BURST * 99 / 100 / 3;
 
-/// Three nodes whose shares are full.
+/// Creates three nodes whose shares are full.
 fn shared(rules: Rules) -> Rig {
     let mut rig = Rig::new(3, rules, tokens(LIMIT));
     rig.lead(2);
@@ -19,13 +19,13 @@ fn shared(rules: Rules) -> Rig {
     rig
 }
 
-/// Everybody spends until nothing is left.
+/// Has every node spend until no capacity is left.
 fn spend_all(rig: &mut Rig) {
     (0..3).for_each(|node| _ = rig.spend(node, 700, 20));
 }
 
 #[test]
-fn with_rule_h_off_what_is_shared_out_is_granted_a_second_time() {
+fn with_rule_h_off_capacity_assigned_to_shares_is_granted_twice() {
     check('h', |rules| {
         let mut rig = shared(rules);
         spend_all(&mut rig);
@@ -34,7 +34,7 @@ fn with_rule_h_off_what_is_shared_out_is_granted_a_second_time() {
 }
 
 #[test]
-fn with_rule_i_off_the_share_of_an_owner_that_has_not_heard_is_granted_to_others() {
+fn with_rule_i_off_the_share_of_an_uninformed_owner_is_granted_to_others() {
     check('i', |rules| {
         let mut rig = shared(rules);
         rig.cut_off(HOLDER);
@@ -47,7 +47,7 @@ fn with_rule_i_off_the_share_of_an_owner_that_has_not_heard_is_granted_to_others
 }
 
 #[test]
-fn with_rule_j_off_a_process_that_starts_again_spends_its_share_again() {
+fn with_rule_j_off_a_restarted_process_spends_its_share_again() {
     check('j', |rules| {
         let mut rig = shared(rules);
         spend_all(&mut rig);
@@ -59,12 +59,13 @@ fn with_rule_j_off_a_process_that_starts_again_spends_its_share_again() {
 }
 
 #[test]
-fn a_node_cut_off_for_ever_serves_its_share_and_no_more_and_the_others_the_rest() {
+fn a_permanently_partitioned_node_serves_only_its_share_and_the_others_the_rest() {
     let mut rig = shared(Rules::ALL);
     rig.cut_off(HOLDER);
     rig.pass(LEASE_US + 10 * SECOND);
     let from = rig.elapsed_us();
-    let (mut alone, mut others) = (0, 0);
+    let mut alone = 0;
+    let mut others = 0;
     for _ in 0..200 {
         alone += rig.spend(HOLDER, 8, 20) as u64 * 20;
         others += (rig.spend(SPENDER, 20, 20) + rig.spend(2, 20, 20)) as u64 * 20;
@@ -78,7 +79,7 @@ fn a_node_cut_off_for_ever_serves_its_share_and_no_more_and_the_others_the_rest(
 }
 
 #[test]
-fn capacity_comes_back_to_all_once_every_owner_has_given_up_its_share() {
+fn capacity_returns_to_the_pool_once_every_owner_releases_its_share() {
     let mut rig = shared(Rules::ALL);
     rig.share_out(0);
     assert_eq!(rig.state.pools(rig.state.stamp())[0].common, tokens(LIMIT));
@@ -89,7 +90,7 @@ fn capacity_comes_back_to_all_once_every_owner_has_given_up_its_share() {
     assert_eq!(rig.excess(LIMIT), 0);
 }
 
-/// What one node is served in ten seconds in which it alone wants more than there is, in percent of what the limit allows.
+/// Overloads one node for ten seconds, and returns the traffic served as a percentage of what the limit allows.
 fn served_at_one_node(percent: u8, others_want: usize) -> u64 {
     let mut rig = Rig::new(3, Rules::ALL, tokens(LIMIT));
     rig.lead(2);
@@ -98,7 +99,7 @@ fn served_at_one_node(percent: u8, others_want: usize) -> u64 {
     let mut served = 0;
     for look in 0..220 {
         rig.give_overflow();
-        // The burst is not counted.
+        // The initial burst is not counted.
         let tokens = (rig.spend(HOLDER, 20, 20) + rig.spend(SPENDER, others_want, 20)) as u64 * 20;
         served += if look < 20 { 0 } else { tokens };
         rig.run(SECOND / 20);
@@ -108,7 +109,7 @@ fn served_at_one_node(percent: u8, others_want: usize) -> u64 {
 }
 
 #[test]
-fn shares_that_nobody_uses_cost_nothing_while_all_is_well() {
+fn unused_shares_cost_nothing_while_the_cluster_is_healthy() {
     for (percent, others_want) in [(50, 0), (80, 0), (50, 1), (50, 2), (50, 20)] {
         let served = served_at_one_node(percent, others_want);
         assert!(served >= 95, "{served} % with {percent} % shared out, and {others_want} at another node");

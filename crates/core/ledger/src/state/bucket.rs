@@ -1,7 +1,8 @@
-//! A bucket: units that fill at a rate up to a burst, some of them leased out to nodes.
+//! A token bucket that refills at a fixed rate up to a burst size, and can lease its units to nodes.
 //!
-//! Level and leased units together never exceed the burst (L1), so that whatever a node holds back cannot be minted a
-//! second time. What went out is either spent, returned, or burned with its lease; nothing is forgotten (L5).
+//! The level plus the leased units never exceeds the burst size (L1), so units that a node holds cannot be minted a
+//! second time. Every leased unit is eventually spent, returned or burned with its lease, and no unit goes unaccounted
+//! for (L5).
 
 use super::headroom::Headroom;
 use crate::model::BucketLimit;
@@ -9,9 +10,9 @@ use crate::rules::Rules;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// A bucket of units with its books.
+/// A token bucket and its accounting totals.
 ///
-/// Units: the bucket's own, tokens or requests.
+/// Units: tokens or requests, depending on the limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bucket {
     pub(crate) limit: BucketLimit,
@@ -19,16 +20,18 @@ pub struct Bucket {
     pub(crate) debt: u64,
     pub(crate) outstanding: u64,
     pub(crate) at: Stamp,
-    /// What `rate.units * microseconds` leaves when divided by `rate.per_us`.
+    /// The fractional refill, which is the remainder of `rate.units * microseconds` divided by `rate.per_us`.
     pub(crate) remainder: u64,
     pub(crate) books: Books,
     pub(crate) headroom: Headroom,
-    /// What headroom is noted under, and refunds name: a slot of ledger time, or for tenants a count of reservations.
+    /// The current position for recording headroom and identifying refunds. Pools use the slot of ledger time, and
+    /// tenants use the reservation count.
     pub(crate) mark: u64,
 }
 
-/// Cumulative sums, for conservation: `initial + minted + debt = level + outstanding + spent + burned + overflowed +
-/// trimmed` (L5).
+/// Cumulative totals for checking that units are conserved (L5).
+///
+/// The equation is `initial + minted + debt = level + outstanding + spent + burned + overflowed + trimmed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Books {
     pub(crate) initial: u128,
@@ -40,7 +43,7 @@ pub(crate) struct Books {
 }
 
 impl Bucket {
-    /// A full bucket. `slots` bounds how many different minima of headroom it remembers.
+    /// Creates a full bucket that keeps at most `slots` headroom minima.
     pub(crate) fn new(limit: BucketLimit, now: Stamp, slots: usize) -> Self {
         let books = Books { initial: u128::from(limit.burst), ..Books::default() };
         Self {
@@ -56,19 +59,20 @@ impl Bucket {
         }
     }
 
-    /// A bucket with nothing in it yet.
+    /// Creates an empty bucket.
     pub(crate) fn empty(limit: BucketLimit, now: Stamp, slots: usize) -> Self {
         Self { level: 0, books: Books::default(), ..Self::new(limit, now, slots) }
     }
 
-    /// A full bucket that takes no refund from before `mark`: what was reserved then was not reserved of it.
+    /// Creates a full bucket that accepts no refunds from before `mark`, because earlier reservations did not take
+    /// units from this bucket.
     pub(crate) fn new_since(mark: u64, limit: BucketLimit, now: Stamp, slots: usize) -> Self {
         let mut bucket = Self { mark, ..Self::new(limit, now, slots) };
         bucket.note();
         bucket
     }
 
-    /// Fills up to `now`: debt is paid first, and what finds no room is gone.
+    /// Refills the bucket up to `now`. The refill repays debt first, and units that do not fit overflow.
     pub(crate) fn advance(&mut self, now: Stamp, rules: Rules) {
         let elapsed = now.0.saturating_sub(self.at.0);
         if elapsed == 0 {
@@ -80,7 +84,7 @@ impl Bucket {
         self.remainder = remainder;
         let paid = minted.min(self.debt);
         self.debt -= paid;
-        // Paying debt shrinks both sides of the books: the units were counted as spent when the debt arose.
+        // Repaying debt is not recorded as spending, because the units were already counted when the debt was incurred.
         let left = minted - paid;
         let filled = left.min(self.room(rules));
         self.level += filled;
@@ -91,14 +95,14 @@ impl Bucket {
         self.note();
     }
 
-    /// The level that the bucket will show at `now` if nothing else happens.
+    /// Returns the level that the bucket will have at `now` if it only refills.
     pub(crate) fn level_at(&self, now: Stamp) -> u64 {
         let (minted, _) = self.minted_in(now.0.saturating_sub(self.at.0));
         let left = minted - minted.min(self.debt);
         self.level + left.min(self.room(Rules::ALL))
     }
 
-    /// What has found no room up to `now`, in all, and when the last whole unit had come in.
+    /// Returns the total units that have overflowed by `now`, and the time at which the last whole unit was minted.
     pub(crate) fn lost_by(&self, now: Stamp) -> (u128, Stamp) {
         let (minted, _) = self.minted_in(now.0.saturating_sub(self.at.0));
         let left = minted - minted.min(self.debt);
@@ -109,22 +113,23 @@ impl Bucket {
         (self.books.overflowed + u128::from(lost), Stamp(until.min(now.0)))
     }
 
-    /// The debt that will be left at `now` if nothing else happens.
+    /// Returns the debt that will remain at `now` if the bucket only refills.
     pub(crate) fn debt_at(&self, now: Stamp) -> u64 {
         let (minted, _) = self.minted_in(now.0.saturating_sub(self.at.0));
         self.debt.saturating_sub(minted)
     }
 
-    /// When one request may take so much, if nothing else happens; never, if it cannot.
+    /// Returns the time at which refill alone will allow a single request of `wanted` units, or `None` if it never
+    /// will.
     pub(crate) fn has(&self, wanted: u64, rules: Rules) -> Option<Stamp> {
         match rules.large_requests_go && wanted > self.limit.burst && wanted <= self.limit.request_max() {
-            // What nodes hold has to come back before it is full.
+            // The bucket cannot become full while nodes hold leased units.
             true => self.reaches(self.limit.burst).filter(|_| self.outstanding == 0),
             false => self.reaches(wanted),
         }
     }
 
-    /// When the level will reach `wanted`, if nothing else happens; never, if it cannot.
+    /// Returns the time at which refill alone will raise the level to `wanted`, or `None` if it never will.
     pub(crate) fn reaches(&self, wanted: u64) -> Option<Stamp> {
         let missing = (u128::from(wanted) + u128::from(self.debt)).saturating_sub(u128::from(self.level));
         if missing == 0 {
@@ -138,28 +143,34 @@ impl Bucket {
         Some(Stamp(self.at.0.saturating_add(u64::try_from(wait).unwrap_or(u64::MAX))))
     }
 
-    /// Whether `units` may leave the bucket now (L1: nothing leaves while more is out than the burst allows).
+    /// Returns whether `units` can be taken now. Nothing can be taken while the leased units exceed the burst size
+    /// (L1).
     pub(crate) fn covers(&self, units: u64) -> bool {
         self.level >= units && (units == 0 || self.outstanding <= self.limit.burst)
     }
 
-    /// Whether one request may take so much now. One that is larger than the burst takes all of a full bucket, and leaves a debt for the rest
-    /// (rule t): whoever comes behind it waits until that is paid back.
+    /// Returns whether a single request of `units` can be admitted now.
+    ///
+    /// A request that is larger than the burst size takes an entire full bucket and leaves the excess as debt (rule t).
+    /// Later requests wait until the debt is repaid.
     pub(crate) fn lets_through(&self, units: u64, rules: Rules) -> bool {
         let is_large = self.limit.admits_above_burst(units, rules);
         self.covers(units) || is_large && self.outstanding == 0 && self.debt == 0 && self.level >= self.limit.burst
     }
 
-    /// How much of it a slice may hold. A quarter of the burst is never lent, and each slice is a third of what is left of the others, so that
-    /// few nodes have large slices, many have small ones, and each finds room for its next. While it is nearly empty the leader decides on
-    /// each request.
+    /// Returns the maximum number of units that a new slice can take.
+    ///
+    /// A quarter of the burst size is never lent, and each slice gets at most a third of what the other slices leave of
+    /// the rest. As a result, slices are large when there are few nodes and small when there are many, and each node
+    /// has space for its next slice. While the bucket is nearly empty, nothing is lent and the leader decides on each
+    /// request.
     pub(crate) fn lendable(&self) -> u64 {
         let BucketLimit { burst, .. } = self.limit;
         let room = (burst - burst / 4).saturating_sub(self.outstanding) / 3;
         if self.level < burst / 8 { 0 } else { room.min(self.level / 2) }
     }
 
-    /// Leases units out: they leave the level but still occupy the bucket. What the level does not hold is debt.
+    /// Leases units, which lowers the level although the units still occupy the bucket. Any shortfall becomes debt.
     pub(crate) fn lease(&mut self, units: u64) {
         debug_assert!(self.lets_through(units, Rules { request_size_is_capped: false, ..Rules::ALL }));
         let taken = units.min(self.level);
@@ -168,7 +179,7 @@ impl Bucket {
         self.outstanding += units;
     }
 
-    /// Books leased units as spent.
+    /// Records leased units as spent.
     pub(crate) fn spend(&mut self, units: u64) {
         debug_assert!(self.outstanding >= units);
         self.outstanding -= units;
@@ -176,7 +187,7 @@ impl Bucket {
         self.note();
     }
 
-    /// Takes leased, unspent units back.
+    /// Returns leased, unspent units to the bucket.
     pub(crate) fn give_back(&mut self, units: u64) {
         debug_assert!(self.outstanding >= units);
         self.outstanding -= units;
@@ -185,7 +196,7 @@ impl Bucket {
         self.note();
     }
 
-    /// Destroys leased units whose lease expired (rule d).
+    /// Burns units whose lease has expired (rule d).
     pub(crate) fn burn(&mut self, units: u64, rules: Rules) {
         debug_assert!(self.outstanding >= units);
         if !rules.expired_units_burn {
@@ -197,7 +208,8 @@ impl Bucket {
         self.note();
     }
 
-    /// Counts what a request used beyond its reservation: out of the level, and what that does not hold is debt.
+    /// Charges usage in excess of a request's reservation. The units are taken from the level, and any shortfall
+    /// becomes debt.
     pub(crate) fn overrun(&mut self, units: u64) {
         let taken = units.min(self.level);
         self.level -= taken;
@@ -206,8 +218,10 @@ impl Bucket {
         self.note();
     }
 
-    /// Refunds what a reservation at `mark` did not use, and says how much of it counts: never more than the bucket
-    /// would have kept, had the reservation been smaller from the start (rule f).
+    /// Refunds the unused units of a reservation made at `mark`, and returns the number of units credited.
+    ///
+    /// The credit never exceeds what the bucket would have kept if the reservation had been smaller from the start
+    /// (rule f).
     pub(crate) fn refund(&mut self, mark: u64, units: u64, rules: Rules) -> u64 {
         let most = if rules.refund_within_headroom {
             self.headroom.smallest_since(mark).min(self.headroom_now())
@@ -222,7 +236,7 @@ impl Bucket {
         counted
     }
 
-    /// Sets another limit. A smaller burst trims the level; a larger one fills in time.
+    /// Sets a new limit. A smaller burst size trims the level, and a larger burst size is reached through refill.
     pub(crate) fn set_limit(&mut self, limit: BucketLimit) {
         self.remainder = 0;
         self.limit = limit;
@@ -230,7 +244,7 @@ impl Bucket {
         self.note();
     }
 
-    /// Somebody else has taken of it: no more than this is left.
+    /// Lowers the level to at most `left`, because another client has used part of the same limit.
     pub(crate) fn lower_to(&mut self, left: u64) {
         let taken = self.level.saturating_sub(left);
         self.level -= taken;
@@ -238,21 +252,21 @@ impl Bucket {
         self.note();
     }
 
-    /// Whether the bucket will be at `now` as a new one would be.
+    /// Returns whether the bucket will be equivalent to a new, full bucket at `now`.
     pub(crate) fn is_full_at(&self, now: Stamp) -> bool {
         self.outstanding == 0 && self.debt_at(now) == 0 && self.level_at(now) >= self.limit.burst
     }
 
-    /// Checks L1 and L5 and says what is wrong.
+    /// Returns a description of the bucket's violation of L1 or L5, if there is one.
     pub(crate) fn breach(&self, rules: Rules) -> Option<&'static str> {
         let held = u128::from(self.level) + u128::from(self.outstanding);
         if rules == Rules::ALL && held > u128::from(self.limit.burst.max(self.outstanding)) {
-            return Some("L1: level and leased units exceed the burst");
+            return Some("L1: available and leased units exceed the burst");
         }
         let books = &self.books;
         let sources = books.initial + books.minted + u128::from(self.debt);
         let uses = held + books.spent + books.burned + books.overflowed + books.trimmed;
-        (sources != uses).then_some("L5: units appeared or vanished")
+        (sources != uses).then_some("L5: the units in the bucket do not add up")
     }
 
     fn minted_in(&self, elapsed_us: u64) -> (u64, u64) {
@@ -271,13 +285,13 @@ impl Bucket {
         self.limit.burst.saturating_sub(occupied)
     }
 
-    /// Whole units that would still find room; a fraction on its way takes one of them.
+    /// Returns the number of whole units that still fit in the bucket. A partially refilled unit occupies a whole unit.
     fn headroom_now(&self) -> u64 {
         let occupied = self.level + self.outstanding + u64::from(self.remainder > 0);
         (self.limit.burst + self.debt).saturating_sub(occupied)
     }
 
-    /// Adds units, paying debt first.
+    /// Adds units to the bucket, repaying debt first.
     fn add(&mut self, units: u64) {
         let paid = units.min(self.debt);
         self.debt -= paid;

@@ -1,8 +1,10 @@
-//! Circuits: whether an upstream target may be called, decided from what all nodes saw of it.
+//! Circuit breakers, which decide whether an upstream target can receive requests based on the results from all nodes.
 //!
-//! Invariant L8: at most one probe of a circuit is out over the whole cluster. A row has room for one; a second is granted once
-//! the first has ended, its process is gone, or so much time has passed that it must have ended. Opening and closing by
-//! hand leaves a probe that is out as it is. A row exists only while it differs from a closed circuit without failures.
+//! Invariant L8: a circuit has at most one outstanding probe in the whole cluster. A row stores only one probe. Another
+//! probe is granted once the first has ended, its process has died, or so much time has passed that it must have ended.
+//! Opening or closing a circuit manually does not affect an outstanding probe.
+//!
+//! A row exists only while it differs from a closed circuit without failures.
 
 use super::State;
 use super::table::Table;
@@ -12,70 +14,71 @@ use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A target's circuit.
+/// The state of a target's circuit breaker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Circuit {
     pub(crate) limits: CircuitLimits,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     pub(crate) failures: u32,
     pub(crate) phase: Phase,
     pub(crate) probe: Option<Probe>,
 }
 
-/// Where a circuit stands.
+/// The phase of a circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
-    /// The target is called.
+    /// The target receives requests.
     Closed,
-    /// The target is not called since this time, apart from one probe at a time.
+    /// The circuit opened at this time. The target receives no requests except for one probe at a time.
     Open(Stamp),
-    /// An operator opened it; only an operator closes it.
+    /// An operator opened the circuit, and only an operator can close it.
     ForcedOpen,
 }
 
-/// The one call that tries the target of an open circuit.
+/// The single request that tests a target whose circuit is open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
-    /// Which it is, and whose.
+    /// The ID of the probe, which includes its node.
     pub id: ProbeId,
-    /// When it must have ended, whatever became of it.
+    /// The time by which the probe must have ended, regardless of its outcome.
     pub ends_by: Stamp,
 }
 
-/// All circuits.
+/// The table of all circuits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Circuits {
     pub(crate) rows: Table<Arc<str>, Circuit, 7>,
-    /// Raised whenever a row changes.
+    /// A counter that increases whenever a row changes.
     pub(crate) version: u64,
 }
 
-/// How calls of a target went.
+/// The results of upstream requests to a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CallResults {
-    /// It answered first.
+    /// Whether the target responded before the failures in `failures`. A rejection also counts as a response.
     pub(crate) answered: bool,
-    /// Then it failed so often in a row.
+    /// The number of consecutive failures.
     pub(crate) failures: u32,
 }
 
 impl Circuit {
-    /// Where it stands.
+    /// Returns the phase of the circuit.
     pub fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Failures in a row.
+    /// Returns the number of consecutive failures.
     pub fn failures(&self) -> u32 {
         self.failures
     }
 
-    /// The probe that is out.
+    /// Returns the outstanding probe, if any.
     pub fn probe(&self) -> Option<Probe> {
         self.probe
     }
 
-    /// When the next probe may be granted; none while the circuit is closed, or open by hand.
+    /// Returns the time at which the next probe can be granted, or `None` if the circuit is closed or was opened
+    /// manually.
     pub fn probe_due(&self) -> Option<Stamp> {
         let Phase::Open(since) = self.phase else { return None };
         let opens = Stamp(since.0.saturating_add(self.limits.open_us));
@@ -86,7 +89,8 @@ impl Circuit {
         self.phase == Phase::Closed && self.failures == 0 && self.probe.is_none()
     }
 
-    /// Counts calls that were no probes. Once the circuit is open they began before that, and change nothing.
+    /// Counts the results of requests other than probes. Results are ignored while the circuit is open, because those
+    /// requests started before it opened.
     fn count(&mut self, results: CallResults, now: Stamp) {
         if self.phase != Phase::Closed {
             return;
@@ -98,7 +102,8 @@ impl Circuit {
         }
     }
 
-    /// Takes in how the probe went; nothing when it was never sent, or nobody knows.
+    /// Applies the result of the probe. Empty `results` mean that the probe was never sent or that its outcome is
+    /// unknown.
     fn end_probe(&mut self, results: CallResults, now: Stamp) {
         self.probe = None;
         let is_open = matches!(self.phase, Phase::Open(_));
@@ -118,22 +123,23 @@ impl Circuit {
 }
 
 impl State {
-    /// The circuit of a target; none while it is closed and nothing failed.
+    /// Returns a target's circuit, or `None` if the circuit is closed and has no failures.
     pub fn circuit(&self, target: &str) -> Option<&Circuit> {
         self.circuits.rows.get(target)
     }
 
-    /// Every circuit that is not at rest, by target.
+    /// Returns all circuits that are open or have failures or a probe, ordered by target.
     pub fn circuits(&self) -> impl Iterator<Item = (&Arc<str>, &Circuit)> {
         self.circuits.rows.iter()
     }
 
-    /// Changes whenever any circuit does.
+    /// Returns a counter that changes whenever any circuit changes.
     pub fn circuits_version(&self) -> u64 {
         self.circuits.version
     }
 
-    /// Takes in how calls went, or the probe. What a node reports of a probe that is no longer out changes nothing.
+    /// Applies the results of ordinary requests or of a probe. A report for a probe that is no longer outstanding is
+    /// ignored.
     pub(crate) fn report_calls(
         &mut self,
         target: &Arc<str>,
@@ -152,9 +158,10 @@ impl State {
         })
     }
 
-    /// Grants the one probe of a circuit (L8).
+    /// Grants a circuit's single probe if a probe is due (L8).
     pub(crate) fn grant_probe(&mut self, id: ProbeId, target: &Arc<str>, probe_us_max: u64) -> Outcome {
-        let (now, exclusive) = (self.stamp, self.rules.one_probe);
+        let now = self.stamp;
+        let exclusive = self.rules.one_probe;
         if self.nodes.get(&id.node).is_none_or(|row| row.incarnation != id.incarnation) {
             return Outcome::Nothing;
         }
@@ -169,7 +176,7 @@ impl State {
         })
     }
 
-    /// An operator opens or closes a circuit.
+    /// Opens or closes a circuit on behalf of an operator.
     pub(crate) fn set_circuit(&mut self, target: &Arc<str>, open: bool) -> Outcome {
         self.change_circuit(target, |circuit| {
             circuit.failures = 0;
@@ -177,7 +184,7 @@ impl State {
         })
     }
 
-    /// A process is gone whose machine runs on: its connections are closed, and its probes over.
+    /// Ends the probes of a dead process whose connections are known to be closed.
     pub(crate) fn lose_probes(&mut self, node: NodeId, incarnation: Incarnation) {
         let of_it = |circuit: &Circuit| {
             circuit.probe.is_some_and(|probe| (probe.id.node, probe.id.incarnation) == (node, incarnation))

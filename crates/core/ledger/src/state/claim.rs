@@ -1,5 +1,5 @@
-//! Claims: which request answers under an idempotency key, decided once for all nodes. The answer itself is not here but
-//! with the node that made it.
+//! Idempotency claims, which record the request that owns each idempotency key for the whole cluster. The response
+//! itself is stored on the node that produced it.
 
 use super::State;
 use super::table::Table;
@@ -9,30 +9,30 @@ use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Most claims at a time; each takes about 150 bytes of every node's memory.
+/// The maximum number of claims at a time. Each claim uses about 150 bytes of memory on every node.
 pub const CLAIMS_MAX: usize = 1_000_000;
 
-/// Claims that are over and dropped with each new one, so that there are never many to be dropped at once.
+/// The number of expired claims to remove with each new claim, so that expired claims never need to be removed in bulk.
 const DROPPED_AT_ONCE: usize = 4;
 
-/// Who answers under a key.
+/// A request's claim on an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyClaim {
-    /// The node that serves the request, and keeps its answer.
+    /// The node that serves the request and stores its response.
     pub node: NodeId,
-    /// The request's id.
+    /// The request ID.
     pub request: [u8; 16],
-    /// Of what the client asked, to tell a retry from another request under the same key.
+    /// The hash of the request's content, which distinguishes a retry from a different request with the same key.
     pub asked: [u8; 16],
-    /// When the key is free again.
+    /// The time at which the claim expires.
     pub until: Stamp,
 }
 
-/// All claims.
+/// The table of all idempotency claims.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct IdempotencyClaims {
     pub(crate) rows: Table<[u8; 16], IdempotencyClaim, 8>,
-    /// The same, by their ends.
+    /// An index of the claims by expiration time.
     ends: BTreeSet<(Stamp, [u8; 16])>,
 }
 
@@ -49,7 +49,7 @@ impl IdempotencyClaims {
         }
     }
 
-    /// Drops so many claims that are over.
+    /// Removes up to `most` expired claims.
     fn drop_ended(&mut self, now: Stamp, most: usize) {
         for _ in 0..most {
             let Some(&(_, key)) = self.ends.first().filter(|(until, _)| *until <= now) else { return };
@@ -59,22 +59,22 @@ impl IdempotencyClaims {
 }
 
 impl State {
-    /// Who answers under a key at `now`, if anybody does.
+    /// Returns the claim on a key, if there is a claim that has not expired at `now`.
     pub fn claim_of(&self, key: &[u8; 16], now: Stamp) -> Option<IdempotencyClaim> {
         self.claims.rows.get(key).copied().filter(|claim| claim.until > now)
     }
 
-    /// Every claim, by key, those that are over included until they are dropped.
+    /// Returns all claims in key order, including expired claims that have not been removed yet.
     pub fn claims(&self) -> impl Iterator<Item = (&[u8; 16], &IdempotencyClaim)> {
         self.claims.rows.iter()
     }
 
-    /// Whoever comes first has the key until its time is over.
+    /// Claims a key. The first request to claim the key owns it until the claim expires.
     pub(crate) fn claim(&mut self, key: [u8; 16], claim: IdempotencyClaim) -> Outcome {
         let now = self.stamp;
         self.claims.drop_ended(now, DROPPED_AT_ONCE);
         if let Some(standing) = self.claim_of(&key, now) {
-            // A message that comes twice claims once.
+            // A duplicate message succeeds without creating a second claim.
             return if standing.request == claim.request { Outcome::Done } else { Outcome::Nothing };
         }
         if self.claims.rows.len() >= CLAIMS_MAX {
@@ -84,7 +84,7 @@ impl State {
         Outcome::Done
     }
 
-    /// The request came to nothing that has to be kept: another may have its key.
+    /// Releases a request's claim because it produced no result to keep, so that another request can claim the key.
     pub(crate) fn release(&mut self, key: [u8; 16], request: [u8; 16]) -> Outcome {
         if self.claims.rows.get(&key).is_none_or(|claim| claim.request != request) {
             return Outcome::Nothing;
@@ -93,7 +93,7 @@ impl State {
         Outcome::Done
     }
 
-    /// Drops every claim that is over.
+    /// Removes all expired claims.
     pub(crate) fn drop_claims(&mut self) {
         self.claims.drop_ended(self.stamp, usize::MAX);
     }

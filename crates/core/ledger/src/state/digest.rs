@@ -1,8 +1,8 @@
-//! The ledger's digest: the wrapping sum, over all rows, of a 128-bit hash of key and row (L9).
+//! The ledger's digest, which is the wrapping sum of a 128-bit hash of each row and its key (L9).
 //!
-//! A sum does not depend on the order of rows, so each table keeps its own up to date row by row (`table.rs`): a digest costs
-//! what was touched since the last one, not what there is. The hash runs over the values that serde shows of a row, as words of
-//! 64 bits: the same on every build.
+//! A sum does not depend on the order of the rows, so each table updates its sum incrementally (`table.rs`). The cost
+//! of a digest therefore depends on the rows modified since the last digest, and not on the size of the ledger. The
+//! hash processes a row's serde values as 64-bit words, so it is the same in every build.
 
 use super::form::LATER;
 use super::{State, TimeRules};
@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::ser::{self, Impossible};
 use std::fmt;
 
-/// An odd number whose bits are spread evenly. Source: the multiplier of PCG with 128 bits, M. O'Neill, 2014.
+/// An odd multiplier with evenly distributed bits. Source: the 128-bit PCG multiplier, M. O'Neill, 2014.
 const SPREAD: u128 = 0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645;
 
 /// A digest of the whole ledger.
@@ -25,7 +25,7 @@ impl fmt::Display for Digest {
 }
 
 impl State {
-    /// The digest of the ledger as it stands. It costs as much as was touched since [`Self::settle`].
+    /// Returns the digest of the current state. The cost is proportional to the rows modified since [`Self::settle`].
     pub fn digest(&self) -> Digest {
         let versions =
             (self.next_pool, self.pools_version, self.reserved, self.revoked.version, self.limits_version, self.level);
@@ -43,7 +43,7 @@ impl State {
             self.replicas.sets.sum(),
             self.replicas.placed.sum(),
         ];
-        // Builds that know no firewall have the same digest as long as there are no rules.
+        // The digest matches builds without guardrail support as long as no guardrail rules are set.
         let has_rules = self.firewall != FirewallRules::default();
         let firewall = if has_rules { hash(10, &self.firewall.number, &self.firewall) } else { 0 };
         let has_changed = self.time_rules != TimeRules::default();
@@ -54,7 +54,8 @@ impl State {
         Digest(tables.into_iter().fold(head.wrapping_add(others), u128::wrapping_add))
     }
 
-    /// The same, and the next one costs only what is touched from now on.
+    /// Returns the digest and caches the row hashes, so that the next digest hashes only the rows modified after this
+    /// call.
     pub fn settle(&mut self) -> Digest {
         self.pools.settle();
         self.names.settle();
@@ -70,7 +71,7 @@ impl State {
         self.digest()
     }
 
-    /// Looks at every row: whether each is what the entries made of it, as far as [`Self::settle`] has seen it.
+    /// Returns whether every row that no entry has modified since [`Self::settle`] still matches its cached hash.
     pub fn is_intact(&self) -> bool {
         self.pools.is_intact()
             && self.names.is_intact()
@@ -89,10 +90,10 @@ impl State {
 pub(super) fn hash<K: Serialize + ?Sized, V: Serialize>(table: u8, key: &K, row: &V) -> u128 {
     let mut hasher = Hasher { sum: SPREAD, field: "" };
     hasher.word(u64::from(table));
-    // The sink never fails, and the ledger's rows hold nothing it does not take.
+    // The hasher never fails on supported types, and the ledger's rows contain only supported types.
     let fed = key.serialize(&mut hasher).and_then(|()| row.serialize(&mut hasher));
     debug_assert!(fed.is_ok(), "a row holds a value without a canonical form");
-    // What the last word changed is spread as far as what the first one did.
+    // Two extra rounds diffuse the last word as thoroughly as the first.
     hasher.word(0);
     hasher.word(0);
     hasher.sum
@@ -100,12 +101,13 @@ pub(super) fn hash<K: Serialize + ?Sized, V: Serialize>(table: u8, key: &K, row:
 
 struct Hasher {
     sum: u128,
-    /// The name of the field that is being looked at.
+    /// The name of the field that is being hashed.
     field: &'static str,
 }
 
 impl Hasher {
-    /// Each step can be undone, so that two rows with one difference never have the same hash.
+    /// Mixes one word into the hash. Each step is invertible, so two rows that differ in one word never have the same
+    /// hash.
     fn word(&mut self, word: u64) {
         let mixed = (self.sum ^ u128::from(word)).wrapping_mul(SPREAD);
         self.sum = mixed ^ (mixed >> 64);
@@ -122,7 +124,7 @@ impl Hasher {
         Ok(())
     }
 
-    /// The length goes before, so that what fills up the last word says nothing.
+    /// Hashes bytes as zero-padded words. The caller hashes the length first, so the padding is unambiguous.
     fn bytes(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let mut word = [0; 8];
@@ -132,7 +134,7 @@ impl Hasher {
     }
 }
 
-/// A value that has no canonical form.
+/// The error for a value that has no canonical form.
 #[derive(Debug, thiserror::Error)]
 #[error("no canonical form: {0}")]
 struct Unsupported(String);
@@ -189,7 +191,7 @@ impl<'h> ser::Serializer for &'h mut Hasher {
         self.wide(v);
         Ok(())
     }
-    // serde asks for these two. They refuse, since the ledger holds no float.
+    // serde requires these two methods. They return an error because the ledger contains no floats.
     fn serialize_f32(self, _: f32) -> Fed {
         Err(Unsupported("a float".to_owned()))
     }
@@ -223,7 +225,8 @@ impl<'h> ser::Serializer for &'h mut Hasher {
     fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> Fed {
         self.serialize_u32(index)
     }
-    /// A field that came later is hashed with its name: one that is at its default leaves no trace.
+    /// Hashes a field from a later form together with its name, because such fields are omitted at their default
+    /// values.
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Fed {
         if name == LATER {
             let field = self.field;

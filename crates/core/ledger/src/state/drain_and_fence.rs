@@ -1,8 +1,10 @@
-//! Nodes that leave: drained by an operator while they run, or fenced once they are gone.
+//! Draining of running nodes and fencing of dead nodes.
 //!
-//! A drained node is given nothing to keep: no slices, no share. What reaches it is still served, request by request, so that
-//! nobody is refused because an operator works on it. With a fence an operator confirms that a process is gone, and the calls that it
-//! had upstream with it: what it held is free at once, and not after its longest request.
+//! A drained node receives no slices or shares. It still serves the requests that reach it through individual grants,
+//! so that maintenance causes no rejections.
+//!
+//! By fencing a node, an operator confirms that its process is dead and that its upstream requests have ended. The
+//! node's capacity is then released immediately instead of after the maximum request duration.
 
 use super::node::NodeRow;
 use super::{Pool, State};
@@ -10,28 +12,28 @@ use crate::entry::Outcome;
 use crate::model::{Epoch, Incarnation, NodeId};
 use crate::time::LEASE_US;
 
-/// How a node takes part.
+/// A node's participation status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeStatus {
-    /// As every other.
+    /// The node participates normally.
     Active,
-    /// It gives back what it has.
+    /// The node is returning its capacity.
     Draining,
-    /// It has given back everything.
+    /// The node has returned all of its capacity.
     Drained,
-    /// Its process is gone, as an operator has confirmed.
+    /// An operator has confirmed that the node's process is dead.
     Fenced,
 }
 
 impl NodeRow {
-    /// Whether it is given nothing to keep.
+    /// Returns whether the node is draining or fenced, in which case it receives no slices or shares.
     pub(crate) fn is_leaving(&self) -> bool {
         self.draining || self.fenced
     }
 }
 
 impl State {
-    /// Has a node give back what it holds and take nothing new, or ends that. It outlives the node's process.
+    /// Starts or stops draining a node. The setting persists across restarts of the node's process.
     pub(crate) fn drain(&mut self, node: NodeId, on: bool) -> Outcome {
         let Some(row) = self.nodes.get_mut(&node).filter(|row| row.draining != on) else { return Outcome::Nothing };
         row.draining = on;
@@ -39,7 +41,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Frees what a lost process held. Nothing happens while its lease may be in force: the process may use it (rule l).
+    /// Releases the capacity that a dead process held. Does nothing while the lease might still be valid, because the
+    /// process could still be using the capacity (rule l).
     pub(crate) fn fence(&mut self, node: NodeId, incarnation: Incarnation) -> Outcome {
         let ended = |row: &NodeRow| self.stamp.0 >= row.renewed.0 + LEASE_US || !self.rules.fences_wait;
         let is_gone = |row: &NodeRow| row.incarnation == incarnation && !row.fenced && ended(row);
@@ -62,12 +65,12 @@ impl State {
         Outcome::Done
     }
 
-    /// Whether a node is given nothing to keep.
+    /// Returns whether a node is draining or fenced, in which case it receives no slices or shares.
     pub fn is_leaving(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(NodeRow::is_leaving)
     }
 
-    /// How a node takes part; none of one that the ledger does not know.
+    /// Returns a node's participation status, or `None` if the node is not in the ledger.
     pub fn node_status(&self, node: NodeId) -> Option<NodeStatus> {
         let row = self.nodes.get(&node)?;
         Some(match (row.fenced, row.draining) {

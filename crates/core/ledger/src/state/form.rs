@@ -1,48 +1,50 @@
-//! The forms in which a ledger is stored, and how its rows grow.
+//! The ledger's storage formats (forms), and the mechanism for adding fields to its rows.
 //!
-//! There is one form for each release, by its number. A field that comes later is marked with the release that it comes with:
+//! Each release has one form, which has the same number as the release. A new field is tagged with the release that
+//! introduces it:
 //!
 //! ```text
 //! #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
 //! ```
 //!
-//! Earlier forms have no byte of it, and reading them leaves it at its default. As long as it is at its default no digest counts it,
-//! either. So nodes of two builds have the same digests and read each other's snapshots, until the group finalizes the level from
-//! which on the field may be set ([`of_level`]). A field is never taken away, and its type stays what it is.
+//! Earlier forms omit the field, and reading them sets it to its default value. The field also does not affect the
+//! digest while it has its default value. Nodes with different builds therefore have the same digests and can read each
+//! other's snapshots, until the cluster finalizes the level that allows the field to be set ([`of_level`]). A field is
+//! never removed, and its type never changes.
 
 use crate::LEVELS;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cell::Cell;
 
-/// The byte that a ledger in each form begins with.
+/// The first byte of a serialized ledger in each form.
 const MARKS: [u8; LEVELS.len()] = [10, 14, 15, 16];
 
-/// The newest form.
+/// The newest form that this build supports.
 const NEWEST: u8 = LEVELS.len() as u8;
 
-/// The type name of a later field, by which a digest knows it from its neighbours.
+/// The type name that marks a field from a later form, so that the digest can distinguish it from neighboring fields.
 pub(super) const LATER: &str = "later";
 
 thread_local! {
     static FORM: Cell<u8> = const { Cell::new(NEWEST) };
 }
 
-/// The form that every build of a group reads which uses this level.
+/// Returns the newest form that every build in a cluster at `level` can read.
 pub fn of_level(level: u32) -> u8 {
     LEVELS.into_iter().filter(|&released| released <= level).count().max(1) as u8
 }
 
-/// The byte that a ledger in this form begins with.
+/// Returns the first byte of a ledger that is serialized in `form`.
 pub fn mark(form: u8) -> u8 {
     MARKS[usize::from(form) - 1]
 }
 
-/// The form that such a byte stands for; none that this build does not read.
+/// Returns the form that a first byte identifies, or `None` if this build cannot read that form.
 pub fn of_mark(mark: u8) -> Option<u8> {
     (1..=NEWEST).find(|&form| self::mark(form) == mark)
 }
 
-/// Reads or writes a ledger in a form: for as long as the work lasts, on this thread.
+/// Runs `work` with `form` as the current thread's form for reading and writing a ledger.
 pub fn within<T>(form: u8, work: impl FnOnce() -> T) -> T {
     struct Before(u8);
     impl Drop for Before {
@@ -54,29 +56,29 @@ pub fn within<T>(form: u8, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Whether the form that is read or written has what came with form `since`.
+/// Returns whether the current form includes the fields that were introduced in form `since`.
 pub(crate) fn is_since(since: u8) -> bool {
     FORM.get() >= since
 }
 
-/// Writes a field that came with form `SINCE`.
+/// Serializes a field that was introduced in form `SINCE`.
 ///
 /// # Errors
-/// Those of the serializer.
+/// Returns an error if the serializer fails.
 pub fn write<const SINCE: u8, T, S>(value: &T, serializer: S) -> Result<S::Ok, S::Error>
 where
     T: Serialize + Default + PartialEq,
     S: Serializer,
 {
-    // Digests are taken of what people could read, and know no form.
+    // Digests use the human-readable representation, which does not depend on the form.
     let is_absent = if serializer.is_human_readable() { *value == T::default() } else { FORM.get() < SINCE };
     if is_absent { serializer.serialize_unit() } else { serializer.serialize_newtype_struct(LATER, value) }
 }
 
-/// Reads a field that came with form `SINCE`.
+/// Deserializes a field that was introduced in form `SINCE`.
 ///
 /// # Errors
-/// Those of the deserializer.
+/// Returns an error if the deserializer fails.
 pub fn read<'de, const SINCE: u8, T, D>(deserializer: D) -> Result<T, D::Error>
 where
     T: Deserialize<'de> + Default,
@@ -138,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn rows_that_have_grown_are_read_from_and_written_for_builds_that_do_not_know_it() {
+    fn extended_rows_are_read_from_and_written_for_older_builds() {
         assert_eq!(bytes(1, &after()), bytes(1, &before()));
         assert_eq!(value::<After>(1, &bytes(1, &before())), after());
         assert_eq!(digest::hash(1, &0, &after()), digest::hash(1, &0, &before()));
     }
 
     #[test]
-    fn each_form_has_what_came_with_it() {
+    fn each_format_includes_the_fields_it_introduced() {
         let mut grown = after();
         grown.rows[0] = RowAfter { used: 7, input: Some(1), output: Some(2) };
         assert_eq!(value::<After>(3, &bytes(3, &grown)), grown);
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_digest_tells_later_fields_apart() {
+    fn a_digest_distinguishes_newer_fields() {
         let row = |input, output| digest::hash(1, &0, &RowAfter { used: 7, input, output });
         let all = [row(None, None), row(Some(5), None), row(None, Some(5)), row(Some(5), Some(5))];
         assert!((1..4).all(|at| !all[..at].contains(&all[at])), "{all:?}");

@@ -1,16 +1,17 @@
-//! The smallest headroom of a bucket since any point in time, for rule (f).
+//! Tracking of a bucket's minimum headroom since any point in time, for rule (f).
 //!
-//! A refund stands for a reservation that should have been smaller. Had it been, the bucket would since have held that
-//! much more, and would have overflowed wherever there was less headroom than that. So a refund counts only as far as
-//! the smallest headroom since the reservation, and, once counted, lowers the headroom from there on.
+//! A refund corrects a reservation that should have been smaller. With the smaller reservation, the bucket would have
+//! contained that many more units ever since, and would have overflowed whenever its headroom was less than that
+//! amount. A refund is therefore capped at the minimum headroom since the reservation. A credited refund also lowers
+//! the recorded headroom from that point on.
 
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// Suffix minima of headroom, by slot of ledger time; minima rise from front to back.
+/// The suffix minima of a bucket's headroom, by slot of ledger time. The minima increase from front to back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Headroom {
-    /// `(slot, headroom)`: from the slot before this one (exclusive) on, the smallest headroom is this.
+    /// Pairs of `(slot, headroom)`. Each `headroom` is the minimum for all slots after the previous pair's slot.
     minima: VecDeque<(u64, u64)>,
     most: usize,
 }
@@ -20,12 +21,12 @@ impl Headroom {
         Self { minima: VecDeque::new(), most }
     }
 
-    /// Records the headroom seen in a slot; slots come in order.
+    /// Records the headroom observed in a slot. Slots must be recorded in order.
     pub(crate) fn note(&mut self, slot: u64, headroom: u64) {
         while self.minima.back().is_some_and(|&(_, least)| least >= headroom) {
             self.minima.pop_back();
         }
-        // The slot's own minimum is kept even when the headroom has since grown within it.
+        // The slot keeps its minimum even if the headroom has grown later in the same slot.
         if self.minima.back().is_none_or(|&(last, _)| last < slot) {
             self.minima.push_back((slot, headroom));
         }
@@ -34,13 +35,14 @@ impl Headroom {
         }
     }
 
-    /// The smallest headroom since the beginning of `slot`.
+    /// Returns the minimum headroom since the start of `slot`.
     pub(crate) fn smallest_since(&self, slot: u64) -> u64 {
         let first = self.minima.partition_point(|&(last, _)| last < slot);
         self.minima.get(first).map_or(u64::MAX, |&(_, least)| least)
     }
 
-    /// Takes a counted refund off every minimum since `slot`; older minima can be no larger than what follows them.
+    /// Subtracts a credited refund from every minimum since `slot`. Older minima are capped by the minima that follow
+    /// them.
     pub(crate) fn lower(&mut self, slot: u64, units: u64) {
         let first = self.minima.partition_point(|&(last, _)| last < slot);
         for (_, least) in self.minima.range_mut(first..) {
@@ -51,7 +53,8 @@ impl Headroom {
         self.minima.drain(keep..first);
     }
 
-    /// Two oldest minima become the smaller of them, at the later slot: a refund from before counts less, never more.
+    /// Merges the two oldest minima into the smaller value at the later slot. This can reduce an older refund, but
+    /// never increases it.
     fn merge_oldest(&mut self) {
         let Some((_, least)) = self.minima.pop_front() else { return };
         if let Some((_, next)) = self.minima.front_mut() {
@@ -67,7 +70,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_smallest_headroom_since_a_slot_is_what_a_full_record_says(
+        fn the_minimum_headroom_since_a_slot_matches_a_full_record(
             steps in prop::collection::vec((0u64..3, 0u64..50), 1..60), from in 0u64..80,
         ) {
             let mut headroom = Headroom::new(1_000);
@@ -86,7 +89,8 @@ mod tests {
         fn a_bounded_record_never_promises_more_than_a_full_one(
             steps in prop::collection::vec((0u64..3, 0u64..50), 1..60), from in 0u64..80, lower in 0u64..80,
         ) {
-            let (mut small, mut full) = (Headroom::new(3), Headroom::new(1_000));
+            let mut small = Headroom::new(3);
+            let mut full = Headroom::new(1_000);
             let mut slot = 0;
             for (gap, value) in steps {
                 slot += gap;

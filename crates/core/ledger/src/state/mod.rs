@@ -1,25 +1,26 @@
-//! The state machine: what every node computes from the log, the same everywhere.
+//! The ledger's state machine, which every node computes identically from the log.
 //!
-//! [`State::apply`] is total and pure. It validates, then mutates, and only clamps to the invariants (L1 to L9, on the [crate's
-//! page](crate)): who gets what is the policy's choice, and a buggy or stale leader cannot break a limit. A refusal is a value.
+//! [`State::apply`] is total and pure. It validates each operation before changing the state, and enforces only the
+//! invariants (L1 to L9 in the [crate documentation](crate)). The policy decides how capacity is allocated, and a buggy
+//! or stale leader cannot exceed a limit. Rejections are returned as ordinary values.
 
 mod bucket;
 mod circuit;
 mod claim;
-mod contact;
 mod digest;
+mod drain_and_fence;
 pub mod form;
 mod headroom;
-mod leave;
 mod node;
+mod node_report;
 mod pool;
 mod pools;
 mod provider;
 mod quota;
-mod quota_room;
+mod quota_headroom;
 mod replicas;
 mod reserve;
-mod revoked;
+mod revocations;
 mod session;
 mod share;
 mod slice;
@@ -35,11 +36,11 @@ pub use bucket::Bucket;
 pub use circuit::{Circuit, Phase, Probe};
 pub use claim::{CLAIMS_MAX, IdempotencyClaim};
 pub use digest::Digest;
-pub use leave::NodeStatus;
+pub use drain_and_fence::NodeStatus;
 pub use node::NodeRow;
 pub(crate) use pool::Balance;
 pub use pool::Pool;
-pub use quota_room::QuotaRoom;
+pub use quota_headroom::QuotaRoom;
 pub use replicas::{GUARANTEES_MAX, REPLICAS_MAX, ReplicaRow, ReplicaSet, ReplicaStatus, Replicas};
 pub(crate) use replicas::{RequestKey, Room};
 pub use session::SessionView;
@@ -57,7 +58,7 @@ use circuit::{CallResults, Circuits};
 use claim::IdempotencyClaims;
 use node::{BurnedUnits, ChargedQuota, Reservation};
 use pools::Pools;
-use revoked::Revoked;
+use revocations::Revoked;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,36 +75,39 @@ pub struct State {
     pub(crate) next_pool: u32,
     pub(crate) nodes: Table<NodeId, NodeRow, 3>,
     pub(crate) tenants: Table<Scope, Tenant, 4>,
-    /// Tenants with permits of lost incarnations, so that looking for those that come back does not look at all tenants.
+    /// The tenants that have permits from lost incarnations. This index avoids scanning all tenants for permits that
+    /// are due for release.
     pub(crate) with_lost: BTreeSet<Scope>,
     pub(crate) charged: Table<(NodeId, Incarnation, u64), Vec<ChargedQuota>, 5>,
-    /// Raised whenever a pool's limits change, so that nodes see it without comparing them all.
+    /// A counter that increases whenever a pool's limits change, so that nodes detect changes without comparing pools.
     pub(crate) pools_version: u64,
-    /// How many reservations took from tenants; refunds to tenants go by it.
+    /// The number of reservations made against tenants. Refunds to tenants use this counter as their clock.
     pub(crate) reserved: u64,
     pub(crate) revoked: Revoked,
-    /// Raised whenever a tenant's limits are set, so that nodes know to look at them.
+    /// A counter that increases whenever a tenant's limits are set, which signals nodes to check the limits again.
     pub(crate) limits_version: u64,
-    /// What was finalized; 0 until something was.
+    /// The finalized cluster level, or 0 if no level has been finalized.
     pub(crate) level: u32,
     pub(crate) circuits: Circuits,
     pub(crate) claims: IdempotencyClaims,
-    /// Names of sessions that had ended when their rows were dropped, each with the last day for which it must be remembered.
+    /// The sessions that were stopped or exhausted when their rows were removed, each with the last day to keep its
+    /// name.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) ended_sessions: Table<Scope, u64, 9>,
-    /// The rules of the firewall that hold.
+    /// The active guardrail rules.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) firewall: FirewallRules,
-    /// The models that were added to those of the nodes' files.
+    /// The models that were added in addition to the models in the nodes' configuration files.
     #[serde(serialize_with = "form::write::<3, _, _>", deserialize_with = "form::read::<3, _, _>")]
     pub(crate) models: ModelList,
-    /// What changes by the hour.
+    /// The schedules, which change settings by time of day.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) time_rules: TimeRules,
-    /// The replicas of models. They are stored behind the rest, so that a ledger without any has the bytes that it always had.
+    /// The replicas of all models. They are serialized after the rest of the state, so that a ledger without replicas
+    /// keeps its original encoding.
     #[serde(skip)]
     pub(crate) replicas: Replicas,
-    /// Of the entry that is being applied; empty between entries.
+    /// The effects of the entry that is being applied. Empty between entries.
     #[serde(skip)]
     pub(crate) effects: Vec<Effect>,
     #[serde(skip)]
@@ -111,17 +115,17 @@ pub struct State {
 }
 
 impl State {
-    /// An empty ledger.
+    /// Creates an empty ledger.
     pub fn new(rules: Rules) -> Self {
         Self { rules, ..Self::default() }
     }
 
-    /// Whether the group uses what came with a release; the first one is 1.
+    /// Returns whether the cluster has enabled the features of `release`. Releases are numbered from 1.
     pub fn has_release(&self, release: u8) -> bool {
         form::of_level(self.level) >= release
     }
 
-    /// The rules that hold at the group's level: every build in it has to decide alike.
+    /// Returns the rules that apply at the cluster's level, so that all builds in the cluster make the same decisions.
     pub(crate) fn rules_in_force(&self) -> Rules {
         Rules {
             large_requests_go: self.rules.large_requests_go && self.has_release(3),
@@ -130,23 +134,25 @@ impl State {
         }
     }
 
-    /// The same ledger under other rules.
+    /// Returns the same ledger with different rules.
     #[cfg(feature = "sabotage")]
     #[must_use]
     pub fn under(self, rules: Rules) -> Self {
         Self { rules, ..self }
     }
 
-    /// Applies the entry at `at`. An entry whose proposer no longer led when it was appended is void.
+    /// Applies the entry at log position `at`. The entry is void if its proposer was no longer the leader when it was
+    /// appended.
     ///
-    /// Invariant L7: the ledger's time never decreases.
+    /// Invariant L7: ledger time never decreases.
     pub fn apply(&mut self, at: LogPos, entry: &Entry) -> Applied {
         self.at = at;
         if entry.proposer_term != at.term {
             return Applied { at, void: true, outcomes: Vec::new(), effects: Vec::new() };
         }
         self.stamp = self.stamp.max(entry.stamp);
-        // Once a pool was short within an entry, nothing behind in its queue may pass.
+        // Once a pool has insufficient capacity for a request, later requests in the same entry must not overtake that
+        // request.
         let mut short = BTreeSet::new();
         let outcomes = entry.ops.iter().map(|op| {
             let outcome = self.apply_op(op, &mut short);
@@ -236,7 +242,8 @@ impl State {
         id
     }
 
-    /// A version is never used again, not even by a pool that was removed and made anew.
+    /// Sets a pool's limits if the pool still has `version`. Versions are never reused, even if a pool is removed and
+    /// created again.
     fn change_pool(&mut self, name: &Arc<str>, version: u64, limits: PoolLimits, request_us_max: u64) -> Outcome {
         let pool = self.names.get(name).and_then(|id| self.pools.get(id));
         if pool.map_or(0, |pool| pool.version) != version {
@@ -271,19 +278,22 @@ impl State {
         Outcome::Up(incarnation)
     }
 
-    /// Settles what a process left behind that is gone: rate units are burned, quotas charged in full, permits come back. Gives what
-    /// was charged of which the ledger does not know the calls.
+    /// Settles the capacity that a dead process held. Returns the burned units that were charged without the ledger
+    /// knowing which requests used them.
     ///
-    /// `is_closed`: its upstream connections are known to be closed, since the machine's kernel did that, or an operator says so.
+    /// Rate units are burned, quotas are charged in full, and permits are released. `is_closed` indicates that the
+    /// process's upstream connections are known to be closed, because the kernel closed them or an operator confirmed
+    /// it.
     fn lose(&mut self, node: NodeId, mut old: NodeRow, is_closed: bool) -> Vec<(Incarnation, BurnedUnits)> {
         if is_closed {
             self.lose_probes(node, old.incarnation);
             self.lose_placements(node, old.incarnation);
         }
-        // What it had leased it may have spent without a report, so nothing of that comes back.
+        // The process might have spent its leased units without reporting them, so none of them are returned.
         self.expire(node, &mut old);
 
-        // Its requests may run on at the upstream, each for as long as one may last: until then their permits count as used.
+        // The process's requests might continue upstream for the maximum request duration. Their permits count as used
+        // until then.
         let lease_end = old.renewed.0 + LEASE_US;
         let mut last_end = Stamp(lease_end);
         for pool in self.pools.values_mut() {
@@ -295,7 +305,7 @@ impl State {
             }
         }
 
-        // When the node starts again, its journal may correct what a reservation was charged, once.
+        // After the node restarts, its journal can correct the charge for each reservation once.
         for (seq, reservation) in std::mem::take(&mut old.open) {
             let charges = self.charge_in_full(&reservation, (!is_closed).then_some(last_end));
             if !charges.is_empty() {
@@ -305,17 +315,17 @@ impl State {
         old.into_losses()
     }
 
-    /// Ends a lost reservation's holds on its caller's limits as if all of it had been used. Permits stay taken until `runs_until`, if
-    /// its request may still run. Gives what quotas were charged.
+    /// Settles a lost reservation against its caller's limits as if it had been fully used, and returns the quota
+    /// charges. If the request might still be running, its permits stay in use until `runs_until`.
     fn charge_in_full(&mut self, reservation: &Reservation, runs_until: Option<Stamp>) -> Vec<ChargedQuota> {
         let mut charges = Vec::new();
         let permits = reservation.slice.map_or(1, |slice| slice.permits);
         for hold in &reservation.tenants {
             let Some(tenant) = self.tenants.get_mut(&hold.scope) else { continue };
             tenant.touch(None, self.windows, self.stamp, self.reserved, self.rules);
-            // Nobody knows what it used, so it is charged its worst case (rule n).
+            // The actual usage is unknown, so the reservation is charged its maximum (rule n).
             let used = if self.rules.lost_calls_are_charged { hold.spend } else { Spend::default() };
-            // What a slice held of rates was charged when its lease ended.
+            // A slice's rate units were already charged when the lease ended.
             match reservation.slice {
                 Some(_) => tenant.settle_quotas(hold, Some(used), &mut self.effects),
                 None => tenant.end(hold, Some(used), self.rules, &mut self.effects),
@@ -344,11 +354,13 @@ impl State {
         Outcome::Done
     }
 
-    /// Ends a node's lease: burns its leased units and raises its epoch. Permits are not burned, since requests in flight go on: the
-    /// node reports in its next epoch how many it still uses.
+    /// Ends a node's lease by burning its leased units and incrementing its epoch.
+    ///
+    /// Permits are not burned, because in-flight requests continue. In its next epoch, the node reports how many
+    /// permits it still uses.
     pub(crate) fn expire(&mut self, node: NodeId, row: &mut NodeRow) {
         let ended = row.epoch;
-        // From now on the node's reports of the old lease are about units that no longer exist (rule d).
+        // From here on, the node's reports for the old lease refer to units that no longer exist (rule d).
         row.epoch.0 += 1;
         let reserved = self.burn_unstarted(node, row);
         self.charge_slices(row);
@@ -356,7 +368,7 @@ impl State {
             pool.advance(self.stamp, self.rules);
             let lease = pool.leases.get(&node).filter(|lease| lease.incarnation == row.incarnation);
             let tokens = lease.map(|lease| lease.tokens).unwrap_or_default();
-            // The node's journal may show which calls these tokens went to, so the row keeps what was charged.
+            // The node's journal might show which requests used these tokens, so the row records the charge.
             let out = tokens.out() + reserved.get(&id).copied().unwrap_or_default();
             if out > 0 {
                 row.burned.push(BurnedUnits { pool: id, epoch: ended, spent: tokens.spent, out });
@@ -365,8 +377,8 @@ impl State {
         }
     }
 
-    /// Burns the units of reservations that the node has not reported as started: it may have started them all the same. Gives their
-    /// tokens by pool.
+    /// Burns the units of reservations that the node has not reported as started, because the node might have started
+    /// them anyway. Returns the burned tokens for each pool.
     fn burn_unstarted(&mut self, node: NodeId, row: &mut NodeRow) -> BTreeMap<PoolId, u64> {
         let mut tokens: BTreeMap<PoolId, u64> = BTreeMap::new();
         let mut over = Vec::new();
@@ -381,7 +393,7 @@ impl State {
                 pool.attached_permits -= reservation.amounts.permits;
                 pool.burn(Amounts { permits: 0, ..reservation.amounts }, self.rules);
             }
-            // What its caller's limits hold stands until the node reports the request's end.
+            // Holds on the caller's limits remain until the node reports the end of the request.
             if reservation.tenants.is_empty() {
                 over.push(seq);
             }
@@ -450,7 +462,7 @@ impl State {
         self.close_windows()
     }
 
-    /// Forgets charges that no open window can be corrected by.
+    /// Removes the charges that can no longer be corrected because all of their windows are closed.
     fn close_windows(&mut self) -> Outcome {
         let windows = self.windows;
         self.charged.retain(|_, charges| charges.iter().any(|charge| charge.quotas.is_open(windows)));
@@ -474,15 +486,16 @@ impl State {
         outcome
     }
 
-    /// A request was refused since a quota has too little left: whoever watches it is told, once in its window.
+    /// Records that a request was rejected because too little of a quota remained. Emits at most one notification per
+    /// window.
     fn exhausted(&mut self, scope: Scope, kind: QuotaKind) -> Outcome {
         let Some(tenant) = self.tenants.get_mut(&scope) else { return Outcome::Nothing };
         tenant.touch(None, self.windows, self.stamp, self.reserved, self.rules);
         tenant.exhausted(kind, &mut self.effects)
     }
 
-    /// Sets a tenant's limits unless newer ones are known. The row is kept for a while even if it holds nothing, since
-    /// nodes may yet bring an older copy.
+    /// Sets a tenant's limits, unless the ledger already has the same or a newer version. The row is kept for a while
+    /// even if it is idle, because nodes might still send an older copy of the limits.
     fn set_tenant(&mut self, limits: &TenantLimits) -> Outcome {
         if self.limits_of(limits.scope).is_some_and(|known| !limits.is_newer_than(known.version)) {
             return Outcome::Nothing;
@@ -493,7 +506,8 @@ impl State {
         Outcome::Done
     }
 
-    /// Of two changes at once the second is made of rules that hold no more, and changes nothing.
+    /// Activates guardrail rules if they have the next version number. If two changes are concurrent, the second is
+    /// based on outdated rules and has no effect.
     fn set_firewall(&mut self, rules: FirewallRules) -> Outcome {
         if self.firewall.number.checked_add(1) != Some(rules.number) {
             return Outcome::Nothing;
@@ -502,7 +516,7 @@ impl State {
         Outcome::Done
     }
 
-    /// As [`Self::set_firewall`].
+    /// Activates a model list if it has the next version number, like [`Self::set_firewall`].
     fn set_models(&mut self, models: ModelList) -> Outcome {
         if self.models.number.checked_add(1) != Some(models.number) {
             return Outcome::Nothing;
@@ -516,16 +530,17 @@ impl State {
             return Outcome::Nothing;
         }
         self.level = level;
-        // Nodes look at all pools: what one request may take of them has changed.
+        // The maximum size of a request has changed, so nodes must read all pools again.
         self.pools_version += u64::from(self.has_release(3));
         Outcome::Done
     }
 
     fn checkpoint(&mut self) -> Outcome {
-        let (windows, now) = (self.windows, self.stamp);
+        let windows = self.windows;
+        let now = self.stamp;
         self.tenants.retain(|_, tenant| tenant.session.is_some() || !tenant.is_idle(windows, now));
         self.drop_sessions();
-        // Of many tenants few have moved since: the others need not be looked at again for the digest.
+        // Most tenants have not changed. Skipping them avoids hashing their rows again for the digest.
         for (_, tenant) in self.tenants.iter_mut_where(|tenant| !tenant.is_present(windows)) {
             tenant.touch(None, windows, now, self.reserved, self.rules);
         }

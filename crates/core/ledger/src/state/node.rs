@@ -1,4 +1,4 @@
-//! A node's row: its lease, and the reservations that it has not ended.
+//! The ledger row of a node, which contains its lease and its open reservations.
 
 use super::form;
 use super::quota::HeldQuotas;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// One node and its present incarnation.
+/// A node and its current incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
     pub(crate) incarnation: Incarnation,
@@ -19,43 +19,45 @@ pub struct NodeRow {
     pub(crate) life: u64,
     pub(crate) epoch: Epoch,
     pub(crate) renewed: Stamp,
-    /// Every reservation below this has ended.
+    /// The low-water mark. Every reservation with a lower sequence number has ended.
     pub(crate) low: u64,
-    /// In boxes, so that the tree moves little.
+    /// The open reservations by sequence number. They are boxed so that tree operations move little data.
     pub(crate) open: BTreeMap<u64, Box<Reservation>>,
-    /// Ended reservations from `low` on, so that a late repeat is known.
+    /// The ended reservations at or above `low`, which are kept to detect delayed duplicates.
     pub(crate) closed: BTreeSet<u64>,
-    /// What it held when its leases ended; forgotten with its next report, since a node that lives accounts for its calls.
+    /// The tokens that the node held when its leases ended. The node's next report clears this list, because a live
+    /// node accounts for its own requests.
     pub(crate) burned: Vec<BurnedUnits>,
-    /// What earlier lives held at their ends; forgotten with the first report of this one.
+    /// The tokens that earlier incarnations held when they ended. This incarnation's first report clears the list.
     pub(crate) losses: Vec<(Incarnation, BurnedUnits)>,
-    /// An operator has fenced it: its process is gone. A new process ends that.
+    /// Whether an operator has declared the node's process dead. Starting a new process clears this flag.
     pub(crate) fenced: bool,
-    /// An operator drains it. A new process is drained as well.
+    /// Whether an operator is draining the node. This flag carries over to a new process.
     pub(crate) draining: bool,
-    /// Its lease ended while it held permits in slices; its next report ends that.
+    /// Whether the node's lease ended while it held permits in slices. The node's next report clears this flag.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) is_silent: bool,
 }
 
-/// Tokens of a pool that a node's lease ended with.
+/// The tokens of a pool that a node held when its lease ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BurnedUnits {
     pub(crate) pool: PoolId,
     pub(crate) epoch: Epoch,
-    /// What the node had reported as spent in that epoch.
+    /// The tokens that the node had reported as spent in that epoch.
     pub(crate) spent: u64,
-    /// What it held beyond that: burned, so charged in full, whether it spent that or not.
+    /// The tokens that the node held in addition to `spent`. They were burned, so they are charged in full whether or
+    /// not the node spent them.
     pub(crate) out: u64,
 }
 
-/// One request's worst-case hold.
+/// The capacity reserved for one request's maximum usage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reservation {
     pub(crate) pool: PoolId,
     pub(crate) epoch: Epoch,
     pub(crate) amounts: Amounts,
-    /// The pool's units are still counted here, not in the node's counters.
+    /// Whether the pool units are still counted in this reservation instead of in the node's counters.
     pub(crate) attached: bool,
     pub(crate) tenants: Vec<TenantHold>,
     pub(crate) quota_left: Option<u64>,
@@ -63,15 +65,16 @@ pub(crate) struct Reservation {
     pub(crate) slot: u64,
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) session_left: [Option<u64>; 2],
-    /// What it holds beside quotas, if it is a slice of all limits.
+    /// The capacity held in addition to quotas, if the reservation is a slice of all of a caller's limits.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) slice: Option<LentSlice>,
-    /// Its node may not have started its request yet: what it holds of callers' rates is leased, and not yet spent.
+    /// Whether the units of the caller's rate limits are still leased instead of spent, because the node might not have
+    /// started the request yet.
     #[serde(serialize_with = "form::write::<3, _, _>", deserialize_with = "form::read::<3, _, _>")]
     pub(crate) rates_leased: bool,
 }
 
-/// What a lost reservation's quota was charged, until it is corrected or its windows are closed.
+/// The quota charge for a lost reservation, which is kept until it is corrected or its windows close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChargedQuota {
     pub(crate) scope: Scope,
@@ -98,7 +101,7 @@ impl NodeRow {
         }
     }
 
-    /// What this life and those before it held and nobody has accounted for.
+    /// Returns the burned units of this incarnation and earlier incarnations that have not been accounted for.
     pub(crate) fn into_losses(self) -> Vec<(Incarnation, BurnedUnits)> {
         let mut losses = self.losses;
         losses.extend(self.burned.into_iter().map(|burned| (self.incarnation, burned)));
@@ -109,7 +112,7 @@ impl NodeRow {
         LeaseId { node, incarnation: self.incarnation, epoch: self.epoch }
     }
 
-    /// Whether a reservation of that number has ended already.
+    /// Returns whether the reservation with this sequence number has already ended.
     pub fn has_ended(&self, seq: u64) -> bool {
         seq < self.low || self.closed.contains(&seq)
     }
@@ -120,7 +123,8 @@ impl NodeRow {
         }
     }
 
-    /// Forgets ended reservations below `low`; open ones are kept, whatever the node reports.
+    /// Raises the low-water mark and forgets the ended reservations below it. The mark never passes an open
+    /// reservation, regardless of what the node reports.
     pub(crate) fn raise_low(&mut self, low: u64) {
         let low = self.open.keys().next().map_or(low, |&first| low.min(first));
         if low > self.low {

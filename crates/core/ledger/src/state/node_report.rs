@@ -1,4 +1,4 @@
-//! A node's report: counters are raised, reservations absorbed and ended, the lease renewed.
+//! Processing of a node's report, which updates counters, starts and ends reservations, and renews the lease.
 
 use super::State;
 use super::node::NodeRow;
@@ -18,14 +18,15 @@ impl State {
         if row.incarnation != who.incarnation || row.fenced {
             return Outcome::Stale(None);
         }
-        // A report that comes after the lease's end does not renew it, though nobody has ended it yet.
+        // A report that arrives after the lease has expired does not renew it, even if no operation has ended the lease
+        // yet.
         if row.epoch == who.epoch && self.stamp.0 >= row.renewed.0 + LEASE_US && self.holds_units(who.node, row) {
             self.expire(who.node, row);
         }
         let is_current = row.epoch == who.epoch;
 
-        // Reservations outlive the lease, so their ends count whichever lease the report is from. A reservation's units come to the
-        // node's counters before the counters report them as spent.
+        // Reservations outlive leases, so their ends are accepted from any epoch. A reservation's units must be added
+        // to the node's counters before the counters report them as spent.
         if is_current {
             self.absorb(who, row, &report.absorbed);
         }
@@ -39,7 +40,7 @@ impl State {
         row.raise_low(report.low);
         self.acknowledge_shares(who.node, &report.shares);
 
-        // Rule (d): the counters of an ended lease are about units that are burned already.
+        // The counters of an ended lease refer to units that are already burned (rule d).
         if !is_current {
             return Outcome::Stale(Some(row.epoch));
         }
@@ -59,7 +60,7 @@ impl State {
         Outcome::Done
     }
 
-    /// Moves reservations' units into the node's counters: it has started these requests.
+    /// Moves the units of reservations into the node's counters, because the node has started those requests.
     fn absorb(&mut self, who: LeaseId, row: &mut NodeRow, absorbed: &[u64]) {
         for &seq in absorbed {
             let Some(reservation) = row.open.get_mut(&seq).filter(|reservation| reservation.attached) else { continue };
@@ -76,7 +77,7 @@ impl State {
         }
     }
 
-    /// Ends a reservation once (L6): a repeat finds it closed.
+    /// Ends a reservation exactly once (L6). A duplicate report finds the reservation already closed.
     fn end(&mut self, row: &mut NodeRow, end: End) {
         let Some(mut reservation) = row.open.remove(&end.seq) else {
             row.close(end.seq);

@@ -1,4 +1,4 @@
-//! A pool's row: its buckets, its permits, and what each node holds of them.
+//! The ledger row of a pool, which contains its buckets, its permits and each node's lease on them.
 
 use super::bucket::Bucket;
 use super::form;
@@ -12,40 +12,40 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Minima of headroom kept for a pool's bucket.
+/// The maximum number of headroom minima that a pool's bucket keeps.
 const POOL_SLOTS: usize = 1_024;
 
-/// Upstream capacity behind a model.
+/// The upstream capacity of a model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pool {
     pub(crate) name: Arc<str>,
     pub(crate) limits: PoolLimits,
-    /// What of the limits is not shared out: the ledger grants of this.
+    /// The part of the limits that is not divided into shares. The ledger makes its grants from this part.
     pub(crate) common: PoolLimits,
     pub(crate) sharing: Sharing,
     pub(crate) request_us_max: u64,
-    /// Changes whenever the limits are set.
+    /// A version number that changes whenever the limits are set.
     pub(crate) version: u64,
     pub(crate) tokens: Option<Bucket>,
     pub(crate) requests: Option<Bucket>,
     pub(crate) leases: BTreeMap<NodeId, PoolLease>,
-    /// Permits of reservations that their node has not started.
+    /// The permits of reservations that their nodes have not started yet.
     pub(crate) attached_permits: u64,
-    /// Permits of lost incarnations, with the time at which they come back.
+    /// The permits of lost incarnations, as pairs of release time and permit count.
     pub(crate) lost: Vec<(Stamp, u64)>,
-    /// A broken invariant: nothing is granted any more (see the crate's page).
+    /// A description of the violated invariant, if any. A frozen pool grants nothing (see the crate documentation).
     pub(crate) frozen: Option<String>,
-    /// Tokens of prompts, where these are limited apart.
+    /// The bucket for input tokens, if they have a separate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) input_tokens: Option<Bucket>,
-    /// Tokens of answers, where these are limited apart.
+    /// The bucket for output tokens, if they have a separate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) output_tokens: Option<Bucket>,
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) provider: Provider,
 }
 
-/// What one node holds of a pool, as counters since its epoch began.
+/// The capacity that one node holds in a pool, as cumulative counters since the start of its epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PoolLease {
     pub(crate) incarnation: Incarnation,
@@ -54,16 +54,16 @@ pub(crate) struct PoolLease {
     pub(crate) overrun: u64,
     pub(crate) requests: Balance,
     pub(crate) permits: Balance,
-    /// The node has not yet reported how many permits it still uses in this epoch.
+    /// Whether the node has yet to report how many permits it still uses in this epoch.
     pub(crate) permits_unsettled: bool,
     pub(crate) refunds: BTreeMap<u64, (u64, u64)>,
     pub(crate) refund_floor: u64,
-    /// The same of tokens of prompts and of answers, where these are limited apart.
+    /// The counters for input and output tokens, if they have separate limits.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) apart: TokensApart,
 }
 
-/// What one node holds of tokens of prompts and of answers.
+/// One node's counters for input tokens and output tokens, in that order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TokensApart {
     balances: [Balance; 2],
@@ -71,7 +71,7 @@ pub(crate) struct TokensApart {
     refunds: BTreeMap<u64, (u64, u64)>,
 }
 
-/// Cumulative counters; `granted - spent - returned` is out.
+/// Cumulative counters for leased units. The outstanding amount is `granted - spent - returned`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Balance {
     pub(crate) granted: u64,
@@ -80,13 +80,14 @@ pub(crate) struct Balance {
 }
 
 impl Balance {
-    /// A damaged snapshot may hold more spent than granted, until it is refused.
+    /// Returns the outstanding units. The subtraction saturates because a corrupt snapshot can have more units spent
+    /// than granted before it is rejected.
     pub(crate) fn out(&self) -> u64 {
         self.granted.saturating_sub(self.spent).saturating_sub(self.returned)
     }
 
-    /// Raises the counters to those of a report, and gives the differences. A report beyond what was granted is cut
-    /// and flagged.
+    /// Raises the counters to the reported values. Returns the increase in spent units, the increase in returned units,
+    /// and whether the report was clamped because it exceeded the granted units.
     pub(crate) fn raise(&mut self, spent: u64, returned: u64) -> (u64, u64, bool) {
         let more_spent = spent.saturating_sub(self.spent);
         let cut_spent = more_spent.min(self.out());
@@ -99,13 +100,14 @@ impl Balance {
 }
 
 impl PoolLease {
-    /// Whether the lease's end takes something away, or puts it in doubt.
+    /// Returns whether the node holds units that would be burned, or permits that would become unsettled, if the lease
+    /// ended.
     pub(crate) fn is_held(&self) -> bool {
         let permits = if self.permits_unsettled { 0 } else { self.permits.out() };
         permits > 0 || self.rates().iter().any(|balance| balance.out() > 0)
     }
 
-    /// Of each rate.
+    /// Returns the balance of each rate limit.
     pub(crate) fn rates(&self) -> ByRate<Balance> {
         [self.tokens, self.requests, self.apart.balances[0], self.apart.balances[1]]
     }
@@ -115,13 +117,13 @@ impl PoolLease {
         [&mut self.tokens, &mut self.requests, input, output]
     }
 
-    /// Units are the node's from now on.
+    /// Adds granted units to the node's balances.
     pub(crate) fn grant(&mut self, amounts: Amounts) {
         self.rates_mut().into_iter().zip(amounts.rates()).for_each(|(balance, units)| balance.granted += units);
         self.permits.granted += amounts.permits;
     }
 
-    /// Raises what was used beyond reservations, and gives by how much.
+    /// Raises the overrun counters to the reported values, and returns the increases.
     fn raise_overruns(&mut self, reported: ByRate<u64>) -> ByRate<u64> {
         let [input, output] = &mut self.apart.overruns;
         let mut more = [0; 4];
@@ -132,7 +134,7 @@ impl PoolLease {
         more
     }
 
-    /// Raises what the reservations of a slot did not use, and gives by how much.
+    /// Raises a slot's refund counters to the reported values, and returns the increases.
     fn raise_refund(&mut self, slot: u64, reported: ByRate<u64>) -> ByRate<u64> {
         let raise = |refunds: &mut BTreeMap<u64, (u64, u64)>, reported: (u64, u64)| {
             let known = refunds.entry(slot).or_default();
@@ -148,7 +150,8 @@ impl PoolLease {
         [tokens, requests, input, output]
     }
 
-    /// Slots that get no more refunds are forgotten, and a late repeat of one is ignored.
+    /// Removes the slots before `oldest`, which receive no more refunds. Delayed duplicates for those slots are
+    /// ignored.
     fn close_slots(&mut self, oldest: u64) {
         self.refund_floor = self.refund_floor.max(oldest);
         for refunds in [&mut self.refunds, &mut self.apart.refunds] {
@@ -180,7 +183,7 @@ impl Pool {
         }
     }
 
-    /// Its buckets; none where nothing was ever limited.
+    /// Returns the pool's buckets. An element is `None` if that rate has never been limited.
     pub(crate) fn buckets(&self) -> ByRate<Option<&Bucket>> {
         [self.tokens.as_ref(), self.requests.as_ref(), self.input_tokens.as_ref(), self.output_tokens.as_ref()]
     }
@@ -189,7 +192,7 @@ impl Pool {
         self.places().map(Option::as_mut)
     }
 
-    /// Where its buckets stand, or would.
+    /// Returns mutable references to the bucket fields, including the fields that are `None`.
     fn places(&mut self) -> ByRate<&mut Option<Bucket>> {
         [&mut self.tokens, &mut self.requests, &mut self.input_tokens, &mut self.output_tokens]
     }
@@ -201,14 +204,15 @@ impl Pool {
         }
     }
 
-    /// Sets other limits. A bucket whose limit goes keeps its books, so that what nodes still hold is not lost count of.
+    /// Sets new limits. A bucket whose limit is removed keeps its counters, so that units which nodes still hold remain
+    /// accounted for.
     pub(crate) fn set_limits(&mut self, limits: PoolLimits, request_us_max: u64, now: Stamp) {
         self.limits = limits;
         self.request_us_max = request_us_max;
         self.follow_limits(now);
     }
 
-    /// Other limits hold, whoever set them.
+    /// Updates the buckets and the common part after the configured limits or the provider's limits have changed.
     pub(crate) fn follow_limits(&mut self, now: Stamp) {
         let limits = self.in_force();
         for (bucket, limit) in self.places().into_iter().zip(limits.rates()) {
@@ -221,7 +225,7 @@ impl Pool {
         }
     }
 
-    /// Sets what of the limits is not shared out.
+    /// Sets the common part, which is the part of the limits that is not divided into shares.
     pub(crate) fn set_common(&mut self, common: PoolLimits) {
         if self.common == common {
             return;
@@ -234,34 +238,35 @@ impl Pool {
         }
     }
 
-    /// Requests that are, or may be, in flight.
+    /// Returns the number of requests that are or might be in flight.
     pub fn permits_out(&self) -> u64 {
         let leased: u64 = self.leases.values().map(|lease| lease.permits.out()).sum();
         let lost: u64 = self.lost.iter().map(|&(_, permits)| permits).sum();
         leased + lost + self.attached_permits
     }
 
-    /// Permits that may still be granted (L3).
+    /// Returns the number of permits that can still be granted (L3).
     pub fn permits_free(&self) -> u64 {
         self.common.concurrent.map_or(u64::MAX, |limit| limit.saturating_sub(self.permits_out()))
     }
 
-    /// Whether permits come back with time: those of lost processes, and those whose node has sent no report since its lease ended.
+    /// Returns whether any permits will be released by a timeout. This applies to lost processes and to nodes that have
+    /// not reported since their lease ended.
     pub(crate) fn has_returning(&self) -> bool {
         !self.lost.is_empty() || self.leases.values().any(|lease| lease.permits_unsettled)
     }
 
-    /// What a request takes of the limits that there are.
+    /// Returns the units that a request consumes from the pool's existing limits.
     pub(crate) fn cost(&self, spend: Spend) -> Amounts {
         self.terms(Rules::ALL).cost(spend)
     }
 
-    /// Whether a slice of this size is there.
+    /// Returns whether the pool has capacity for a slice of this size.
     pub(crate) fn covers(&self, amounts: Amounts) -> bool {
         self.has(amounts, Bucket::covers)
     }
 
-    /// Whether one request may take so much.
+    /// Returns whether the pool can admit a single request of this size now.
     pub(crate) fn lets_through(&self, amounts: Amounts, rules: Rules) -> bool {
         self.has(amounts, |bucket, units| bucket.lets_through(units, rules))
     }
@@ -273,14 +278,15 @@ impl Pool {
             && (amounts.permits == 0 || amounts.permits <= self.permits_free())
     }
 
-    /// When refill alone will let a request pass; none when it waits for something else.
+    /// Returns the time at which refill alone will allow a request, or `None` if the request is waiting for something
+    /// else.
     pub(crate) fn filled_for(&self, spend: Spend, rules: Rules) -> Option<Stamp> {
         let cost = self.cost(spend);
         if cost.permits > self.permits_free() {
             return None;
         }
         let filled = |bucket: Option<&Bucket>, units: u64| match bucket {
-            // After its burst was lowered, a bucket grants nothing until nodes have given units back.
+            // After its burst size is lowered, a bucket grants nothing until nodes have returned the excess units.
             Some(bucket) if units > 0 && bucket.outstanding > bucket.limit.burst => None,
             Some(bucket) if units > 0 => bucket.has(units, rules),
             _ => Some(Stamp(0)),
@@ -289,17 +295,17 @@ impl Pool {
         rates.try_fold(Stamp(0), |latest, (bucket, units)| Some(latest.max(filled(bucket, units)?)))
     }
 
-    /// Leases units out of the buckets; permits are counted by the caller.
+    /// Leases units from the buckets. The caller is responsible for counting permits.
     pub(crate) fn take(&mut self, amounts: Amounts) {
         self.each_bucket(amounts, Bucket::lease);
     }
 
-    /// Takes back leased, unspent units.
+    /// Returns leased, unspent units to the buckets.
     pub(crate) fn give_back(&mut self, amounts: Amounts) {
         self.each_bucket(amounts, |bucket, units| bucket.give_back(units.min(bucket.outstanding)));
     }
 
-    /// Destroys leased units.
+    /// Burns leased units, so that they do not return to the buckets.
     pub(crate) fn burn(&mut self, amounts: Amounts, rules: Rules) {
         self.each_bucket(amounts, |bucket, units| bucket.burn(units.min(bucket.outstanding), rules));
     }
@@ -309,7 +315,7 @@ impl Pool {
         rates.for_each(|(bucket, units)| bucket.into_iter().for_each(|bucket| work(bucket, units)));
     }
 
-    /// The node's row, begun anew when its process or its epoch is.
+    /// Returns the node's lease row and sets its epoch. Resets the row if the node has a new incarnation.
     pub(crate) fn lease_of(&mut self, who: LeaseId) -> &mut PoolLease {
         let lease = self.leases.entry(who.node).or_default();
         if lease.incarnation != who.incarnation {
@@ -319,18 +325,19 @@ impl Pool {
         lease
     }
 
-    /// Applies a node's counters. They are cumulative, so that a report that was lost is in the next one, and an old one changes nothing.
+    /// Applies a node's reported counters. The counters are cumulative, so the next report makes up for a lost report,
+    /// and an old report changes nothing.
     pub(crate) fn report(&mut self, who: LeaseId, report: &PoolReport, rules: Rules) {
         let lease = self.lease_of(who);
         if lease.permits_unsettled {
-            // The first report of an epoch: the node keeps the permits of requests in flight, the others are free again. Those that were
-            // freed meanwhile, as no request lasts so long, count as spent.
+            // On the first report of an epoch, the node keeps the permits of its in-flight requests and the rest are
+            // released. Permits that were already released after the maximum request duration count as spent.
             let gone = report.permits_base.saturating_sub(lease.permits.out());
             lease.permits = Balance { granted: report.permits_base, spent: gone, returned: 0 };
             lease.permits_unsettled = false;
         }
 
-        // What is new since the last report.
+        // Calculate the changes since the last report.
         let permits_returned = report.permits_returned.saturating_sub(lease.permits.spent);
         let (_, _, permits_cut) = lease.permits.raise(0, permits_returned);
         let mut is_cut = permits_cut;
@@ -348,10 +355,10 @@ impl Pool {
         lease.close_slots(report.oldest_slot);
 
         if is_cut {
-            self.freeze("a node reported more than it was granted");
+            self.freeze("a node reported more usage than it was granted");
         }
 
-        // Spent units leave the bucket's books before refunds bring some of them back.
+        // Record spent units first, because refunds can only return units that were spent.
         for (kind, bucket) in self.buckets_mut().into_iter().enumerate() {
             let Some(bucket) = bucket else { continue };
             bucket.spend(raised[kind].0);
@@ -361,7 +368,7 @@ impl Pool {
         }
     }
 
-    /// Ends a node's lease: its rate units are burned, its permits wait for its next report (rule d).
+    /// Ends a node's lease (rule d). Its rate units are burned, and its permits stay unsettled until its next report.
     pub(crate) fn expire(&mut self, node: NodeId, next: Epoch, rules: Rules) {
         let Some(lease) = self.leases.get_mut(&node) else { return };
         let out = Amounts::new(lease.rates().map(|balance| balance.out()), 0);
@@ -370,7 +377,7 @@ impl Pool {
             epoch: next,
             permits: Balance { granted: lease.permits.out(), ..Balance::default() },
             permits_unsettled: true,
-            // Overruns are counted over epochs: what was not reported in time is reported later.
+            // Overrun counters span epochs, so that an overrun that was not reported in time can be reported later.
             overrun: lease.overrun,
             apart: TokensApart { overruns: lease.apart.overruns, ..TokensApart::default() },
             ..PoolLease::default()
@@ -378,7 +385,7 @@ impl Pool {
         self.burn(out, rules);
     }
 
-    /// Stops granting for good: an invariant is broken.
+    /// Permanently stops all grants from the pool because an invariant was violated.
     pub(crate) fn freeze(&mut self, why: &str) {
         if cfg!(test) {
             panic!("{}: {why}", self.name);
@@ -386,7 +393,7 @@ impl Pool {
         self.frozen.get_or_insert_with(|| why.to_owned());
     }
 
-    /// What is wrong with the row, if anything (L1, L5).
+    /// Returns a description of the pool's violation of L1 or L5, if there is one.
     pub(crate) fn breach(&self, rules: Rules) -> Option<String> {
         for (kind, bucket) in self.buckets().into_iter().enumerate() {
             let Some(bucket) = bucket else { continue };
@@ -395,7 +402,7 @@ impl Pool {
                 return Some(why.to_owned());
             }
             if out > bucket.outstanding {
-                return Some("L5: nodes hold more than the bucket has out".to_owned());
+                return Some("L5: nodes hold more units than the bucket has leased".to_owned());
             }
         }
         None

@@ -1,7 +1,7 @@
-//! The pools, and an index of them: which hold something that ends with time, or that is shared out. An entry, and every look at what is
-//! due, costs by those and not by all pools that there are.
+//! The table of pools, with an index of the pools that have shares or hold something that expires.
 //!
-//! The index follows from the rows alone. It is in no snapshot and counts in no digest.
+//! The cost of applying an entry or checking for deadlines depends only on the indexed pools, and not on the total
+//! number of pools. The index is derived entirely from the rows, and is not part of snapshots or digests.
 
 use super::pool::Pool;
 use super::table::Table;
@@ -12,31 +12,32 @@ use std::ops::Deref;
 
 type Rows = Table<PoolId, Pool, 1>;
 
-/// Pools by their ids.
+/// The pools by ID, with their index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pools {
     rows: Rows,
-    /// Those that may have changed since [`Self::note`].
+    /// The pools that might have changed since the last call to [`Self::note`].
     changed: Vec<PoolId>,
     index: Index,
-    /// The entry that last took the shared ones a step on, and the nodes that were leaving then.
+    /// The log index of the entry that last advanced the shares, and the nodes that were leaving at that time.
     advanced: Option<(u64, BTreeSet<NodeId>)>,
-    /// Shared ones that have changed since.
+    /// The shared pools that have changed since the shares were last advanced.
     stale: BTreeSet<PoolId>,
 }
 
-/// Pools by what they hold.
+/// An index of pools by their state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Index {
-    /// By node: those of which it holds units that its lease's end takes away, or puts in doubt.
+    /// For each node, the pools in which it holds units that would be burned or become unsettled if its lease ended.
     leased: BTreeMap<NodeId, BTreeSet<PoolId>>,
-    /// Those with permits that come back with time.
+    /// The pools with permits that will be released by a timeout.
     returning: BTreeSet<PoolId>,
-    /// Those with a mode for times without a majority.
+    /// The pools that have a mode for operating without a majority.
     shared: BTreeSet<PoolId>,
-    /// Those of them that change with time alone: what fills is brought to the present by each message of a node.
+    /// The shared pools that have buckets, and therefore change over time. Each message from a node advances their
+    /// buckets to the current time.
     shared_filling: BTreeSet<PoolId>,
-    /// Those whose provider is left alone, or was until a moment ago.
+    /// The pools whose provider is in backoff or has only just left it.
     resting: BTreeSet<PoolId>,
 }
 
@@ -84,7 +85,7 @@ impl Pools {
         self.rows.remove(id);
     }
 
-    /// Every pool. Few entries need that: those with which a node's life or lease ends.
+    /// Returns a mutable iterator over all pools. Only entries that end a node's incarnation or lease need this.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&PoolId, &mut Pool)> {
         self.changed.extend(self.rows.iter().map(|(&id, _)| id));
         self.rows.iter_mut()
@@ -95,7 +96,7 @@ impl Pools {
         self.rows.values_mut()
     }
 
-    /// Changes some pools, and gives how many of them are other than before.
+    /// Applies `change` to the given pools, and returns the number of pools that changed.
     pub(crate) fn change(&mut self, ids: &[PoolId], change: impl Fn(&mut Pool) -> bool) -> u64 {
         ids.iter().filter(|id| self.get_mut(id).is_some_and(&change)).count() as u64
     }
@@ -104,7 +105,7 @@ impl Pools {
         self.rows.settle();
     }
 
-    /// Brings the index to what the pools hold. The reads below go by it.
+    /// Updates the index for the pools that have changed. The query methods below rely on the index.
     pub(crate) fn note(&mut self) {
         for id in self.changed.drain(..) {
             self.index.note(id, self.rows.get(&id));
@@ -114,8 +115,10 @@ impl Pools {
         }
     }
 
-    /// The shared ones that an entry has yet to take a step on: those that changed, and with each new entry those that fill. A step
-    /// changes nothing of the others.
+    /// Returns the shared pools whose shares the entry at `index` still has to advance.
+    ///
+    /// These are the pools that have changed and, once per entry, the pools that have buckets. Advancing the other
+    /// pools would have no effect.
     pub(crate) fn lagging(&mut self, index: u64, leaving: &BTreeSet<NodeId>) -> Vec<PoolId> {
         self.note();
         match &self.advanced {
@@ -125,40 +128,42 @@ impl Pools {
         }
     }
 
-    /// They were taken a step on: once is enough, as long as nothing else changes.
+    /// Records that the entry at `index` has advanced the shares. Once per entry is enough unless something else
+    /// changes.
     pub(crate) fn note_advanced(&mut self, index: u64, leaving: BTreeSet<NodeId>) {
         self.note();
         self.stale.clear();
         self.advanced = Some((index, leaving));
     }
 
-    /// Whether a node holds units of any pool that its lease's end takes away, or puts in doubt.
+    /// Returns whether a node holds units of any pool that would be burned or become unsettled if its lease ended.
     pub(crate) fn are_held_by(&self, node: NodeId) -> bool {
         self.index.leased.contains_key(&node)
     }
 
-    /// Those with permits that come back with time.
+    /// Returns the pools with permits that will be released by a timeout.
     pub(crate) fn returning(&self) -> impl Iterator<Item = (PoolId, &Pool)> {
         self.index.returning.iter().filter_map(|id| Some((*id, self.rows.get(id)?)))
     }
 
-    /// Those whose provider is left alone, or was until a moment ago: nodes admit nothing of them by themselves.
+    /// Returns the pools whose provider is in backoff or has only just left it. Nodes admit no requests locally for
+    /// these pools.
     pub(crate) fn resting(&self) -> impl Iterator<Item = PoolId> {
         self.index.resting.iter().copied()
     }
 
-    /// Those with a mode for times without a majority.
+    /// Returns the pools that have a mode for operating without a majority.
     pub(crate) fn shared(&self) -> impl Iterator<Item = (PoolId, &Pool)> {
         self.index.shared.iter().filter_map(|id| Some((*id, self.rows.get(id)?)))
     }
 
-    /// Whether tests may look at all of them with each entry.
+    /// Returns whether there are few enough pools for tests to check all of them after each entry.
     #[cfg(test)]
     pub(crate) fn are_few(&self) -> bool {
         self.rows.len() <= 32
     }
 
-    /// Whether the index is what the pools make it.
+    /// Returns whether the index is up to date and matches the rows.
     #[cfg(test)]
     pub(crate) fn is_noted(&self) -> bool {
         self.changed.is_empty() && self.index == Index::of(&self.rows)
@@ -173,7 +178,7 @@ impl Deref for Pools {
     }
 }
 
-/// Pools are equal when their rows are.
+/// Two pool tables are equal if their rows are equal. The index is ignored.
 impl PartialEq for Pools {
     fn eq(&self, other: &Self) -> bool {
         self.rows == other.rows
@@ -182,7 +187,7 @@ impl PartialEq for Pools {
 
 impl Eq for Pools {}
 
-/// Shape: that of their table.
+/// Serializes only the table of rows.
 impl Serialize for Pools {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.rows.serialize(serializer)

@@ -1,7 +1,9 @@
-//! What a pool's provider says of its own limits, and when it wants to be left alone. All nodes go by it: their calls count together there.
+//! The rate limits and backoffs that a pool's provider reports. They apply to all nodes, because the provider counts
+//! the requests of all nodes together.
 //!
-//! A provider that refused a request rests for as long as it said. Then one request goes first, so that not all who wait find out together
-//! whether it meant so; the others follow a little later, unless it refuses again.
+//! After a provider rejects a request, the cluster backs off for the time that the provider specified. A single request
+//! is then sent first, so that the waiting requests are not all rejected together. The other requests follow shortly
+//! afterward, unless the provider rejects that request too.
 
 use super::{Pool, State};
 use crate::entry::{Outcome, ProviderReport};
@@ -11,42 +13,47 @@ use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// For how long the first request after a rest is alone: a provider refuses at once, and may take long to answer. This covers the
-/// grant, the provider's rejection and its report at 150 ms between nodes. Beyond that, more requests reach the provider and are retried.
+/// The time for which the first request after a backoff is the only request.
+///
+/// The cluster does not wait for a response, because a provider rejects a request immediately but can take a long time
+/// to respond. This period covers the grant, the provider's rejection and its report at a latency of 150 ms between
+/// nodes. At higher latencies, more requests reach the provider and are retried.
 const FIRST_ALONE_US: u64 = 1_000_000;
 
-/// The longest that a provider is left alone: one request then finds out whether it meant so.
+/// The maximum backoff. After this time, a single request tests whether the provider still rejects requests.
 const REST_US_MAX: u64 = 60_000_000;
 
-/// What is known of the provider behind a pool.
+/// The recorded limits and backoff of a pool's provider.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Provider {
-    /// Its limits, as far as it named any.
+    /// The limits that the provider has reported so far.
     pub(crate) limits: PoolLimits,
-    /// The rest that it asked for, until it is over.
+    /// The backoff that the provider requested, until normal traffic resumes.
     pub(crate) rest: Option<Rest>,
 }
 
-/// A provider is left alone.
+/// A backoff that a provider requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Rest {
-    /// Until then nothing goes there.
+    /// The time before which no requests are sent to the provider.
     until: Stamp,
-    /// When the one request went that goes first.
+    /// The time at which the first request after the backoff was admitted.
     first: Option<Stamp>,
 }
 
 impl Rest {
-    /// When the next request may go.
+    /// Returns the time at which the next request can be sent.
     pub(crate) fn opens(self) -> Stamp {
         self.first.map_or(self.until, |first| Stamp(first.0 + FIRST_ALONE_US))
     }
 }
 
 impl Provider {
-    /// The limits that hold where these were set: of each the lower one.
+    /// Returns the effective limits, using the lower of the configured limit in `set` and the provider's limit for each
+    /// rate.
     pub(crate) fn over(&self, set: PoolLimits) -> PoolLimits {
-        let (own, set_rates) = (self.limits.rates(), set.rates());
+        let own = self.limits.rates();
+        let set_rates = set.rates();
         set.with_rates(std::array::from_fn(|kind| match (set_rates[kind], own[kind]) {
             (Some(set), Some(own)) if is_slower(own, set) => {
                 Some(BucketLimit { burst: own.burst.min(set.burst), ..own })
@@ -63,37 +70,40 @@ fn is_slower(one: BucketLimit, other: BucketLimit) -> bool {
 }
 
 impl Pool {
-    /// The limits that hold: those that were set, and its provider's where these are lower.
+    /// Returns the effective limits, which are the configured limits or the provider's limits, whichever are lower.
     pub(crate) fn in_force(&self) -> PoolLimits {
         self.provider.over(self.limits)
     }
 
-    /// How its limits bind a request.
+    /// Returns the terms under which the pool admits a request.
     pub(crate) fn terms(&self, rules: Rules) -> PoolTerms {
-        let (set, own) = (self.limits.rates(), self.provider.limits.rates());
+        let set = self.limits.rates();
+        let own = self.provider.limits.rates();
         let is_less = |own: BucketLimit, set: Option<BucketLimit>| set.is_none_or(|set| own.burst < set.burst);
         let by_provider: ByRate<bool> =
             std::array::from_fn(|kind| own[kind].is_some_and(|own| is_less(own, set[kind])));
         PoolTerms { limits: self.common, by_provider, large_requests_go: rules.large_requests_go }
     }
 
-    /// When its provider is no longer left alone, if it is.
+    /// Returns the time at which the provider can receive the next request, or `None` if no backoff applies at `now`.
     pub(crate) fn rests_until(&self, now: Stamp, rules: Rules) -> Option<Stamp> {
         let opens = self.provider.rest.filter(|_| rules.providers_rest)?.opens();
         (now < opens).then_some(opens)
     }
 
-    /// Whether it is left alone, or only the first request after that is out: then nodes admit nothing by themselves.
+    /// Returns whether the provider is in backoff or has received only the first request since the backoff. Nodes admit
+    /// no requests locally in either case.
     pub(crate) fn is_resting(&self) -> bool {
         self.provider.rest.is_some()
     }
 
-    /// Whether one request is to go before all others.
+    /// Returns whether the first request after a backoff has yet to be admitted.
     pub(crate) fn has_first_to_go(&self) -> bool {
         self.provider.rest.is_some_and(|rest| rest.first.is_none())
     }
 
-    /// A request goes to the provider. The first one after a rest ends that for those who come a little later.
+    /// Records that a request was admitted. The first request after a backoff starts a short wait, and the second
+    /// request clears the backoff.
     pub(crate) fn end_rest(&mut self, now: Stamp) {
         if let Some(rest) = &mut self.provider.rest {
             if rest.first.is_none() {
@@ -110,7 +120,7 @@ impl Pool {
         self.provider.limits = PoolLimits { concurrent: None, ..self.provider.limits }
             .with_rates(std::array::from_fn(|kind| named[kind].or(known[kind])));
         self.follow_limits(now);
-        // Others use up its limits, too: what they left is all there is.
+        // Other clients also consume the provider's limits, so only the reported remainder is available.
         for (bucket, left) in self.buckets_mut().into_iter().zip(report.left) {
             if let (Some(bucket), Some(left)) = (bucket, left) {
                 bucket.lower_to(left);
@@ -125,26 +135,30 @@ impl Pool {
 }
 
 impl State {
-    /// What is known of the limits of a pool's provider, and what the ledger has at hand of each rate at `now`.
+    /// Returns, for each rate, the limit that a pool's provider reported and the units available in the ledger at
+    /// `now`.
     pub fn provider_of(&self, name: &str, now: Stamp) -> ByRate<(Option<BucketLimit>, Option<u64>)> {
         let Some(pool) = self.names.get(name).and_then(|id| self.pools.get(id)) else { return [(None, None); 4] };
-        let (limits, buckets) = (pool.provider.limits.rates(), pool.buckets());
+        let limits = pool.provider.limits.rates();
+        let buckets = pool.buckets();
         std::array::from_fn(|kind| (limits[kind], buckets[kind].map(|bucket| bucket.level_at(now))))
     }
 
-    /// Takes in what a provider says, for all nodes. A target has no pool of its own until its provider first speaks of limits.
+    /// Applies a provider's report for all nodes. Creates the pool if necessary, because a target has no dedicated pool
+    /// until its provider first reports limits.
     pub(super) fn hear_provider(&mut self, name: &Arc<str>, request_us_max: u64, report: &ProviderReport) -> Outcome {
         let known = self.names.get(name).copied();
         if known.is_none() {
             self.pools_version += 1;
         }
         let id = known.unwrap_or_else(|| self.make_pool(name, PoolLimits::default(), request_us_max));
-        let (now, rules) = (self.stamp, self.rules);
+        let now = self.stamp;
+        let rules = self.rules;
         let Some(pool) = self.pools.get_mut(&id) else { return Outcome::Nothing };
         pool.advance(now, rules);
         let before = pool.provider;
         pool.hear(report, now, rules);
-        // Nodes look at all pools when any of them has other limits, or rests.
+        // Nodes read all pools again when any pool's limits or backoff change.
         if before != pool.provider {
             self.pools_version += 1;
             self.reshare();

@@ -1,46 +1,46 @@
-//! A quota within its windows: the present one, and the one before it, which stays open for settling.
+//! Quota usage in the current window and in the previous window, which stays open for settling.
 //!
-//! Invariant L4: when a request is admitted, used + pending is not above the quota.
+//! Invariant L4: when a request is admitted, `used + pending` does not exceed the quota.
 
 use super::form;
 use crate::entry::Effect;
 use crate::model::{Counted, QuotaKind, QuotaLimit, Scope, ScopeKind, Windows};
 use serde::{Deserialize, Serialize};
 
-/// Levels of use that an effect is made for, in percent.
+/// The usage thresholds that emit an effect, in percent.
 const LEVELS: [u8; 3] = [80, 90, 100];
 
-/// For so many days a quota without windows may be corrected.
+/// The number of days during which a charge to a lifetime quota can be corrected.
 const TOTAL_OPEN_DAYS: u64 = 7;
 
-/// One quota of one tenant.
+/// The usage of one of a tenant's quotas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Quota {
     pub(crate) kind: QuotaKind,
     pub(crate) now: Window,
     pub(crate) last: Window,
-    /// The highest level that was reached in the present window.
+    /// The highest threshold that was reached in the current window.
     reached: u8,
 }
 
-/// A quota's use within one window.
+/// A quota's usage in one window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Window {
     pub(crate) index: u64,
     pub(crate) used: u64,
     pub(crate) pending: u64,
-    /// What of the use was added or taken away by hand.
+    /// The part of `used` that comes from manual adjustments, which can be negative.
     pub(crate) adjusted: i64,
 }
 
-/// Which quotas a reservation holds of, and of which windows.
+/// The quotas and windows in which a reservation holds capacity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HeldQuotas {
-    /// A bit for each.
+    /// A bit set with one bit for each held quota kind.
     kinds: u32,
-    /// Those that its tenant counts for.
+    /// The tenant's windows at the time of the reservation.
     windows: Windows,
-    /// How far the tenant's clocks are ahead of UTC, where it goes by its own.
+    /// The tenant's offset from UTC in quarter hours, if the tenant has a custom time zone.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     ahead: Option<i16>,
 }
@@ -58,27 +58,27 @@ impl HeldQuotas {
         self.kinds != 0
     }
 
-    /// Says which quotas these are, where they are those of a key, a user or a team.
+    /// Adds the held quotas and their windows to `counted`. `scope` must be a key, a user or a team.
     pub(crate) fn count_in(&self, scope: Scope, counted: &mut Counted) {
         let held = QuotaKind::ALL.into_iter().filter(|&kind| self.window(kind).is_some());
-        // The bits are those of its owner, who may have no such quota.
+        // A per-model scope would set its owner's bits, but the owner might not have such a quota.
         if !scope.is_of_models() {
             counted.quotas |= held.fold(0, |bits, kind| bits | Counted::bit(scope.kind, kind));
         }
         let Windows { day, month, quarter } = self.windows;
         counted.windows = match self.ahead {
-            // Rows say on which day of all others it was.
+            // Usage records store the day that applies to all other tenants, so only the quarter hour is set.
             Some(ahead) => Windows { quarter: quarter.saturating_add_signed(-i64::from(ahead)), ..counted.windows },
             None => Windows { day, month, quarter: quarter.max(counted.windows.quarter) },
         };
     }
 
-    /// The window that is held of a quota, if any is.
+    /// Returns the window in which the given quota is held, or `None` if that quota is not held.
     pub(crate) fn window(&self, kind: QuotaKind) -> Option<u64> {
         (self.kinds & 1 << kind.number() != 0).then(|| self.windows.of(kind))
     }
 
-    /// Whether any of it may yet be corrected.
+    /// Returns whether the charge to any held quota can still be corrected.
     pub(crate) fn is_open(&self, now: Windows) -> bool {
         let now = self.ahead.map_or(now, |ahead| now.at(ahead));
         QuotaKind::ALL.into_iter().any(|kind| {
@@ -96,7 +96,7 @@ impl Quota {
         Self { kind, now, last: Window::default(), reached: 0 }
     }
 
-    /// Goes on to the present window.
+    /// Advances the quota to the current window.
     pub(crate) fn roll(&mut self, windows: Windows) {
         let index = windows.of(self.kind);
         if index == self.now.index {
@@ -115,14 +115,14 @@ impl Quota {
         self.now.pending = self.now.pending.saturating_add(units);
     }
 
-    /// Ends a hold of `held` units of a window with what was used of them.
+    /// Releases a hold of `held` units in window `index`, and adds `used` to the window's usage.
     pub(crate) fn settle(&mut self, index: u64, held: u64, used: u64) {
         let Some(window) = self.window(index) else { return };
         window.pending = window.pending.saturating_sub(held);
         window.used = window.used.saturating_add(used);
     }
 
-    /// Lowers what a window was charged for a lost hold.
+    /// Lowers the charge for a lost reservation in window `index` from `charged` to `used`.
     pub(crate) fn correct(&mut self, index: u64, charged: u64, used: u64) {
         let Some(window) = self.window(index) else { return };
         window.used = window.used.saturating_sub(charged.saturating_sub(used));
@@ -130,21 +130,22 @@ impl Quota {
 
     pub(crate) fn adjust(&mut self, delta: i64) {
         let used = self.now.used.saturating_add_signed(delta);
-        // Both are far below where this could wrap: limits are, and so are corrections of them.
+        // Limits and adjustments are both far too small for this arithmetic to wrap.
         self.now.adjusted = self.now.adjusted.wrapping_add(used.wrapping_sub(self.now.used).cast_signed());
         self.now.used = used;
     }
 
-    /// Changes what requests of a window have used; false where it is not open. Other than an adjustment, usage rows say the same.
+    /// Changes the usage in window `index`, and returns `false` if the window is not open. Unlike an adjustment, this
+    /// change is also reflected in the usage records.
     pub(crate) fn reprice(&mut self, index: u64, delta: i64) -> bool {
-        // A window in which nothing cost anything has left no trace, and is open all the same.
+        // The previous window is open even if it had no usage and was therefore never stored.
         if index.checked_add(1) == Some(self.now.index) && self.last.index != index {
             self.last = Window { index, ..Window::default() };
         }
         self.window(index).map(|window| window.used = window.used.saturating_add_signed(delta)).is_some()
     }
 
-    /// Makes an effect for each level that the present window's use has newly reached.
+    /// Emits an effect for each threshold that the current window's usage has newly reached.
     pub(crate) fn note_levels(&mut self, scope: Scope, limit: QuotaLimit, effects: &mut Vec<Effect>) {
         let percent = u128::from(self.now.used) * 100 / u128::from(limit.most.max(1));
         for level in LEVELS.into_iter().filter(|&level| level > self.reached && percent >= u128::from(level)) {
@@ -160,11 +161,13 @@ impl Quota {
         self.reached = LEVELS.into_iter().filter(|&level| percent >= u128::from(level)).fold(self.reached, u8::max);
     }
 
-    /// A request was refused since too little is left: the highest level is reached, whatever its use.
+    /// Marks the highest threshold as reached regardless of usage, because a request was rejected for insufficient
+    /// quota.
     pub(crate) fn exhausted(&mut self, scope: Scope, limit: QuotaLimit, effects: &mut Vec<Effect>) {
         self.reached = LEVELS[2];
         if scope.kind != ScopeKind::Session {
-            let (window, used) = (self.now.index, self.now.used);
+            let window = self.now.index;
+            let used = self.now.used;
             effects.push(Effect::QuotaReached {
                 scope,
                 kind: self.kind,
@@ -176,22 +179,22 @@ impl Quota {
         }
     }
 
-    /// Whether its highest level was reached in the present window.
+    /// Returns whether the highest threshold was reached in the current window.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.reached >= LEVELS[2]
     }
 
-    /// More of it may be used than before.
+    /// Clears the reached thresholds because the quota might now allow more usage.
     pub(crate) fn reopen(&mut self) {
         self.reached = 0;
     }
 
-    /// Whether it counts for the present window.
+    /// Returns whether the quota is in the current window.
     pub(crate) fn is_present(&self, windows: Windows) -> bool {
         self.now.index == windows.of(self.kind)
     }
 
-    /// Whether, counting for the present window, it holds nothing.
+    /// Returns whether both open windows would have no usage and no holds if the quota were advanced to `windows`.
     pub(crate) fn is_empty(&self, windows: Windows) -> bool {
         let mut present = *self;
         present.roll(windows);
@@ -209,7 +212,7 @@ mod tests {
     use crate::model::QuotaWindow;
 
     #[test]
-    fn another_price_counts_in_the_two_open_windows_and_in_no_other() {
+    fn repricing_affects_only_the_two_open_windows() {
         let mut quota = Quota::new(QuotaWindow::Day.money(), Windows { day: 100, ..Windows::default() });
         quota.settle(100, 0, 50);
         let done = [(100, -20), (99, 7), (99, 1), (98, 5), (101, 5)].map(|(day, delta)| quota.reprice(day, delta));

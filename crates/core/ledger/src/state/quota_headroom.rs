@@ -1,33 +1,35 @@
-//! What is left of a quota, for whoever decides how much a request may hold of it.
+//! The remaining capacity of a quota, for callers that decide how much a request can reserve.
 
 use super::State;
 use super::session::Session;
 use crate::entry::Retry;
 use crate::model::{QuotaKind, ScopeKind, TenantLimits};
 
-/// What is left of a quota in the present window.
+/// The remaining capacity of a quota in the current window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuotaRoom {
-    /// What is not used.
+    /// The amount that has not been used.
     pub unused: u64,
-    /// What of that running requests hold.
+    /// The part of `unused` that running requests have reserved.
     pub held: u64,
-    /// When it begins anew.
+    /// The time at which the quota resets.
     pub renewed: Retry,
-    /// It is that of a session which an operator has stopped.
+    /// Whether the quota belongs to a session that an operator has stopped.
     pub is_stopped: bool,
 }
 
 impl QuotaRoom {
-    /// What a new request may hold.
+    /// Returns the amount that a new request can reserve.
     pub fn free(&self) -> u64 {
         self.unused - self.held
     }
 }
 
 impl State {
-    /// What is left of a quota under these limits, or newer ones that the ledger knows. `None`: there is no such quota, or the session has not
-    /// begun here yet.
+    /// Returns a quota's remaining capacity under `limits`, or under the ledger's copy of the limits if that is newer.
+    ///
+    /// Returns `None` if the tenant has no such quota, or if the tenant is a session that has not started in this
+    /// node's ledger yet.
     pub fn quota_room(&self, limits: &TenantLimits, kind: QuotaKind) -> Option<QuotaRoom> {
         if limits.scope.kind == ScopeKind::Session && !self.tenants.contains_key(&limits.scope) {
             return None;

@@ -1,11 +1,12 @@
-//! The replicas of models, and which request runs on which (decision 0045).
+//! The replicas of models, and the placement of requests on them (decision 0045).
 //!
-//! Invariant L11: a request is placed only on a replica that is ready; beside another one, only where a slot and KV memory are free for it.
+//! Invariant L11: a request is placed only on a replica that is ready. If the replica already has a placed request, it
+//! must also have a free slot and enough free KV cache memory.
 
+mod autoscaling;
 mod guarantees;
 mod prefixes;
 mod row;
-mod wanted;
 
 pub use guarantees::GUARANTEES_MAX;
 use row::Placement;
@@ -23,16 +24,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Most replicas of one model.
+/// The maximum number of replicas per model.
 pub const REPLICAS_MAX: usize = 256;
 
-/// One request counts as one part in so many in what is usual.
+/// The smoothing factor of the moving averages in `Usual`. Each new request has a weight of `1 / MEMORY`.
 const MEMORY: u64 = 32;
 
-/// A request, by its process and its number there.
+/// The ID of a request, which consists of its node, incarnation and sequence number.
 pub(crate) type RequestKey = (NodeId, Incarnation, u64);
 
-/// The replicas of all models. A snapshot has them behind the rest of the ledger, and only where there are any.
+/// The replicas of all models. A snapshot stores them after the rest of the ledger, and only if any exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replicas {
     pub(crate) sets: Table<PoolId, ReplicaSet, 13>,
@@ -42,26 +43,26 @@ pub struct Replicas {
 /// The replicas of one model.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaSet {
-    /// What holds for all of them.
+    /// The settings for all of the model's replicas.
     pub terms: ReplicaTerms,
-    /// Each of them.
+    /// The replicas by ID.
     pub rows: BTreeMap<ReplicaId, ReplicaRow>,
-    /// Why they could not be looked for, the last time.
+    /// The error from the last discovery attempt, if it failed.
     pub problem: Option<Arc<str>>,
-    /// How many are wanted.
+    /// The desired number of replicas.
     pub wanted: u32,
-    /// Requests that waited when that was last worked out.
+    /// The number of requests that were waiting when `wanted` was last calculated.
     pub waiting: u64,
-    /// Shares and bookings.
+    /// The teams' permanent shares and time-limited bookings.
     pub guarantees: Vec<Guarantee>,
     last_id: u32,
     last_placed: Option<Stamp>,
-    /// The slots of the one that was last ready, for times without any.
+    /// The slot count of the most recently ready replica, for use while no replica is available.
     last_slots: u64,
     usual: Usual,
 }
 
-/// Running sums over requests that have ended.
+/// Exponentially decaying sums over completed requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Usual {
     requests: u64,
@@ -70,7 +71,7 @@ pub(crate) struct Usual {
 }
 
 impl Usual {
-    /// Requests are counted in thousandths, so that their number fades as the sums do.
+    /// Adds a completed request. Requests are counted in thousandths, so that the count decays like the other sums.
     fn note(&mut self, took_us: u64, output_tokens: u64) {
         for (sum, more) in
             [(&mut self.requests, 1_000), (&mut self.took_us, took_us), (&mut self.output_tokens, output_tokens)]
@@ -79,19 +80,19 @@ impl Usual {
         }
     }
 
-    /// How long a request takes; none before one has ended.
+    /// Returns the average request duration in microseconds, or `None` if no request has completed.
     pub(crate) fn request_us(&self) -> Option<u64> {
         self.took_us.saturating_mul(1_000).checked_div(self.requests)
     }
 
-    /// The tokens that a request has written after so long.
+    /// Returns the estimated number of output tokens that a request has generated after `age_us`.
     fn written_in(&self, age_us: u64) -> u64 {
         age_us.saturating_mul(self.output_tokens).checked_div(self.took_us).unwrap_or(0)
     }
 }
 
 impl Replicas {
-    /// Whether no model has any.
+    /// Returns whether no model has replicas.
     pub fn is_empty(&self) -> bool {
         self.sets.len() == 0
     }
@@ -106,7 +107,7 @@ impl Replicas {
 }
 
 impl ReplicaSet {
-    /// Those that take requests.
+    /// Returns the replicas that accept requests.
     pub fn ready(&self) -> impl Iterator<Item = (ReplicaId, &ReplicaRow)> {
         self.rows.iter().filter(|(_, row)| row.status == ReplicaStatus::Ready).map(|(&id, row)| (id, row))
     }
@@ -120,7 +121,7 @@ impl ReplicaSet {
         for row in self.rows.values_mut() {
             match (new.remove(&row.address), row.status) {
                 (false, _) => row.status = ReplicaStatus::Leaving,
-                // It still has what was placed on it, and is checked as a new one.
+                // The replica keeps its placements, but must pass a health check like a new replica.
                 (true, ReplicaStatus::Leaving) => row.status = ReplicaStatus::Starting,
                 (true, _) => {}
             }
@@ -145,33 +146,33 @@ impl ReplicaSet {
 }
 
 impl State {
-    /// The replicas of a model, if anything is known of them.
+    /// Returns a model's replicas, if the ledger has a record of them.
     pub fn replicas_of(&self, pool: &str) -> Option<&ReplicaSet> {
         self.replicas.sets.get(self.names.get(pool)?)
     }
 
-    /// Those of all models, by the models' names.
+    /// Returns the replicas of all models, each set with the name of its model.
     pub fn replica_sets(&self) -> impl Iterator<Item = (&Arc<str>, &ReplicaSet)> {
         self.replicas.sets.iter().filter_map(|(id, set)| Some((&self.pools.get(id)?.name, set)))
     }
 
-    /// What a snapshot has behind the rest.
+    /// Returns the replica state, which a snapshot stores after the rest of the ledger.
     pub fn replicas(&self) -> &Replicas {
         &self.replicas
     }
 
-    /// The ledger of a snapshot, with what stood behind it.
+    /// Returns this ledger with the replica state that followed it in a snapshot.
     #[must_use]
     pub fn with_replicas(self, replicas: Replicas) -> Self {
         Self { replicas, ..self }
     }
 
-    /// Where a request of a node's process runs.
+    /// Returns the pool and replica on which a request from the given process is placed.
     pub(crate) fn replica_of(&self, who: LeaseId, seq: u64) -> Option<(PoolId, ReplicaId)> {
         self.replicas.placed.get(&(who.node, who.incarnation, seq)).copied()
     }
 
-    /// Reserves what a request takes of its pool, of its caller's limits and of one replica: all or nothing (L11).
+    /// Atomically reserves a request's capacity from its pool, its caller's limits and one replica (L11).
     pub(super) fn place(
         &mut self,
         (who, seq): (LeaseId, u64),
@@ -179,7 +180,7 @@ impl State {
         (replica, need): (ReplicaId, &ReplicaNeed),
         short: &mut BTreeSet<PoolId>,
     ) -> Outcome {
-        // A repeat gives the same answer, whichever replica it names.
+        // A duplicate operation returns the original placement, even if it specifies another replica.
         let known = self.replica_of(who, seq).map(|(_, replica)| replica);
         let has_room = |set: &ReplicaSet| {
             let row = set.rows.get(&replica).filter(|row| row.status == ReplicaStatus::Ready);
@@ -200,7 +201,7 @@ impl State {
         Outcome::Reserved(Hold { replica: known.or(Some(replica)), ..hold })
     }
 
-    /// Frees what a request held of a replica, if it did.
+    /// Releases a request's capacity on its replica, if the request was placed.
     pub(super) fn end_placement(&mut self, who: LeaseId, end: End) {
         let Some((set, placement)) = self.replicas.release((who.node, who.incarnation, end.seq)) else { return };
         if let Some(used) = end.used.filter(|used| used.tokens > 0) {
@@ -208,7 +209,7 @@ impl State {
         }
     }
 
-    /// Frees what a process held whose connections are closed: engines end such requests.
+    /// Releases the placements of a process whose connections are closed, because engines abort such requests.
     pub(super) fn lose_placements(&mut self, node: NodeId, incarnation: Incarnation) {
         let placed = self.replicas.placed.range((node, incarnation, 0)..=(node, incarnation, u64::MAX));
         for key in placed.map(|(&key, _)| key).collect::<Vec<_>>() {
@@ -238,8 +239,9 @@ impl State {
 
     fn check_replica(&mut self, pool: PoolId, check: &ReplicaCheck) {
         let Some(row) = self.replicas.sets.get(&pool).and_then(|set| set.rows.get(&check.replica)) else { return };
-        // Nobody reports the ends of a silent node's requests. An engine that counts its requests says which of them still run; at any
-        // other they count for as long as a request may last.
+        // An unresponsive node does not report the ends of its requests. If the engine reports a count of running
+        // requests, that count includes any that are still running. Otherwise, the placements are kept for the maximum
+        // request duration.
         let is_counted = check.found.as_ref().is_ok_and(|reading| reading.running.is_some());
         let lasts_us = if is_counted { 0 } else { self.pools.get(&pool).map_or(0, |pool| pool.request_us_max) };
         let is_lost = |&(node, incarnation, _): &RequestKey, placement: &Placement| {

@@ -1,4 +1,5 @@
-//! What the leader grants: slices to admit from in memory, and reservations of single requests over all their limits.
+//! Grants from the leader, which are either slices for local admission or reservations for a single request across all
+//! of its limits.
 
 use super::State;
 use super::node::Reservation;
@@ -8,7 +9,7 @@ use crate::model::{CallerAmounts, Counted, PoolId, QuotaUnit, ScopeKind, Spend, 
 use std::collections::BTreeSet;
 
 impl State {
-    /// Leases units to a node, clamped to what there is (L1, L3).
+    /// Leases units of a pool to a node if the pool has them available (L1, L3).
     pub(crate) fn grant(&mut self, who: LeaseId, id: PoolId, amounts: Amounts) -> Outcome {
         if self.nodes.get(&who.node).is_none_or(|row| row.who(who.node) != who || row.is_leaving()) {
             return Outcome::Nothing;
@@ -23,7 +24,7 @@ impl State {
         Outcome::Done
     }
 
-    /// Reserves what one request may take at the most, of its pool and of all its caller's limits: all or nothing.
+    /// Atomically reserves a request's maximum usage from its pool and from all of its caller's limits.
     pub(crate) fn reserve(
         &mut self,
         who: LeaseId,
@@ -36,7 +37,8 @@ impl State {
         let Some(row) = self.nodes.get(&who.node).filter(|row| row.who(who.node) == who && !row.fenced) else {
             return Outcome::Stale(self.nodes.get(&who.node).map(|row| row.epoch));
         };
-        // A repeat takes nothing: it gives the same answer as long as the node has not started the request, and none later.
+        // A duplicate operation reserves nothing. It returns the original hold until the node starts the request, and
+        // `Nothing` after that.
         if let Some(open) = row.open.get(&seq).filter(|open| open.attached && open.epoch == who.epoch) {
             return Outcome::Reserved(open.hold());
         }
@@ -44,9 +46,10 @@ impl State {
             return Outcome::Nothing;
         }
 
-        // The pool first: a request that does not fit it waits, and takes nothing meanwhile. Once a pool was short, a smaller request
-        // behind in its queue must not pass within the same entry.
-        let (now, rules) = (self.stamp, self.rules_in_force());
+        // The pool is checked first, because a request that does not fit the pool waits without reserving anything.
+        // Once a pool has insufficient capacity, a smaller request later in the same entry must not overtake the queue.
+        let now = self.stamp;
+        let rules = self.rules_in_force();
         let Some(pool) = self.pools.get_mut(&id) else { return Outcome::Nothing };
         pool.advance(now, rules);
         let amounts = pool.cost(spend);
@@ -58,8 +61,8 @@ impl State {
             return refused;
         }
 
-        // Every limit has room, so all are taken from.
-        // From release 3 on a request's part of its callers' rates is leased until its node has started it.
+        // Every limit has capacity, so reserve from all of them. From release 3, the request's units of its caller's
+        // rate limits are leased until the node starts the request.
         let rates_leased = self.has_release(3);
         let reservation = self.take_of(who, CallerAmounts::request(spend), tenants, rates_leased);
         if let Some(pool) = self.pools.get_mut(&id) {
@@ -70,7 +73,8 @@ impl State {
         self.open(who, seq, Reservation { pool: id, amounts, attached: true, rates_leased, ..reservation })
     }
 
-    /// Takes what the limits of a caller allowed; no pool's units yet. What `is_lent` is leased of rates, and not spent.
+    /// Reserves amounts that the caller's limits have already allowed, without taking any pool units. If `is_lent` is
+    /// set, rate units are leased instead of spent.
     pub(super) fn take_of(
         &mut self,
         who: LeaseId,
@@ -79,8 +83,9 @@ impl State {
         is_lent: bool,
     ) -> Reservation {
         self.reserved += u64::from(!tenants.is_empty());
-        let (mark, windows) = (self.reserved, self.windows);
-        // The least that is left of money and of tokens: of its callers, and of its session.
+        let mark = self.reserved;
+        let windows = self.windows;
+        // The lowest remaining budget and token quota, first for the caller's tenants and then for its sessions.
         let mut left = [[None; 2]; 2];
         let take = |limits: &TenantLimits| {
             let tenant = self.tenant(limits);
@@ -108,14 +113,16 @@ impl State {
         }
     }
 
-    /// A node has started a request, or may have: what its callers' rates were leased for it is spent. Until then it occupies their
-    /// buckets (rule a), since the answer may be long on its way.
+    /// Marks a request's leased units of its caller's rate limits as spent, because the node has started the request or
+    /// might have.
+    ///
+    /// Until then, the units occupy their buckets (rule a), because the leader's reply can be delayed.
     pub(super) fn start(&mut self, reservation: &mut Reservation) {
         if !std::mem::take(&mut reservation.rates_leased) {
             return;
         }
-        // A bucket's headroom from before the start must not limit this request's refund. Before release 4 it did, so a request that
-        // found a full bucket got no refund.
+        // A bucket's headroom from before the request started must not limit the request's refund. Clusters below
+        // release 4 still count that headroom, so a request that finds a full bucket gets no refund there.
         let before = self.reserved + u64::from(!self.has_release(4));
         self.reserved += 1;
         for hold in &mut reservation.tenants {
@@ -142,9 +149,9 @@ impl State {
         })
     }
 
-    /// The tenant's row brought to the present; made when there is none.
+    /// Returns the tenant's row, updated to the current time. Creates the row if it does not exist.
     pub(crate) fn tenant(&mut self, limits: &TenantLimits) -> &mut Tenant {
-        // Limits are large, and few have rules by time: the others are not copied.
+        // Limits are large and few tenants have schedules, so the limits are copied only for tenants that do.
         let ruled;
         let limits = if self.time_rules.knows(limits.scope) {
             ruled = self.time_rules.binding(limits);
@@ -152,7 +159,10 @@ impl State {
         } else {
             limits
         };
-        let (windows, now, mark, rules) = (self.windows, self.stamp, self.reserved, self.rules_in_force());
+        let windows = self.windows;
+        let now = self.stamp;
+        let mark = self.reserved;
+        let rules = self.rules_in_force();
         let tenant = self.tenants.or_insert_with(limits.scope, || Tenant::new(*limits, windows, now, mark));
         tenant.touch(Some(limits), windows, now, mark, rules);
         tenant

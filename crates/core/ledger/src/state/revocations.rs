@@ -1,20 +1,21 @@
-//! What is revoked. It beats every store of keys: a store may be down, empty or restored from an older dump.
+//! Revoked credentials. A revocation overrides every key store, because a store can be unavailable, empty or restored
+//! from an older backup.
 
 use super::table::Table;
 use crate::entry::Outcome;
 use crate::model::Credential;
 use serde::{Deserialize, Serialize};
 
-/// Revoked credentials, each with the last day for which it must be remembered.
+/// The revoked credentials, each with the last day to keep its revocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Revoked {
     pub(crate) rows: Table<Credential, u64, 6>,
-    /// Raised whenever the rows change.
+    /// A counter that increases whenever the rows change.
     pub(crate) version: u64,
 }
 
 impl Revoked {
-    /// Revokes, for the longest time that any operation gave; nothing takes a revocation back.
+    /// Revokes a credential until the latest day that any operation has specified. A revocation cannot be undone.
     pub(crate) fn revoke(&mut self, credential: Credential, until_day: u64) -> Outcome {
         let known = self.rows.get(&credential).copied();
         if known.is_some_and(|known| known >= until_day) {
@@ -29,7 +30,7 @@ impl Revoked {
         self.rows.contains_key(&credential)
     }
 
-    /// Forgets what need not be known on `today` any more.
+    /// Removes the revocations whose last day is before `today`.
     pub(crate) fn forget_before(&mut self, today: u64) {
         let before = self.rows.len();
         self.rows.retain(|_, &until_day| until_day >= today);

@@ -1,5 +1,7 @@
-//! Sessions: one run of an agent under a key, with its sub-agents. A session is a tenant below its key, whose quotas count in all and never
-//! begin anew. Its row says what it is beside its use.
+//! Sessions, each of which is one run of an agent and its subagents under an API key.
+//!
+//! A session is a tenant that belongs to its key and has lifetime quotas, which never reset. The session's row contains
+//! its attributes in addition to its usage.
 
 use super::State;
 use super::tenant::Tenant;
@@ -9,35 +11,37 @@ use crate::rules::Rules;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A session keeps its use for so many days after its last request.
+/// The number of days for which a session's usage is kept after its last request.
 const KEPT_DAYS: u64 = 7;
 
-/// The name of a session that was stopped or spent stays ended for so many days more.
+/// The number of additional days for which the name of a stopped or exhausted session stays blocked.
 const ENDED_DAYS: u64 = 365;
 
-/// Sessions of sub-agents for each session that a key may begin in a day. Those beyond count in their parents' alone.
+/// The number of subagent sessions allowed for each session that a key can start per day. Further subagents count only
+/// toward their parent sessions.
 const SUB_AGENTS: u64 = 10;
 
-/// Sessions above one another. What is deeper counts in the last of them.
+/// The maximum nesting depth of sessions. Deeper sessions count toward the deepest allowed session.
 const DEPTH_MAX: usize = 8;
 
-/// What a session is beside its use.
+/// The attributes of a session, excluding its usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Session {
-    /// Id of its key.
+    /// The ID of the session's API key.
     key: [u8; 16],
     name: Arc<str>,
     parent: Option<Scope>,
-    /// By the wall clock of the node where it began.
+    /// The start time in microseconds, according to the wall clock of the node that started the session.
     begun_wall_us: u64,
-    /// The day of its last request.
+    /// The day of the session's last request.
     last_day: u64,
-    /// The most that its client asked for, of tokens and of money.
+    /// The token limit and the budget that the client requested, in that order.
     asked: [Option<u64>; 2],
-    /// What was added by hand, of tokens and of money.
+    /// The tokens and the budget that were added manually, in that order.
     added: [u64; 2],
     stopped: bool,
-    /// Of the shared session of a day: how many others began on that day, those of sub-agents apart.
+    /// For a day's shared session, the number of top-level sessions and the number of subagent sessions that started on
+    /// that day.
     others: [u64; 2],
 }
 
@@ -54,49 +58,50 @@ impl Session {
         self.stopped
     }
 
-    /// What it may use in all.
+    /// Returns the session's effective lifetime limit for a quota.
     pub(super) fn most(&self, kind: QuotaKind, limit: QuotaLimit) -> u64 {
         let place = usize::from(kind.is_money());
         self.asked[place].map_or(limit.most, |asked| asked.min(limit.most)).saturating_add(self.added[place])
     }
 
-    /// Rule (o).
+    /// Returns whether the session's retention period has passed since its last request (rule o).
     pub(super) fn is_over(&self, windows: Windows, rules: Rules) -> bool {
         !rules.sessions_are_kept || windows.day > self.last_day + KEPT_DAYS
     }
 }
 
-/// A session, as read at one moment.
+/// A point-in-time view of a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionView {
-    /// Where its use is counted.
+    /// The scope in which the session's usage is counted.
     pub scope: Scope,
-    /// Id of its key.
+    /// The ID of the session's API key.
     pub key: [u8; 16],
-    /// Its name; empty where it is that of a day.
+    /// The name of the session. Empty for a day's shared session.
     pub name: Arc<str>,
-    /// The day whose requests without a session of their own share it.
+    /// The day, if this is the shared session for that day's requests that have no dedicated session.
     pub shared_on: Option<u64>,
-    /// The session that it is a part of.
+    /// The parent session, if any.
     pub parent: Option<Scope>,
-    /// When it began, by the wall clock of the node where it did.
+    /// The start time in microseconds, according to the wall clock of the node that started the session.
     pub begun_wall_us: u64,
-    /// The day of its last request.
+    /// The day of the session's last request.
     pub last_day: u64,
-    /// An operator has stopped it.
+    /// Whether an operator has stopped the session.
     pub stopped: bool,
-    /// A request was refused for good, since too little was left.
+    /// Whether a request was rejected outright because too little of the session's quota remained.
     pub spent: bool,
-    /// Its limits; what is added to them and what its client asked for are in `quotas`.
+    /// The session's base limits. The limits in `quotas` also reflect manual extensions and the client's request.
     pub limits: TenantLimits,
-    /// What it may use, has used, and holds.
+    /// The effective limit, usage and reserved amount of each quota.
     pub quotas: Vec<super::QuotaView>,
-    /// Requests in flight.
+    /// The number of in-flight requests.
     pub permits: u64,
 }
 
 impl State {
-    /// The session of a scope, with those that it is a part of behind it. Empty where it has not begun.
+    /// Returns a session's scope followed by the scopes of its ancestors. The list is empty if the session has not
+    /// started.
     pub fn session_chain(&self, scope: Scope) -> Vec<Scope> {
         let parent = |tenant: &&Tenant| {
             let session = tenant.session.as_deref()?;
@@ -106,31 +111,31 @@ impl State {
         chain.take(DEPTH_MAX).map(|tenant| tenant.limits.scope).collect()
     }
 
-    /// Whether another session of the key may begin today, as far as this ledger knows.
+    /// Returns whether the key can start another session today, according to this node's ledger.
     pub fn may_begin_session(&self, scope: Scope, is_sub_agent: bool, per_day: u64) -> bool {
         let (place, most) = room(is_sub_agent, per_day);
         let shared = self.tenants.get(&scope.shared_session(self.windows.day));
         shared.and_then(|row| row.session.as_deref()).is_none_or(|session| session.others[place] < most)
     }
 
-    /// Whether a name of a session has ended so long ago that nothing else is known of it.
+    /// Returns whether a session ended so long ago that only its name is still recorded.
     pub fn has_session_ended(&self, scope: Scope) -> bool {
         self.ended_sessions.contains_key(&scope)
     }
 
-    /// Whether a request was refused for good in the present window since a quota had too little left.
+    /// Returns whether a request was rejected outright in the current window because too little of the quota remained.
     pub fn is_exhausted(&self, scope: Scope, kind: QuotaKind) -> bool {
         let quota = self.tenants.get(&scope).and_then(|tenant| tenant.quota(kind));
         quota.is_some_and(|quota| quota.is_present(self.windows) && quota.is_exhausted())
     }
 
-    /// One session.
+    /// Returns a view of a session.
     pub fn session(&self, scope: Scope) -> Option<SessionView> {
         view(scope, self.tenants.get(&scope)?)
     }
 
-    /// At most so many sessions behind `after`, those of one key only where one is named. The shared one of a day is among them only if it was
-    /// used.
+    /// Returns up to `most` sessions that follow `after`, restricted to one key if `key` is set. A day's shared session
+    /// is included only if it was used.
     pub fn sessions_behind(&self, key: Option<[u8; 16]>, after: Option<Scope>, most: usize) -> Vec<SessionView> {
         let first = key.map_or([0; 16], |key| Scope::session(key, [0; 8]).id);
         let last = key.map_or([u8::MAX; 16], |key| Scope::session(key, [u8::MAX; 8]).id);
@@ -144,7 +149,8 @@ impl State {
         behind.filter_map(|(&scope, tenant)| view(scope, tenant)).filter(was_used).take(most).collect()
     }
 
-    /// Begins a session, unless it has begun. Beyond what its key may begin in a day nothing happens: its requests count elsewhere.
+    /// Starts a session unless it has already started. If the key has reached its daily session limit, no session is
+    /// created and the requests count toward another session.
     pub(super) fn begin_session(&mut self, limits: &TenantLimits, start: &SessionStart) -> Outcome {
         let scope = limits.scope;
         if scope.kind != ScopeKind::Session {
@@ -184,7 +190,7 @@ impl State {
         Outcome::Done
     }
 
-    /// Stops a session, or lets it go on with so much more.
+    /// Stops a session, or allows it to continue and adds the tokens and budget in `added` to its limits.
     pub(super) fn change_session(&mut self, scope: Scope, stop: bool, added: [u64; 2]) -> Outcome {
         if !stop && self.ended_sessions.remove(&scope).is_some() {
             return Outcome::Done;
@@ -201,9 +207,10 @@ impl State {
         Outcome::Done
     }
 
-    /// Drops sessions that had no request for long. The names of those that had ended are remembered.
+    /// Removes the sessions whose retention period has passed. The names of stopped and exhausted sessions are kept.
     pub(super) fn drop_sessions(&mut self) {
-        let (windows, rules) = (self.windows, self.rules);
+        let windows = self.windows;
+        let rules = self.rules;
         let first = Scope { kind: ScopeKind::Session, id: [0; 16] };
         let over = self.tenants.range(first..).filter(|(_, tenant)| tenant.is_over(windows, rules));
         let over: Vec<(Scope, bool)> = over.map(|(&scope, tenant)| (scope, has_ended(tenant))).collect();
@@ -218,14 +225,14 @@ impl State {
 }
 
 impl Scope {
-    /// The session of a key; `name` is a hash of its name.
+    /// Returns the scope of a key's session. `name` is a hash of the session name.
     pub fn session(key: [u8; 16], name: [u8; 8]) -> Self {
         let mut id = key;
         id[8..].copy_from_slice(&name);
         Self { kind: ScopeKind::Session, id }
     }
 
-    /// The session of the same key that all requests of a day share which have none of their own.
+    /// Returns the scope of the same key's shared session for `day`, which covers requests without a dedicated session.
     #[must_use]
     pub fn shared_session(self, day: u64) -> Self {
         let mut id = self.id;
@@ -233,14 +240,14 @@ impl Scope {
         Self { kind: ScopeKind::Session, id }
     }
 
-    /// The day whose shared session it is.
+    /// Returns the day if this scope is a shared session.
     fn shared_on(self) -> Option<u64> {
         let day = u64::from_be_bytes(*self.id.last_chunk()?);
         (self.kind == ScopeKind::Session && day <= u64::from(u32::MAX)).then_some(day)
     }
 }
 
-/// Where sessions are counted that begin in a day, and how many may.
+/// Returns the index in `Session::others` that counts this type of session, and the daily limit for that type.
 fn room(is_sub_agent: bool, per_day: u64) -> (usize, u64) {
     if is_sub_agent { (1, per_day.saturating_mul(SUB_AGENTS)) } else { (0, per_day) }
 }

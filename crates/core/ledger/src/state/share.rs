@@ -1,8 +1,10 @@
-//! Shares of a pool: what each owner may use by itself, with or without a majority (the mode `fair_share`).
+//! Pool shares for `fair_share` mode. A share is capacity that its owner can use without coordination, whether or not
+//! it can reach a majority.
 //!
-//! What is shared out is taken off the common part of the pool first, and given back to it last: at any time the common part
-//! and whatever the owners may believe to own add up to the pool's limits. A share shrinks only once its owner has acknowledged
-//! that from its disk (rule i); until then the larger of both counts.
+//! Capacity is removed from the pool's common part before it is added to a share, and is returned to the common part
+//! only after it has left the share. At all times, the common part plus the largest share that each owner might be
+//! using adds up to the pool's limits. A share shrinks only after its owner has acknowledged writing the change to disk
+//! (rule i). Until then, the larger of the two sizes counts.
 
 use super::State;
 use super::pool::Pool;
@@ -13,33 +15,33 @@ use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Rates of shares are counted in units per so many microseconds, which is exact to a thousandth of a unit a minute.
+/// The period in microseconds over which share rates are expressed. It gives a precision of 0.001 units per minute.
 const PART_US: u64 = 60_000_000_000;
 
-/// How a pool goes on without a majority, and what its owners hold of it.
+/// A pool's mode for operating without a majority, and the shares of its owners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sharing {
-    /// None until it is first set.
+    /// The mode, or `None` until a mode is first set.
     pub(crate) mode: Option<DegradedMode>,
-    /// How much of the pool is shared out.
+    /// The percentage of the pool that is divided into shares.
     pub(crate) percent: u8,
     pub(crate) owners: BTreeSet<NodeId>,
     pub(crate) shares: BTreeMap<NodeId, Share>,
 }
 
-/// One owner's share; none owns nothing.
+/// One owner's share. A size of `None` means that the owner has no capacity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Share {
-    /// What it has acknowledged to own.
+    /// The share that the owner has acknowledged.
     pub(crate) held: Option<PoolLimits>,
-    /// What it is to own, with a version: the log index of the change.
+    /// The pending share and its version, which is the log index of the change.
     pub(crate) next: Option<(u64, Option<PoolLimits>)>,
 }
 
-/// What a share may take of a pool at the most; `u64::MAX` is without limit.
+/// The maximum capacity that a share can take from a pool. `u64::MAX` means unlimited.
 #[derive(Clone, Copy, Default)]
 struct ShareSize {
-    /// Units in [`PART_US`] and burst.
+    /// The units per [`PART_US`] and the burst size of each rate limit.
     rates: ByRate<[u64; 2]>,
     permits: u64,
 }
@@ -65,7 +67,7 @@ impl ShareSize {
         self.permits <= other.permits && self.rates.into_iter().zip(other.rates).all(fits)
     }
 
-    /// What is left of a pool's limits without it.
+    /// Returns `limits` with this share subtracted.
     fn off(self, limits: PoolLimits) -> PoolLimits {
         let bucket = |limit: BucketLimit, shared: [u64; 2]| {
             if shared == [0; 2] {
@@ -87,12 +89,13 @@ fn scaled(rate: Rate) -> u64 {
 }
 
 impl Sharing {
-    /// What a node should own.
+    /// Returns the share that a node should own under the current settings.
     fn target(&self, node: NodeId, limits: PoolLimits) -> Option<PoolLimits> {
         if self.mode != Some(DegradedMode::FairShare) || !self.owners.contains(&node) {
             return None;
         }
-        let (percent, owners) = (u128::from(self.percent.min(100)), self.owners.len().max(1) as u128);
+        let percent = u128::from(self.percent.min(100));
+        let owners = self.owners.len().max(1) as u128;
         let part = |units: u64| u64::try_from(u128::from(units) * percent / 100 / owners).unwrap_or(u64::MAX);
         let bucket = |limit: BucketLimit| BucketLimit {
             rate: Rate { units: part(scaled(limit.rate)), per_us: PART_US },
@@ -102,24 +105,27 @@ impl Sharing {
         Some(PoolLimits { concurrent: limits.concurrent.map(part), ..limits }.with_rates(rates))
     }
 
-    /// The owners, present and past.
+    /// Returns the current owners and the former owners that still have a share.
     fn all_owners(&self) -> BTreeSet<NodeId> {
         self.owners.iter().chain(self.shares.keys()).copied().collect()
     }
 }
 
 impl Pool {
-    /// Brings the shares, and the common part, one step towards what limits, mode and owners ask for. Says whether anything changed.
-    /// Nothing is given to owners that are `leaving`.
+    /// Moves the shares and the common part one step toward the sizes that the limits, mode and owners require. Returns
+    /// whether anything changed.
+    ///
+    /// Owners in `leaving` receive no share.
     fn reshare(&mut self, index: u64, leaving: &BTreeSet<NodeId>, rules: Rules) -> bool {
         let before = (self.common, self.sharing.clone());
-        let (limits, owners) = (self.in_force(), self.sharing.all_owners());
+        let limits = self.in_force();
+        let owners = self.sharing.all_owners();
         let target = |sharing: &Sharing, node: NodeId, limits: PoolLimits| {
             if leaving.contains(&node) { None } else { sharing.target(node, limits) }
         };
 
-        // The common part shrinks first. It leaves out the most that each owner may use at any time: the largest of what it acknowledged,
-        // what it may have on its disk already, and what it is to own in the end.
+        // The common part shrinks first. It excludes the most that each owner might use, which is the largest of its
+        // acknowledged share, the pending share that might already be on its disk, and its final share.
         let mut shared = ShareSize::default();
         for &node in &owners {
             let share = self.sharing.shares.get(&node).copied().unwrap_or_default();
@@ -132,8 +138,9 @@ impl Pool {
         }
         self.set_common(shared.off(limits));
 
-        // Owners learn of a smaller share at any time, of a larger one only once all shares fit the limits and what nodes have leased of
-        // the common part fits what is left of that. One change at a time: the next begins when the owner has acknowledged this one.
+        // A smaller share can be announced at any time. A larger share is announced only when all shares fit within the
+        // limits and the outstanding leases fit within the reduced common part. An owner's next change starts only
+        // after it has acknowledged the previous change.
         let has_room = shared.is_within(ShareSize::of(Some(limits))) && self.has_room();
         for node in owners {
             let target = target(&self.sharing, node, limits);
@@ -150,14 +157,15 @@ impl Pool {
         before != (self.common, self.sharing.clone())
     }
 
-    /// Whether a bucket of the common part is nearly empty.
+    /// Returns whether any bucket of the common part is nearly empty.
     fn is_short(&self, now: Stamp) -> bool {
         let limited = self.buckets().into_iter().zip(self.common.rates());
         let mut limited = limited.filter_map(|(bucket, limit)| bucket.zip(limit));
         limited.any(|(bucket, limit)| bucket.level_at(now) <= limit.burst / 4)
     }
 
-    /// Whether what is out fits the common part: what was granted before it shrank may be used yet.
+    /// Returns whether the outstanding units and permits fit within the common part. Grants from before the common part
+    /// shrank might still be in use.
     fn has_room(&self) -> bool {
         let fits = |(bucket, limit): (Option<&super::Bucket>, Option<BucketLimit>)| match (bucket, limit) {
             (Some(bucket), Some(limit)) => bucket.outstanding <= limit.burst,
@@ -167,7 +175,7 @@ impl Pool {
             && self.common.concurrent.is_none_or(|most| self.permits_out() <= most)
     }
 
-    /// The owner has a share on its disk. Says whether that was the one it was to write.
+    /// Records that an owner has written share `version` to disk. Returns whether that version was the pending share.
     fn acknowledge(&mut self, node: NodeId, version: u64) -> bool {
         let share = self.sharing.shares.get_mut(&node);
         let Some(share) = share.filter(|share| share.next.is_some_and(|(index, _)| index == version)) else {
@@ -179,7 +187,7 @@ impl Pool {
 }
 
 impl State {
-    /// Sets how a pool goes on without a majority, and who owns shares of it.
+    /// Sets a pool's mode for operating without a majority, and the nodes that own its shares.
     pub(crate) fn set_mode(&mut self, name: &str, mode: DegradedMode, percent: u8, owners: &[NodeId]) -> Outcome {
         let Some(pool) = self.names.get(name).and_then(|id| self.pools.get_mut(id)) else { return Outcome::Nothing };
         pool.advance(self.stamp, self.rules);
@@ -191,7 +199,7 @@ impl State {
         Outcome::Done
     }
 
-    /// An owner reports which shares it has on its disk.
+    /// Records the share versions that an owner has written to disk.
     pub(crate) fn acknowledge_shares(&mut self, node: NodeId, shares: &[(PoolId, u64)]) {
         for &(id, version) in shares {
             if let Some(pool) = self.pools.get_mut(&id) {
@@ -201,10 +209,12 @@ impl State {
         }
     }
 
-    /// Brings every shared pool a step on.
+    /// Moves the shares of every shared pool one step toward their target sizes.
     pub(crate) fn reshare(&mut self) {
         let leaving = self.nodes.iter().filter(|(_, row)| row.is_leaving()).map(|(&node, _)| node).collect();
-        let (index, now, rules) = (self.at.index, self.stamp, self.rules);
+        let index = self.at.index;
+        let now = self.stamp;
+        let rules = self.rules;
         let advance = |pool: &mut Pool| {
             pool.advance(now, rules);
             pool.reshare(index, &leaving, rules)
@@ -220,7 +230,8 @@ impl State {
         self.pools.note_advanced(index, leaving);
     }
 
-    /// What a node owns of a pool, as it is to know it: the limits, and the version that it has not acknowledged yet.
+    /// Returns the share of a pool that a node should use, and the share's version if the node has not acknowledged it
+    /// yet.
     pub fn share(&self, id: PoolId, node: NodeId) -> (Option<PoolLimits>, Option<u64>) {
         let share = self.pools.get(&id).and_then(|pool| pool.sharing.shares.get(&node)).copied().unwrap_or_default();
         match share.next {
@@ -229,13 +240,14 @@ impl State {
         }
     }
 
-    /// Pools in `fair_share`, and whether more is wanted of their common parts than these have.
+    /// Returns the pools in `fair_share` mode, each with a flag that indicates whether its common part is short of
+    /// capacity.
     pub fn shared_pools(&self, now: Stamp) -> Vec<(PoolId, bool)> {
         let shared = self.pools.shared().filter(|(_, pool)| pool.sharing.mode == Some(DegradedMode::FairShare));
         shared.map(|(id, pool)| (id, pool.is_short(now))).collect()
     }
 
-    /// Pools whose shares are owned by others than `owners`: name, mode, percent.
+    /// Returns the name, mode and share percentage of each `fair_share` pool whose owners differ from `owners`.
     pub fn owned_by_others(&self, owners: &[NodeId]) -> Vec<(std::sync::Arc<str>, DegradedMode, u8)> {
         let shared = self.pools.shared().map(|(_, pool)| pool);
         let shared = shared.filter(|pool| pool.sharing.mode == Some(DegradedMode::FairShare));

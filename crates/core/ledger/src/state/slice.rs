@@ -1,9 +1,14 @@
-//! Slices of callers' limits: what a node holds of them to admit many requests by itself.
+//! Slices of callers' limits, which allow a node to admit many requests locally.
 //!
-//! A slice is a reservation that no single request has. Quotas hold it until its node reports what was used. Units of rates are leased,
-//! like those of a pool: as long as they are, they occupy their bucket (rule a). They count as spent once the node reports that
-//! it admits nothing more, or when its lease ends (rule d), and what was not used is refunded from there on (rule f). Permits stay
-//! with the node for as long as it uses them; those of a node that is silent come back after the longest request.
+//! A slice is a reservation that does not belong to a single request. Its quota stays reserved until the node reports
+//! the actual usage.
+//!
+//! A slice's rate units are leased like a pool's units, and occupy their bucket while they are leased (rule a). They
+//! count as spent once the node reports that it admits no more requests from the slice, or when the node's lease ends
+//! (rule d). Unused units are refunded from that point (rule f).
+//!
+//! A node keeps its permits for as long as it uses them. The permits of an unresponsive node are released after the
+//! maximum request duration.
 
 use super::State;
 use super::node::{NodeRow, Reservation};
@@ -14,22 +19,23 @@ use crate::rules::Rules;
 use crate::time::{LEASE_US, Stamp};
 use serde::{Deserialize, Serialize};
 
-/// Of what is left of a quota, a slice is this part at the most: near a quota's end the leader decides on each request.
+/// The divisor that limits a slice to a fraction of the remaining quota. As a result, the leader decides on each
+/// request when a quota is nearly exhausted.
 const QUOTA_PART: u64 = 8;
 
-/// What a reservation holds beside quotas if it is a slice of all limits.
+/// The capacity that a slice of all of a caller's limits holds in addition to quotas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LentSlice {
     pub(crate) requests: u64,
     pub(crate) permits: u64,
-    /// Tokens that its requests used beyond it, as far as its node has reported.
+    /// The tokens that the slice's requests used in excess of the slice, as reported by the node so far.
     overrun: u64,
-    /// Its units of rates are leased, and not yet spent.
+    /// Whether the slice's rate units are still leased instead of spent.
     pub(crate) is_leased: bool,
 }
 
 impl State {
-    /// Reserves a caller's limits for many requests of a node: all or nothing. A repeat gives the same answer.
+    /// Atomically reserves a slice of a caller's limits for a node. A duplicate operation returns the same hold.
     pub(crate) fn lend(&mut self, who: LeaseId, seq: u64, amounts: CallerAmounts, tenants: &Tenants) -> Outcome {
         let Some(row) = self.nodes.get(&who.node).filter(|row| row.who(who.node) == who && !row.is_leaving()) else {
             return Outcome::Nothing;
@@ -40,7 +46,7 @@ impl State {
         if row.has_ended(seq) || tenants.is_empty() {
             return Outcome::Nothing;
         }
-        // The ledger may know newer limits than the node, and the node would admit by the old ones.
+        // The ledger might have newer limits than the node, which would then admit requests under the old limits.
         let is_of_tokens = amounts.is_of_tokens();
         let is_lendable = |limits: &TenantLimits| {
             let known = self.tenant(limits).limits;
@@ -58,7 +64,7 @@ impl State {
         self.open(who, seq, Reservation { slice: (!is_of_tokens).then_some(slice), ..reservation })
     }
 
-    /// Frees what a node gave back of a slice; an older report than the last changes nothing.
+    /// Releases the part of a slice that a node has returned. An outdated report changes nothing.
     pub(super) fn lower(&mut self, row: &mut NodeRow, lowered: SliceReduction) {
         let Some(reservation) = row.open.get_mut(&lowered.seq) else { return };
         self.lower_rates(reservation, lowered);
@@ -70,18 +76,18 @@ impl State {
         }
     }
 
-    /// All requests of a slice have ended, or it was void: settles what it held beside quotas.
+    /// Settles a slice's rate units and permits after all of its requests have ended, or when the slice was void.
     pub(super) fn end_slice(&mut self, reservation: &mut Reservation, end: End) {
         let (Some(slice), Some(hold)) = (reservation.slice, reservation.tenants.first()) else { return };
         let used = end.used.unwrap_or_default().tokens;
-        // What was used beyond the slice is an overrun, as far as it is not known as one.
+        // Usage in excess of the slice is an overrun. Part of the overrun might already have been reported.
         let tokens = used.saturating_sub(slice.overrun).min(hold.spend.tokens);
         let amounts = CallerAmounts { requests: end.requests, ..CallerAmounts::tokens(tokens) };
         self.lower_rates(reservation, SliceReduction { seq: end.seq, amounts, overrun: used - tokens });
     }
 
-    /// A node's lease has ended: it may have admitted requests with all units of rates that it held, so that these count as spent
-    /// (rule d). What it did not use comes back when it reports that.
+    /// Charges all rate units in a node's slices as spent when its lease ends, because the node might have used them
+    /// (rule d). Unused units are refunded when the node reports them.
     pub(super) fn charge_slices(&mut self, row: &mut NodeRow) {
         for (&seq, reservation) in &mut row.open {
             let Some(slice) = reservation.slice else { continue };
@@ -94,7 +100,8 @@ impl State {
         }
     }
 
-    /// Takes back the permits of nodes that have been silent for so long that no request of theirs runs any more.
+    /// Releases the slice permits of nodes that have been unresponsive for so long that none of their requests can
+    /// still be running.
     pub(super) fn free_silent(&mut self) {
         let is_due = |row: &NodeRow| self.silent_due(row).is_some_and(|due| due <= self.stamp);
         let due: Vec<NodeId> = self.nodes.iter().filter(|(_, row)| is_due(row)).map(|(&node, _)| node).collect();
@@ -112,13 +119,15 @@ impl State {
         }
     }
 
-    /// When the permits come back that a silent node holds in slices, if it does.
+    /// Returns the time at which an unresponsive node's slice permits are released, or `None` if it holds no such
+    /// permits.
     pub(super) fn silent_due(&self, row: &NodeRow) -> Option<Stamp> {
         let longest = || self.pools.values().map(|pool| pool.request_us_max).max().unwrap_or(0);
         row.is_silent.then(|| Stamp(row.renewed.0.saturating_add(LEASE_US).saturating_add(longest())))
     }
 
-    /// How much of `wanted` may be lent of a tenant, beside what others `take` of it in the same entry.
+    /// Returns how much of `wanted` can be lent from a tenant's limits. `take` is the amount that other operations in
+    /// the same entry reserve.
     pub fn lendable(
         &self,
         limits: &TenantLimits,
@@ -132,7 +141,7 @@ impl State {
 
     fn lower_rates(&mut self, reservation: &mut Reservation, lowered: SliceReduction) {
         let Some(slice) = &mut reservation.slice else { return };
-        // What comes back later is refunded from here on.
+        // Later refunds are calculated from this mark.
         let mark = self.reserved + u64::from(slice.is_leased);
         for hold in &mut reservation.tenants {
             if let Some(tenant) = self.tenants.get_mut(&hold.scope) {
@@ -149,7 +158,7 @@ impl State {
 }
 
 impl Reservation {
-    /// What it holds if it is a slice.
+    /// Returns the amounts that the reservation holds, assuming that it is a slice.
     pub(super) fn lent(&self) -> CallerAmounts {
         let spend = self.tenants.first().map(|hold| hold.spend).unwrap_or_default();
         let slice = self.slice.unwrap_or_default();
@@ -158,7 +167,7 @@ impl Reservation {
 }
 
 impl Tenant {
-    /// Lowers what a slice holds of rates and permits.
+    /// Reduces the rate units and permits that a slice holds.
     fn lower_rates(
         &mut self,
         hold: &mut TenantHold,
@@ -192,7 +201,7 @@ impl Tenant {
         self.free(hold, slice.permits.saturating_sub(amounts.permits));
     }
 
-    /// Lowers what a slice holds of quotas.
+    /// Reduces the quota that a slice holds.
     fn lower_quotas(&mut self, hold: &mut TenantHold, most: crate::model::Spend) {
         let kept = hold.spend.at_most(most);
         for quota in &mut self.quotas {
@@ -204,16 +213,16 @@ impl Tenant {
         hold.spend = kept;
     }
 
-    /// Frees permits of a hold.
+    /// Releases `permits` permits of a hold.
     pub(super) fn free(&mut self, hold: &TenantHold, permits: u64) {
         if hold.permit_held {
             self.permits = self.permits.saturating_sub(permits);
         }
     }
 
-    /// How much of `wanted` may be lent beside what others `take`.
+    /// Returns how much of `wanted` can be lent in addition to `take`, the amount that other operations reserve.
     fn lendable(&self, wanted: CallerAmounts, take: CallerAmounts, rules: Rules) -> CallerAmounts {
-        // Their nodes expect what they asked for, or nothing.
+        // For a slice of only quota tokens, the node expects either the full requested amount or nothing.
         if wanted.is_of_tokens() {
             let many = CallerAmounts::tokens(wanted.spend.tokens.saturating_mul(QUOTA_PART));
             return if self.refuses(many, take, rules).is_none() { wanted } else { CallerAmounts::default() };

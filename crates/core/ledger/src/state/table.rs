@@ -1,8 +1,8 @@
-//! A table of the ledger: rows by their keys, and the sum of their hashes (L9).
+//! A ledger table, which stores rows by key and maintains the sum of their hashes (L9).
 //!
-//! Whatever may change a row notes its key; only such rows are hashed when the sum is next asked for. The hash of each row is
-//! kept beside it, so that a row which changed behind the table's back is found out with its next change, and by
-//! [`Table::is_intact`] at once.
+//! Every method that can modify a row marks its key as touched, and only touched rows are hashed for the next sum. Each
+//! row's hash is cached next to the row. If a row changes without going through the table, the change is detected the
+//! next time the row is modified, or immediately by [`Table::is_intact`].
 
 use super::digest::hash;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -10,24 +10,25 @@ use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::{Bound, RangeBounds};
 
-/// Rows by their keys. `N` is the table's number within the ledger.
+/// A map of rows by key. `N` is the number that identifies the table within the ledger.
 #[derive(Clone, Debug)]
 pub(crate) struct Table<K, V, const N: u8> {
-    /// In boxes, so that the tree of many large rows is small and a search stays in the processor's caches.
+    /// The rows, which are boxed so that the tree stays small and lookups stay in the CPU cache even with many large
+    /// rows.
     slots: BTreeMap<K, Box<Slot<V>>>,
-    /// Of the hashes in all slots.
+    /// The wrapping sum of the cached hashes in all slots.
     sum: u128,
-    /// The keys of the slots that are touched.
+    /// The keys of the slots that are marked as touched.
     touched: BTreeSet<K>,
 }
 
-/// A row, and what the sum holds of it.
+/// A row and its cached contribution to the table's sum.
 #[derive(Clone, Debug)]
 pub(crate) struct Slot<V> {
     row: V,
-    /// Of the row when it was last looked at; 0 before.
+    /// The hash of the row when it was last hashed, or 0 if it has never been hashed.
     hash: u128,
-    /// Whether the row may have changed since.
+    /// Whether the row might have changed since it was last hashed.
     touched: bool,
 }
 
@@ -71,7 +72,7 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
     where
         K: Borrow<Q>,
     {
-        // The key that is stored, since the one at hand is only borrowed.
+        // Use a range lookup to get the stored key, because the argument is only a borrowed form of it.
         let mut from_it = self.slots.range_mut::<Q, _>((Bound::Included(key), Bound::Unbounded));
         let (own, slot) = from_it.next().filter(|(own, _)| (*own).borrow() == key)?;
         if !slot.touched {
@@ -88,7 +89,7 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         None
     }
 
-    /// The row of a key, made when there is none.
+    /// Returns the row for a key, creating it with `make` if it does not exist.
     pub(crate) fn or_insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> &mut V {
         let entry = self.slots.entry(key);
         if !matches!(&entry, btree_map::Entry::Occupied(entry) if entry.get().touched) {
@@ -109,7 +110,7 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         Some(slot.row)
     }
 
-    /// Every row, each of which then counts as touched.
+    /// Returns a mutable iterator over all rows, and marks each visited row as touched.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
         self.iter_mut_where(|_| true)
     }
@@ -118,7 +119,7 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         self.iter_mut().map(|(_, row)| row)
     }
 
-    /// The rows that are meant; the others do not count as touched.
+    /// Returns a mutable iterator over the rows that match `is_meant`. Other rows are not marked as touched.
     pub(crate) fn iter_mut_where(&mut self, is_meant: impl Fn(&V) -> bool) -> impl Iterator<Item = (&K, &mut V)> {
         let touched = &mut self.touched;
         self.slots.iter_mut().filter(move |(_, slot)| is_meant(&slot.row)).map(|(key, slot)| {
@@ -130,7 +131,8 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
     }
 
     pub(crate) fn retain(&mut self, stays: impl Fn(&K, &V) -> bool) {
-        let (sum, touched) = (&mut self.sum, &mut self.touched);
+        let sum = &mut self.sum;
+        let touched = &mut self.touched;
         self.slots.retain(|key, slot| {
             let stays = stays(key, &slot.row);
             if !stays {
@@ -141,13 +143,13 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         });
     }
 
-    /// The sum of all rows' hashes.
+    /// Returns the wrapping sum of the hashes of all rows.
     pub(crate) fn sum(&self) -> u128 {
         let changed = self.touched.iter().filter_map(|key| Some((key, self.slots.get(key)?)));
         changed.fold(self.sum, |sum, (key, slot)| sum.wrapping_sub(slot.hash).wrapping_add(hash(N, key, &slot.row)))
     }
 
-    /// Looks at the rows that were touched, so that the next sum need not.
+    /// Hashes the touched rows and caches the results, so that the next sum does not need to hash them.
     pub(crate) fn settle(&mut self) {
         for key in std::mem::take(&mut self.touched) {
             let Some(slot) = self.slots.get_mut(&key) else { continue };
@@ -157,7 +159,7 @@ impl<K: Ord + Clone + Serialize, V: Serialize, const N: u8> Table<K, V, N> {
         }
     }
 
-    /// Whether every row that was not touched is what it was when it was last hashed.
+    /// Returns whether every untouched row still matches its cached hash.
     pub(crate) fn is_intact(&self) -> bool {
         self.slots.iter().all(|(key, slot)| slot.touched || slot.hash == hash(N, key, &slot.row))
     }
@@ -180,7 +182,7 @@ impl<K, V, const N: u8> Default for Table<K, V, N> {
     }
 }
 
-/// Tables are equal when their rows are.
+/// Two tables are equal if their rows are equal.
 impl<K: Ord, V: PartialEq, const N: u8> PartialEq for Table<K, V, N> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other)
@@ -189,7 +191,7 @@ impl<K: Ord, V: PartialEq, const N: u8> PartialEq for Table<K, V, N> {
 
 impl<K: Ord, V: Eq, const N: u8> Eq for Table<K, V, N> {}
 
-/// Shape: that of its rows alone.
+/// Serializes only the rows, as a map.
 impl<K: Ord + Serialize, V: Serialize, const N: u8> Serialize for Table<K, V, N> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self)
@@ -236,7 +238,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_sum_is_that_of_all_rows_whatever_was_done_and_whenever_it_was_settled(
+        fn the_hash_sum_matches_all_rows_after_any_operations_and_settle_times(
             steps in prop::collection::vec((0u8..7, 0u8..6, 0u64..4), 0..60),
         ) {
             let mut table = Small::default();
@@ -257,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_that_changes_behind_the_tables_back_is_found_out() {
+    fn an_untracked_row_change_is_detected() {
         let mut table = Small::default();
         (0..5).for_each(|key| _ = table.insert(key, 7));
         table.settle();
@@ -265,7 +267,7 @@ mod tests {
         table.slots.get_mut(&3).unwrap().row ^= 1;
         assert!(!table.is_intact());
         assert_eq!(table.sum(), before, "only rows that were touched are looked at");
-        // As soon as something is done to the row, its old hash goes and the new one shows.
+        // Touching the row replaces its cached hash in the sum, which reveals the change.
         table.get_mut(&3);
         assert_ne!(table.sum(), before);
     }

@@ -1,4 +1,5 @@
-//! A tenant's row: its buckets, its permits and its quotas. It exists only while it differs from a new one.
+//! The ledger row of a tenant, which contains its buckets, permits and quotas. A row is kept only while it differs from
+//! a new row.
 
 use super::bucket::Bucket;
 use super::form;
@@ -14,60 +15,62 @@ use crate::rules::Rules;
 use crate::time::Stamp;
 use serde::{Deserialize, Serialize};
 
-/// Minima of headroom kept for a tenant's bucket; older ones merge, so a late refund may count less, never more.
+/// The maximum number of headroom minima that a tenant's bucket keeps. Older minima are merged, which can reduce a late
+/// refund but never increases it.
 const TENANT_MINIMA: usize = 32;
 
-/// What a tenant has used of its limits.
+/// A tenant's usage of its limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tenant {
     pub(crate) limits: TenantLimits,
     pub(crate) requests: Option<Bucket>,
     pub(crate) tokens: Option<Bucket>,
-    /// Permits held by open reservations.
+    /// The permits that open reservations hold.
     pub(crate) permits: u64,
-    /// Permits of lost incarnations, with the time at which they come back.
+    /// The permits of lost incarnations, as pairs of release time and permit count.
     pub(crate) lost: Vec<(Stamp, u64)>,
-    /// One for each kind that was ever limited.
+    /// The usage of each quota kind that has ever been limited for this tenant.
     pub(crate) quotas: Vec<Quota>,
-    /// The day on which its limits were set by an operation of their own.
+    /// The day on which the limits were last set explicitly, as opposed to arriving with a request.
     pub(crate) set_on: Option<u64>,
-    /// What it is as a session, if it is one.
+    /// The session attributes, if the tenant is a session.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) session: Option<Box<Session>>,
-    /// Tokens of prompts over time.
+    /// The bucket for the input token rate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) input_tokens: Option<Bucket>,
-    /// Tokens of answers over time.
+    /// The bucket for the output token rate limit.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) output_tokens: Option<Bucket>,
 }
 
-/// What one reservation holds of one tenant.
+/// The capacity that one reservation holds from one tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TenantHold {
     pub(crate) scope: crate::model::Scope,
     pub(crate) spend: Spend,
-    /// Whether the tenant had that limit when the hold was made.
+    /// Whether the tenant had a request rate limit when the hold was made. The next two fields record the same for the
+    /// token rate limit and the concurrency limit.
     pub(crate) requests_held: bool,
     pub(crate) tokens_held: bool,
     pub(crate) permit_held: bool,
     pub(crate) quotas: HeldQuotas,
-    /// The count of reservations that it was: refunds go back to here.
+    /// The value of the reservation counter for this hold. Refunds are calculated from this point.
     pub(crate) mark: u64,
-    /// Whether the tenant limited tokens of prompts, and of answers, apart.
+    /// Whether the tenant had a separate input token limit and a separate output token limit, in that order.
     #[serde(serialize_with = "form::write::<2, _, _>", deserialize_with = "form::read::<2, _, _>")]
     pub(crate) apart_held: [bool; 2],
 }
 
 impl TenantHold {
-    /// Whether it holds of each rate.
+    /// Returns, for each rate limit, whether the hold includes units of that limit.
     fn rates_held(&self) -> ByRate<bool> {
         [self.tokens_held, self.requests_held, self.apart_held[0], self.apart_held[1]]
     }
 }
 
 impl Tenant {
-    /// A tenant that has used nothing, where `mark` reservations have been made.
+    /// Creates a tenant with no usage. `mark` is the current value of the reservation counter.
     pub(crate) fn new(limits: TenantLimits, windows: Windows, now: Stamp, mark: u64) -> Self {
         let bucket = |limit: BucketLimit| Bucket::new_since(mark, limit, now, TENANT_MINIMA);
         let [tokens, requests, input_tokens, output_tokens] = limits.rates().map(|limit| limit.map(bucket));
@@ -85,7 +88,7 @@ impl Tenant {
         }
     }
 
-    /// Its buckets; none where nothing is limited.
+    /// Returns the tenant's buckets. An element is `None` if that rate is not limited.
     pub(crate) fn buckets(&self) -> ByRate<Option<&Bucket>> {
         [self.tokens.as_ref(), self.requests.as_ref(), self.input_tokens.as_ref(), self.output_tokens.as_ref()]
     }
@@ -94,12 +97,12 @@ impl Tenant {
         self.places().map(Option::as_mut)
     }
 
-    /// Where its buckets stand, or would.
+    /// Returns mutable references to the bucket fields, including the fields that are `None`.
     fn places(&mut self) -> ByRate<&mut Option<Bucket>> {
         [&mut self.tokens, &mut self.requests, &mut self.input_tokens, &mut self.output_tokens]
     }
 
-    /// Brings the row to the present: time, windows, and limits when these are newer.
+    /// Advances the row to the current time and windows, and adopts `limits` if they are newer.
     pub(crate) fn touch(
         &mut self,
         limits: Option<&TenantLimits>,
@@ -108,7 +111,7 @@ impl Tenant {
         mark: u64,
         rules: Rules,
     ) {
-        // Time that has passed counts by the old limits.
+        // The elapsed time refills the buckets at the old limits.
         for bucket in self.buckets_mut().into_iter().flatten() {
             bucket.mark = mark;
             bucket.advance(now, rules);
@@ -123,19 +126,20 @@ impl Tenant {
         let windows = self.windows(windows);
         self.quotas.iter_mut().for_each(|quota| quota.roll(windows));
 
-        // Nodes may bring older copies of the limits for a while, so only a newer version counts.
+        // Nodes can send older copies of the limits for a while, so only a newer version is adopted.
         let is_newer = |limits: &&TenantLimits| {
             limits.is_newer_than(self.limits.version)
                 || rules.large_requests_go && limits.bursts_more_than(&self.limits)
         };
         let Some(limits) = limits.filter(is_newer) else { return };
         let before = std::mem::replace(&mut self.limits, *limits);
-        // What was spent for good may go on if more is allowed; if not, the next request is refused again.
+        // Reopen exhausted lifetime quotas in case the new limit is higher. If it is not, the next request is rejected
+        // again.
         let is_session = limits.scope.kind == ScopeKind::Session;
         let is_changed = |kind| is_session || before.quotas.get(kind) != limits.quotas.get(kind);
         let totals = self.quotas.iter_mut().filter(|quota| quota.kind.is_total());
         totals.filter(|quota| is_changed(quota.kind)).for_each(Quota::reopen);
-        // A quota that is no longer limited keeps its use: it may be limited again within its window.
+        // A quota whose limit is removed keeps its usage, because it might be limited again in the same window.
         for (kind, _) in limits.quotas.iter() {
             if self.quota(kind).is_none() {
                 self.quotas.push(Quota::new(kind, windows));
@@ -144,14 +148,15 @@ impl Tenant {
         for (bucket, limit) in self.places().into_iter().zip(limits.rates()) {
             match (bucket.as_mut(), limit) {
                 (Some(bucket), Some(limit)) => bucket.set_limit(limit),
-                // What nodes hold of a limit that is gone has yet to come back.
+                // Keep the bucket of a removed limit until nodes have returned its leased units.
                 (Some(bucket), None) if bucket.outstanding > 0 => {}
                 (_, limit) => *bucket = limit.map(|limit| Bucket::new_since(mark, limit, now, TENANT_MINIMA)),
             }
         }
     }
 
-    /// Why one more request, or a slice, does not fit beside those that are `queued` already; none when it does.
+    /// Returns the limit that rejects a request or slice of `amounts`, and the time to retry. Returns `None` if the
+    /// amounts fit in addition to the `queued` amounts.
     pub(crate) fn refuses(
         &self,
         amounts: CallerAmounts,
@@ -161,13 +166,13 @@ impl Tenant {
         if self.session.as_deref().is_some_and(Session::is_stopped) {
             return Some((Dimension::Quota(QuotaWindow::Total.money()), Retry::Ended));
         }
-        // Quotas come first, since their wait is the longest: after a shorter one the request would be refused again.
-        // What costs nothing passes one that is spent.
+        // Quotas are checked first because they have the longest wait. After a shorter wait, the request would be
+        // rejected again. A request that consumes none of a quota passes even if that quota is exhausted.
         let hard = self.limits.quotas.iter().filter(|&(kind, limit)| !limit.soft && kind.of_all(amounts) > 0);
         let mut held_up = None;
         for (kind, limit) in hard {
             let (used, held) = self.quota(kind).map_or((0, 0), |quota| (quota.now.used, quota.now.pending));
-            // What running requests may use counts as used (rule m).
+            // The maximum usage of running requests counts as used (rule m).
             let held = if rules.holds_count { held.saturating_add(kind.of_all(queued)) } else { 0 };
             let wanted = used.saturating_add(kind.of_all(amounts));
             let most = self.most(kind, limit);
@@ -175,7 +180,8 @@ impl Tenant {
                 return Some((kind.dimension(), self.next_window(kind)));
             }
             if wanted.saturating_add(held) > most && held_up.is_none() {
-                // Running requests will hardly use all that they hold, but each of them counts as one.
+                // Running requests rarely use all the tokens or budget that they hold, but each one does count toward a
+                // request quota.
                 let is_spent = kind.unit() == QuotaUnit::Requests;
                 held_up = Some((kind.dimension(), if is_spent { self.next_window(kind) } else { Retry::OnRelease }));
             }
@@ -190,19 +196,23 @@ impl Tenant {
                 return Some((Dimension::Concurrent, Retry::OnRelease));
             }
         }
-        let (limits, buckets) = (self.limits.rates(), self.buckets());
-        let (costs, queued) = (amounts.rates(), queued.rates());
-        // Requests come first: they are what a client sees at once.
+        let limits = self.limits.rates();
+        let buckets = self.buckets();
+        let costs = amounts.rates();
+        let queued = queued.rates();
+        // The request rate is checked first, because it is the limit that a client sees most directly.
         for kind in [1, 0, 2, 3].into_iter().filter(|_| amounts.requests > 0) {
             let (Some(_), Some(bucket)) = (limits[kind], buckets[kind]) else { continue };
-            let (dimension, cost) = (Dimension::RATES[kind], costs[kind]);
+            let dimension = Dimension::RATES[kind];
+            let cost = costs[kind];
             let wanted = cost.saturating_add(queued[kind]);
             if !(bucket.covers(wanted) || queued[kind] == 0 && bucket.lets_through(cost, rules)) {
                 let most = if rules.large_requests_go { bucket.limit.request_max() } else { bucket.limit.burst };
                 let retry = match bucket.has(wanted, rules) {
                     Some(at) => Retry::At(at),
                     None if cost > most => Retry::Never(most),
-                    // It would fit alone, but never beside those that wait: some of them have to end first.
+                    // The request would fit alone but never together with the queued requests, so some of those must
+                    // complete first.
                     None => Retry::OnRelease,
                 };
                 return Some((dimension, retry));
@@ -211,9 +221,11 @@ impl Tenant {
         None
     }
 
-    /// Takes what `refuses` allowed, as reservation number `mark`. What `is_lent` is leased of rates, and not spent.
+    /// Reserves amounts that `refuses` has allowed, as reservation number `mark`. If `is_lent` is set, rate units are
+    /// leased instead of spent.
     pub(crate) fn take(&mut self, amounts: CallerAmounts, is_lent: bool, windows: Windows, mark: u64) -> TenantHold {
-        let (limits, spend) = (self.limits, amounts.spend);
+        let limits = self.limits;
+        let spend = amounts.spend;
         for ((bucket, limit), units) in self.buckets_mut().into_iter().zip(limits.rates()).zip(amounts.rates()) {
             let (Some(bucket), Some(_)) = (bucket, limit) else { continue };
             bucket.mark = mark;
@@ -248,9 +260,11 @@ impl Tenant {
         }
     }
 
-    /// The request of a hold has started: what was leased for it of rates is spent, and what comes back is refunded from here on.
+    /// Marks a hold's leased rate units as spent because its request has started. Refunds are then calculated from
+    /// `mark`.
     pub(crate) fn start(&mut self, hold: &mut TenantHold, mark: u64) {
-        let (held, units) = (hold.rates_held(), hold.spend.rates(1));
+        let held = hold.rates_held();
+        let units = hold.spend.rates(1);
         for (kind, bucket) in self.buckets_mut().into_iter().enumerate().filter(|&(kind, _)| held[kind]) {
             let Some(bucket) = bucket else { continue };
             bucket.mark = mark;
@@ -259,17 +273,20 @@ impl Tenant {
         hold.mark = mark;
     }
 
-    /// Ends the hold of one request with what was used, its permit apart; `None` gives everything back.
+    /// Settles the hold of a single request with its actual usage, but does not release its permit. If `used` is
+    /// `None`, the entire hold is refunded.
     pub(crate) fn end(&mut self, hold: &TenantHold, used: Option<Spend>, rules: Rules, effects: &mut Vec<Effect>) {
         let spent = used.unwrap_or_default();
-        // Only limits that it was held to when it was made count its end: a limit may have come, or gone, since. A request that was sent
-        // stays counted in a rate of requests, whatever it used.
-        let (spent_rates, held_rates) = (spent.rates(0), hold.spend.rates(1));
+        // Settle only the limits that applied when the hold was made, because limits might have been added or removed
+        // since. A request that was sent still counts toward the request rate, regardless of its usage.
+        let spent_rates = spent.rates(0);
+        let held_rates = hold.spend.rates(1);
         let mut is_settled = hold.rates_held();
         is_settled[1] &= used.is_none();
         for (kind, bucket) in self.buckets_mut().into_iter().enumerate().filter(|&(kind, _)| is_settled[kind]) {
             let Some(bucket) = bucket else { continue };
-            let (used, held) = (spent_rates[kind], held_rates[kind]);
+            let used = spent_rates[kind];
+            let held = held_rates[kind];
             if used > held {
                 bucket.overrun(used - held);
             } else {
@@ -279,7 +296,7 @@ impl Tenant {
         self.settle_quotas(hold, used, effects);
     }
 
-    /// Books what was used of the quotas that a hold was of; `None` gives everything back.
+    /// Settles a hold's quotas with the actual usage. If `used` is `None`, the entire hold is refunded.
     pub(crate) fn settle_quotas(&mut self, hold: &TenantHold, used: Option<Spend>, effects: &mut Vec<Effect>) {
         let is_session = self.session.is_some();
         for quota in &mut self.quotas {
@@ -292,18 +309,19 @@ impl Tenant {
         }
     }
 
-    /// What is left of the smallest quota that refuses, of those that count this.
+    /// Returns the lowest remaining amount among the hard quotas that are measured in `unit`.
     pub(crate) fn quota_left(&self, unit: QuotaUnit) -> Option<u64> {
         let hard = self.limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() == unit);
         hard.map(|(kind, limit)| self.most(kind, limit).saturating_sub(self.taken(kind))).min()
     }
 
-    /// What a quota allows; of a session that is what its client asked for, and what was added.
+    /// Returns a quota's effective limit. For a session, this accounts for the client's requested limit and any manual
+    /// extensions.
     pub(crate) fn most(&self, kind: QuotaKind, limit: QuotaLimit) -> u64 {
         self.session.as_deref().map_or(limit.most, |session| session.most(kind, limit))
     }
 
-    /// A request was refused since a quota has too little left.
+    /// Marks a quota as exhausted after a request was rejected because too little of the quota remained.
     pub(crate) fn exhausted(&mut self, kind: QuotaKind, effects: &mut Vec<Effect>) -> Outcome {
         let (Some(limit), scope) = (self.limits.quotas.get(kind), self.limits.scope) else { return Outcome::Nothing };
         let Some(quota) = self.quotas.iter_mut().find(|quota| quota.kind == kind) else { return Outcome::Nothing };
@@ -314,7 +332,7 @@ impl Tenant {
         Outcome::Done
     }
 
-    /// Lowers what an expired hold was charged, in the windows that it names.
+    /// Lowers the charge for a lost reservation in the windows that were charged.
     pub(crate) fn correct(&mut self, charge: &ChargedQuota, used: Spend) {
         for quota in &mut self.quotas {
             if let Some(window) = charge.quotas.window(quota.kind) {
@@ -323,7 +341,7 @@ impl Tenant {
         }
     }
 
-    /// Adds to what was used of a quota in the present window, or takes from it.
+    /// Adds `delta`, which can be negative, to a quota's usage in the current window.
     pub(crate) fn adjust(&mut self, kind: QuotaKind, delta: i64, effects: &mut Vec<Effect>) -> Outcome {
         let Some(limit) = self.limits.quotas.get(kind) else { return Outcome::Nothing };
         let Some(quota) = self.quotas.iter_mut().find(|quota| quota.kind == kind) else { return Outcome::Nothing };
@@ -332,7 +350,7 @@ impl Tenant {
         Outcome::Done
     }
 
-    /// Calls of a window cost more than they were charged, or less.
+    /// Adds `delta` to a quota's usage in `window`, because requests cost more or less than they were charged.
     pub(crate) fn reprice(&mut self, kind: QuotaKind, window: u64, delta: i64, effects: &mut Vec<Effect>) -> Outcome {
         let Some(quota) = self.quotas.iter_mut().find(|quota| quota.kind == kind) else { return Outcome::Nothing };
         if !quota.reprice(window, delta) {
@@ -344,23 +362,24 @@ impl Tenant {
         Outcome::Done
     }
 
-    /// A tenant's quota of a kind, if it is or was limited.
+    /// Returns the tenant's quota of the given kind, if that kind is or was limited.
     pub(crate) fn quota(&self, kind: QuotaKind) -> Option<&Quota> {
         self.quotas.iter().find(|quota| quota.kind == kind)
     }
 
-    /// The quotas in force, with their use.
+    /// Returns the usage and the limit of each quota that currently has a limit.
     pub(crate) fn quotas_in_force(&self) -> impl Iterator<Item = (&Quota, QuotaLimit)> {
         self.limits.quotas.iter().filter_map(|(kind, limit)| Some((self.quota(kind)?, limit)))
     }
 
-    /// The windows that it counts for when these are the group's. None goes back, whatever its clocks do: a day that has begun goes on.
+    /// Returns the tenant's current windows, given the cluster's windows. A window never moves backward, so a day that
+    /// has started continues even if the tenant's clock is set back.
     pub(crate) fn windows(&self, group: Windows) -> Windows {
         let windows = self.limits.windows(group);
         self.quotas.iter().fold(windows, |windows, quota| windows.not_before(quota.kind, quota.now.index))
     }
 
-    /// When a quota begins anew.
+    /// Returns the time at which a quota resets.
     pub(crate) fn next_window(&self, kind: QuotaKind) -> Retry {
         Retry::of_window(self.limits.clock, kind, self.quota(kind).map_or(0, |quota| quota.now.index))
     }
@@ -369,21 +388,24 @@ impl Tenant {
         self.quota(kind).map_or(0, Quota::taken)
     }
 
-    /// Whether time moves nothing in the row, or has moved it already.
+    /// Returns whether the row is up to date, meaning that it has no buckets and all of its quotas are in their current
+    /// windows.
     pub(crate) fn is_present(&self, windows: Windows) -> bool {
         let windows = self.windows(windows);
         self.buckets().iter().all(Option::is_none) && self.quotas.iter().all(|quota| quota.is_present(windows))
     }
 
-    /// Whether it is a session that had no request for long and has none now.
+    /// Returns whether the tenant is a session that has no running requests and has been idle for its retention period.
     pub(crate) fn is_over(&self, windows: Windows, rules: Rules) -> bool {
         let is_quiet =
             self.permits == 0 && self.lost.is_empty() && self.quotas.iter().all(|quota| quota.now.pending == 0);
         is_quiet && self.session.as_deref().is_some_and(|session| session.is_over(windows, rules))
     }
 
-    /// Whether, brought to the present, it is as a new row would be. One whose limits were set stays through the next day: by
-    /// then every node has read them from the store.
+    /// Returns whether the row would be equivalent to a new row if it were advanced to `now`.
+    ///
+    /// A row whose limits were set explicitly is kept through the next day. By then, every node has read the limits
+    /// from the key store.
     pub(crate) fn is_idle(&self, windows: Windows, now: Stamp) -> bool {
         let is_known = self.set_on.is_none_or(|day| windows.day > day + 1);
         let own = self.windows(windows);

@@ -1,4 +1,4 @@
-//! Tests of the state machine: golden scripts, and random histories against naive models.
+//! Tests of the state machine, using golden scripts and random histories that are compared with reference models.
 
 mod bucket;
 mod circuits;

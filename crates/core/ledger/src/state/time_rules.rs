@@ -1,10 +1,12 @@
-//! Rules by time: which there are, which of them are in force, and what they do to pools and tenants.
+//! Schedules (time rules), the set of active schedules, and their effect on pools and tenants.
 //!
-//! All that an edge changes is changed by one operation, so that it holds from one entry of the log on. The ledger knows no hours: nodes
-//! say what their wall clocks show, and a majority of them decides (rule p).
+//! One operation applies all changes of a schedule transition, so they take effect at the same log entry. The ledger
+//! does not evaluate times itself. Nodes report which schedules are active according to their wall clocks, and a
+//! majority decides (rule p).
 //!
-//! A pool's limits are changed in its row, and what it had is kept beside, to go back to. Nodes bring a tenant's limits with each request,
-//! from copies that may be old; so the tenant's own limits are kept here, and whatever a node brings is held to what rules make of those.
+//! A schedule changes a pool's limits directly in the pool's row, and the base limits are saved here so that they can
+//! be restored. A tenant's limits arrive with each request, from copies that might be outdated. The tenant's base
+//! limits are therefore stored here, and the scheduled limits derived from them override the copy that a node sends.
 
 use super::State;
 use crate::entry::Outcome;
@@ -14,60 +16,61 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Rules that there may be.
+/// The maximum number of schedules.
 pub const TIME_RULES_MAX: usize = 100;
 
-/// A value that a rule may set.
+/// A setting that a schedule can override, identified by its subject and kind.
 type Place = (TimedSubject, TimedKind);
 
-/// The rules by time.
+/// The schedules and their current state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeRules {
-    /// Grows with each change that nodes go by.
+    /// A counter that increases with each change that affects nodes.
     version: u64,
-    /// By name: of several in force that set a value, the last one counts.
+    /// The schedules, sorted by name. If several active schedules set the same value, the last schedule wins.
     rules: Vec<TimeRule>,
     in_force: BTreeSet<Arc<str>>,
-    /// What nodes' wall clocks show, where that is not what is in force.
+    /// The active schedules according to each node's wall clock, for the nodes that disagree with `in_force`.
     shown: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
-    /// What pools had before rules changed it.
+    /// The base values that pools had before schedules overrode them.
     own: BTreeMap<Place, TimedValue>,
-    /// What was set by hand while a rule had set it, and whether it is kept over edges.
+    /// The scheduled settings that were overridden manually, each with whether the override persists across schedule
+    /// transitions.
     by_hand: BTreeMap<Place, bool>,
     tenants: BTreeMap<Scope, RuledTenant>,
 }
 
-/// The limits of a tenant that a rule names.
+/// The limits of a tenant that a schedule refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct RuledTenant {
-    /// As the store of keys has them.
+    /// The base limits from the key store.
     own: TenantLimits,
-    /// As rules make them.
+    /// The limits with the active schedules applied.
     limits: TenantLimits,
 }
 
 impl TimeRules {
-    /// Changes whenever the rules, or what they do, change.
+    /// Returns a counter that changes whenever the schedules or their effects change.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// The rules, by name: of several in force that set a value, the last one counts.
+    /// Returns the schedules, sorted by name. If several active schedules set the same value, the last schedule wins.
     pub fn rules(&self) -> &[TimeRule] {
         &self.rules
     }
 
-    /// Those in force, by name.
+    /// Returns the names of the active schedules.
     pub fn in_force(&self) -> &BTreeSet<Arc<str>> {
         &self.in_force
     }
 
-    /// What a node has last said that its wall clock shows.
+    /// Returns the schedules that a node last reported as active according to its wall clock.
     pub fn shown_by(&self, node: NodeId) -> &BTreeSet<Arc<str>> {
         self.shown.get(&node).unwrap_or(&self.in_force)
     }
 
-    /// The value that a rule in force sets, and the rule.
+    /// Returns the value that an active schedule gives to a setting, and the name of that schedule.
     pub fn value(&self, of: &TimedSubject, kind: TimedKind) -> Option<(TimedValue, &Arc<str>)> {
         let in_force = self.rules.iter().rev().filter(|rule| self.in_force.contains(&rule.name));
         let mut set = in_force.flat_map(|rule| rule.sets.iter().map(move |(subject, value)| (subject, value, rule)));
@@ -75,17 +78,18 @@ impl TimeRules {
         Some((*value, &rule.name))
     }
 
-    /// Whether a value was set by hand, so that rules leave it: none if not, else whether it is kept over edges.
+    /// Returns `None` if a setting has no manual override. Otherwise, returns whether the override persists across
+    /// schedule transitions. Schedules do not change an overridden setting.
     pub fn by_hand(&self, of: &TimedSubject, kind: TimedKind) -> Option<bool> {
         self.by_hand.get(&(of.clone(), kind)).copied()
     }
 
-    /// What a pool has where no rule says otherwise, if a rule does.
+    /// Returns the base value of a pool's setting, if an active schedule overrides that setting.
     pub fn own(&self, of: &TimedSubject, kind: TimedKind) -> Option<TimedValue> {
         self.own.get(&(of.clone(), kind)).copied()
     }
 
-    /// All that the rules in force set.
+    /// Returns all values that the active schedules set.
     fn values(&self) -> BTreeMap<Place, TimedValue> {
         let in_force = self.rules.iter().filter(|rule| self.in_force.contains(&rule.name));
         in_force.flat_map(|rule| &rule.sets).map(|(of, value)| ((of.clone(), value.kind()), *value)).collect()
@@ -101,7 +105,7 @@ impl TimeRules {
             return Outcome::Nothing;
         }
         match place {
-            // If its hours are others now, the clocks soon show that.
+            // If the schedule's hours have changed, the nodes will soon report that from their clocks.
             Ok(place) => self.rules[place] = rule.clone(),
             Err(place) => self.rules.insert(place, rule.clone()),
         }
@@ -122,7 +126,7 @@ impl TimeRules {
     }
 
     fn changed(&mut self) -> Outcome {
-        // What nodes have said was about other rules.
+        // The nodes' earlier reports referred to the previous schedules.
         self.shown.clear();
         let by_hand = std::mem::take(&mut self.by_hand);
         self.by_hand = by_hand.into_iter().filter(|(place, _)| self.names(place)).collect();
@@ -130,7 +134,8 @@ impl TimeRules {
         Outcome::Done
     }
 
-    /// A node's clock shows these rules. They are in force once more than half of the voters say so.
+    /// Records the schedules that are active according to a node's clock. They take effect once a majority of the
+    /// voters report the same set.
     fn show(&mut self, node: NodeId, voters: &[NodeId], rules: &[Arc<str>], switches: Rules) -> Outcome {
         let is_known = |name: &&Arc<str>| self.rules.iter().any(|rule| rule.name == **name);
         let shown: BTreeSet<Arc<str>> = rules.iter().filter(is_known).cloned().collect();
@@ -156,7 +161,8 @@ impl TimeRules {
         let values = self.values();
         for kind in kinds {
             let place = (of.clone(), *kind);
-            // Where no rule sets it there is nothing to hold it against, unless one will.
+            // An override is needed only if an active schedule sets the value, or if the override is persistent and any
+            // schedule sets the value.
             let is_ruled = if keep { self.names(&place) } else { values.contains_key(&place) };
             if is_ruled {
                 self.by_hand.insert(place, keep);
@@ -168,12 +174,13 @@ impl TimeRules {
         Outcome::Done
     }
 
-    /// Whether rules know of a tenant; if not, it is bound by the limits that nodes bring.
+    /// Returns whether a schedule refers to the tenant. Other tenants use the limits that nodes send.
     pub(super) fn knows(&self, scope: Scope) -> bool {
         self.tenants.contains_key(&scope)
     }
 
-    /// What binds a tenant whose limits a node brings: those that rules make of the newest that are known.
+    /// Returns a tenant's effective limits, which are the newest known limits with the active schedules applied. Stores
+    /// `limits` as the base limits if they are newer.
     pub(super) fn binding(&mut self, limits: &TenantLimits) -> TenantLimits {
         if self.tenants.get(&limits.scope).is_some_and(|tenant| limits.store_version() > tenant.own.version) {
             self.learn(limits);
@@ -181,18 +188,19 @@ impl TimeRules {
         self.limits_with(limits)
     }
 
-    /// What binds a tenant for whom a node brings limits, as far as they are known.
+    /// Returns a tenant's effective limits, given the `limits` that a node sent, without updating the stored base
+    /// limits.
     pub(super) fn limits_with(&self, limits: &TenantLimits) -> TenantLimits {
         let ruled = self.limits_of(limits.scope);
         ruled.map_or(*limits, |ruled| TenantLimits { clock: ruled.latest_clock(limits), ..ruled })
     }
 
-    /// The limits that bind a tenant, if a rule names it.
+    /// Returns a tenant's effective limits, if a schedule refers to the tenant.
     pub fn limits_of(&self, scope: Scope) -> Option<TenantLimits> {
         self.tenants.get(&scope).map(|tenant| tenant.limits)
     }
 
-    /// The store of keys has other limits of a tenant.
+    /// Stores new base limits from the key store for a tenant, and recalculates its effective limits.
     fn learn(&mut self, limits: &TenantLimits) {
         self.version += 1;
         let own = TenantLimits { version: limits.store_version(), ..*limits };
@@ -200,7 +208,7 @@ impl TimeRules {
         self.tenants.insert(own.scope, RuledTenant { own, limits });
     }
 
-    /// What the values that are in force make of a tenant's own limits.
+    /// Returns a tenant's base limits with the active scheduled `values` applied.
     fn ruled(&self, own: TenantLimits, values: &BTreeMap<Place, TimedValue>) -> TenantLimits {
         let mut limits = own;
         let of = TimedSubject::Tenant(own.scope);
@@ -211,8 +219,9 @@ impl TimeRules {
         limits.of_change(self.version)
     }
 
-    /// Brings the limits of all tenants that rules name to what is in force, and forgets the others. Gives those that changed, and whether
-    /// each is still named.
+    /// Applies the active `values` to all tenants that schedules refer to, and removes the other tenants.
+    ///
+    /// Returns the limits that changed, each with whether a schedule still refers to the tenant.
     fn bind_tenants(&mut self, values: &BTreeMap<Place, TimedValue>) -> Vec<(TenantLimits, bool)> {
         let named = self.rules.iter().flat_map(|rule| &rule.sets).filter_map(|(of, _)| match of {
             TimedSubject::Tenant(scope) => Some(*scope),
@@ -241,12 +250,12 @@ impl TimeRules {
 }
 
 impl State {
-    /// The rules by time.
+    /// Returns the schedules.
     pub fn time_rules(&self) -> &TimeRules {
         &self.time_rules
     }
 
-    /// Changes the rules by time, and with them at once all that they set.
+    /// Applies a change to the schedules, and atomically updates all settings that the change affects.
     pub(crate) fn change_time_rules(&mut self, change: &TimeRuleChange) -> Outcome {
         let before = self.time_rules.values();
         let switches = self.rules;
@@ -273,14 +282,14 @@ impl State {
         outcome
     }
 
-    /// Has pools and tenants follow what the rules set, where that is not what they set `before`.
+    /// Updates pools and tenants for every scheduled value that differs from its value in `before`.
     fn follow_time_rules(&mut self, before: &BTreeMap<Place, TimedValue>) {
         let values = self.time_rules.values();
         let places: BTreeSet<&Place> = before.keys().chain(values.keys()).collect();
         let edges = places.into_iter().filter(|place| before.get(place) != values.get(place));
         let mut of_pools: BTreeMap<Arc<str>, Vec<TimedKind>> = BTreeMap::new();
         for place in edges {
-            // What was set by hand held until here, unless it is kept.
+            // A manual override ends at this transition, unless it is persistent.
             if self.time_rules.by_hand.get(place) == Some(&false) {
                 self.time_rules.by_hand.remove(place);
             }
@@ -301,13 +310,13 @@ impl State {
             let day = self.windows.day;
             let tenant = self.tenant(&limits);
             if !is_named {
-                // Nodes may bring what the rule had made of them for a while.
+                // Keep the row, because nodes might send the scheduled limits for a while longer.
                 tenant.set_on = Some(day);
             }
         }
     }
 
-    /// A pool was made while rules are in force that name it.
+    /// Applies the active schedules to a newly created pool.
     pub(super) fn rule_new_pool(&mut self, name: &Arc<str>) {
         let of = TimedSubject::Pool(name.clone());
         self.time_rules.own.retain(|place, _| place.0 != of);
@@ -316,10 +325,11 @@ impl State {
         self.set_pool_by_time(name, &kinds, &values);
     }
 
-    /// Sets limits of a pool to what rules say, or back to what it had before.
+    /// Sets the given kinds of pool limits to their scheduled values, or restores their base values.
     fn set_pool_by_time(&mut self, name: &Arc<str>, kinds: &[TimedKind], values: &BTreeMap<Place, TimedValue>) {
         let Some(pool) = self.names.get(name).and_then(|id| self.pools.get(id)) else { return };
-        let (before, request_us_max) = (pool.limits, pool.request_us_max);
+        let before = pool.limits;
+        let request_us_max = pool.request_us_max;
         let mut limits = before;
         let rules = &mut self.time_rules;
         for kind in kinds {

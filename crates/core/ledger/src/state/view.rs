@@ -1,4 +1,4 @@
-//! What others may read of the state: the leader's policy, metrics, and the admin's tables.
+//! Read-only views of the ledger for the leader's policy, metrics and the admin API.
 
 use super::node::{ChargedQuota, Reservation};
 use super::slice::LentSlice;
@@ -15,163 +15,165 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A pool, as read at one moment.
+/// A point-in-time view of a pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolView {
-    /// Its id.
+    /// The ID of the pool.
     pub id: PoolId,
-    /// Its label.
+    /// The name of the pool.
     pub name: Arc<str>,
-    /// Its limits.
+    /// The pool's configured limits.
     pub limits: PoolLimits,
-    /// What of them the ledger grants, the rest being shared out.
+    /// The part of the limits that the ledger grants. The rest is divided into shares.
     pub common: PoolLimits,
-    /// How nodes go on without a majority; none while that was never set.
+    /// The mode that nodes use without a majority, or `None` if no mode has been set.
     pub mode: Option<DegradedMode>,
-    /// The longest that a request lives.
+    /// The maximum request duration, in microseconds.
     pub request_us_max: u64,
-    /// Another one whenever the limits were set; never 0.
+    /// A version number that changes whenever the limits are set. It is never 0.
     pub version: u64,
-    /// Tokens.
+    /// The bucket for the token rate limit.
     pub tokens: Option<BucketView>,
-    /// Requests.
+    /// The bucket for the request rate limit.
     pub requests: Option<BucketView>,
-    /// Permits that nodes hold, used or not.
+    /// The number of permits that nodes hold, whether or not the permits are in use.
     pub permits_out: u64,
-    /// Why nothing is granted any more, if so.
+    /// The reason why the pool no longer grants capacity, if it is frozen.
     pub frozen: Option<String>,
-    /// Tokens of prompts, where these are limited apart.
+    /// The bucket for input tokens, if they have a separate limit.
     pub input_tokens: Option<BucketView>,
-    /// Tokens of answers, where these are limited apart.
+    /// The bucket for output tokens, if they have a separate limit.
     pub output_tokens: Option<BucketView>,
-    /// How its limits bind a request: what the ledger grants, and whose limits these are.
+    /// The terms for admitting a request, which include the limits that the ledger grants and their source.
     pub terms: PoolTerms,
-    /// What its provider says.
+    /// The limits and backoff that the pool's provider reported.
     pub provider: ProviderView,
 }
 
-/// What a pool's provider says of its limits.
+/// The limits and backoff that a pool's provider reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProviderView {
-    /// Its limits, as far as it named any.
+    /// The limits that the provider has reported so far.
     pub limits: PoolLimits,
-    /// Until then it is left alone, since it refused a request.
+    /// The end of the backoff, if the provider rejected a request.
     pub rests_until: Option<Stamp>,
-    /// It is, or only the first request after that has gone.
+    /// Whether the provider is in backoff, or has received only the first request since the backoff.
     pub is_resting: bool,
 }
 
-/// A bucket, as read at one moment.
+/// A point-in-time view of a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BucketView {
-    /// Its limit.
+    /// The bucket's rate and burst size.
     pub limit: BucketLimit,
-    /// Units at hand.
+    /// The available units.
     pub level: u64,
-    /// Units with nodes.
+    /// The units that are leased to nodes.
     pub outstanding: u64,
-    /// Units still owed.
+    /// The units that refill still has to repay.
     pub debt: u64,
 }
 
-/// A quota, as read at one moment.
+/// A point-in-time view of a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuotaView {
-    /// Which.
+    /// The kind of quota.
     pub kind: QuotaKind,
-    /// Its limit.
+    /// The quota's limit.
     pub limit: QuotaLimit,
-    /// The present window.
+    /// The index of the current window.
     pub window: u64,
-    /// What is used of it.
+    /// The usage in the current window.
     pub used: u64,
-    /// What open reservations hold of it.
+    /// The amount that open reservations hold in the current window.
     pub pending: u64,
-    /// What was used in the window before.
+    /// The usage in the previous window.
     pub used_before: u64,
-    /// When it begins anew.
+    /// The time at which the quota resets.
     pub next: Retry,
 }
 
-/// What a tenant's requests used of a quota in one window, by the ledger.
+/// A tenant's usage of a quota in one window, according to the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuotaTotal {
-    /// Whose.
+    /// The tenant that owns the quota.
     pub scope: Scope,
-    /// Of which quota.
+    /// The kind of quota.
     pub kind: QuotaKind,
-    /// In which window.
+    /// The index of the window.
     pub window: u64,
-    /// What requests that have ended used, whatever was corrected by hand.
+    /// The usage of completed requests, excluding manual adjustments.
     pub used: u64,
-    /// What open reservations hold.
+    /// The amount that open reservations hold.
     pub pending: u64,
-    /// The clock that its windows go by, where the tenant has its own.
+    /// The clock that determines the tenant's windows, if the tenant has a custom time zone.
     pub clock: Option<LocalClock>,
 }
 
-/// A tenant, as read at one moment.
+/// A point-in-time view of a tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TenantView {
-    /// Its limits.
+    /// The tenant's limits.
     pub limits: TenantLimits,
-    /// Its quotas.
+    /// The tenant's quotas.
     pub quotas: Vec<QuotaView>,
-    /// Requests in flight, and what nodes hold for more.
+    /// The permits of in-flight requests, plus the permits that nodes hold for further requests.
     pub permits: u64,
-    /// Requests over time.
+    /// The bucket for the request rate limit.
     pub requests: Option<BucketView>,
-    /// Tokens over time.
+    /// The bucket for the token rate limit.
     pub tokens: Option<BucketView>,
-    /// Tokens of prompts over time.
+    /// The bucket for the input token rate limit.
     pub input_tokens: Option<BucketView>,
-    /// Tokens of answers over time.
+    /// The bucket for the output token rate limit.
     pub output_tokens: Option<BucketView>,
 }
 
-/// Tokens of a pool that a life of a node held at its end, charged in full by the ledger.
+/// The tokens of a pool that an incarnation held when it ended, which the ledger charged in full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// The life.
+    /// The incarnation that ended.
     pub incarnation: Incarnation,
-    /// Its last lease.
+    /// The epoch of the incarnation's last lease.
     pub epoch: Epoch,
-    /// Label of the pool.
+    /// The name of the pool.
     pub pool: Arc<str>,
-    /// What it had reported as spent under that lease.
+    /// The tokens that the incarnation had reported as spent under that lease.
     pub spent: u64,
-    /// What it held beyond that.
+    /// The tokens that the incarnation held in addition to `spent`.
     pub out: u64,
 }
 
 impl State {
-    /// Where the log has been applied to.
+    /// Returns the position of the last applied log entry.
     pub fn at(&self) -> LogPos {
         self.at
     }
 
-    /// Ledger time.
+    /// Returns the current ledger time.
     pub fn stamp(&self) -> Stamp {
         self.stamp
     }
 
-    /// The windows that quotas count for.
+    /// Returns the current quota windows.
     pub fn windows(&self) -> Windows {
         self.windows
     }
 
-    /// Changes whenever a pool's limits do.
+    /// Returns a counter that changes whenever a pool's limits change.
     pub fn pools_version(&self) -> u64 {
         self.pools_version
     }
 
-    /// Every pool at `now`.
+    /// Returns a view of every pool at `now`.
     pub fn pools(&self, now: Stamp) -> Vec<PoolView> {
         self.pools.iter().map(|(&id, pool)| pool_view(id, pool, now, self.rules_in_force())).collect()
     }
 
-    /// Pools at `now`, each with the permits that `node` holds of it: those behind `after`, and so many at the most, since whoever
-    /// reads holds up whoever applies entries.
+    /// Returns up to `most` pools with IDs above `after` as of `now`, each with the number of permits that `node`
+    /// holds.
+    ///
+    /// The result is paginated because a reader blocks log entries from being applied.
     pub fn pools_behind(&self, after: Option<PoolId>, most: usize, now: Stamp, node: NodeId) -> Vec<(PoolView, u64)> {
         let first = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut attached: BTreeMap<PoolId, u64> = BTreeMap::new();
@@ -186,13 +188,14 @@ impl State {
         pools.collect()
     }
 
-    /// One pool at `now`.
+    /// Returns a view of the named pool at `now`.
     pub fn pool(&self, name: &str, now: Stamp) -> Option<PoolView> {
         let id = *self.names.get(name)?;
         Some(pool_view(id, self.pools.get(&id)?, now, self.rules_in_force()))
     }
 
-    /// Nodes with a lease that may hold a slice of a tenant's quotas: a reservation that takes nothing of a pool.
+    /// Returns the nodes with a valid lease that might hold a slice of a tenant's quotas. Such a slice is a reservation
+    /// that takes no pool units.
     pub(crate) fn holders(&self, scope: Scope) -> impl Iterator<Item = NodeId> {
         let is_slice = move |open: &Reservation| {
             !open.attached && open.amounts == Amounts::default() && open.tenants.iter().any(|hold| hold.scope == scope)
@@ -214,14 +217,16 @@ impl State {
         holders
     }
 
-    /// Reservations of earlier lives of a node that were charged in full and may yet be corrected, with what that was.
+    /// Returns the reservations of a node's earlier incarnations that were charged in full and can still be corrected.
+    /// Each item contains the incarnation, the sequence number and the charge.
     pub fn charged(&self, node: NodeId) -> Vec<(Incarnation, u64, Spend)> {
         let charged = self.charged.iter().filter(|((owner, ..), _)| *owner == node);
         let spend = |charges: &[ChargedQuota]| charges.first().map(|charge| charge.spend).unwrap_or_default();
         charged.map(|(&(_, incarnation, seq), charges)| (incarnation, seq, spend(charges))).collect()
     }
 
-    /// What earlier lives of a node held at their ends, until the first report of its present life.
+    /// Returns the tokens that a node's earlier incarnations held when they ended. The list is cleared by the current
+    /// incarnation's first report.
     pub fn losses(&self, node: NodeId) -> Vec<Loss> {
         let losses = self.nodes.get(&node).map_or(&[][..], |row| &row.losses);
         let losses = losses.iter().filter_map(|&(incarnation, burned)| {
@@ -231,7 +236,7 @@ impl State {
         losses.collect()
     }
 
-    /// One tenant at `now`.
+    /// Returns a view of a tenant at `now`.
     pub fn tenant_view(&self, scope: Scope, now: Stamp) -> Option<TenantView> {
         let tenant = self.rolled(self.tenants.get(&scope)?);
         let [tokens, requests, input_tokens, output_tokens] =
@@ -247,7 +252,7 @@ impl State {
         })
     }
 
-    /// At most so many tenants with quotas, in their order, those behind `after` only.
+    /// Returns the quotas of up to `most` tenants that follow `after`, in scope order. Sessions are excluded.
     pub fn quotas_behind(&self, after: Option<Scope>, most: usize) -> Vec<(Scope, Vec<QuotaView>)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let with_quotas = self
@@ -257,14 +262,16 @@ impl State {
         with_quotas.take(most).map(|(&scope, tenant)| (scope, quota_views(&self.rolled(tenant)))).collect()
     }
 
-    /// What was used of every quota that ever was, in the two windows that are open.
+    /// Returns the usage of every quota that has ever been limited, in both open windows. Sessions are excluded.
     pub fn quota_totals(&self) -> Vec<QuotaTotal> {
         let mut totals = Vec::new();
         for (&scope, tenant) in self.tenants.iter().filter(|(_, tenant)| tenant.session.is_none()) {
             for quota in &self.rolled(tenant).quotas {
                 for window in [quota.now, quota.last].into_iter().filter(|window| window.index > 0) {
                     let used = window.used.saturating_add_signed(window.adjusted.saturating_neg());
-                    let (kind, window, pending) = (quota.kind, window.index, window.pending);
+                    let kind = quota.kind;
+                    let pending = window.pending;
+                    let window = window.index;
                     totals.push(QuotaTotal { scope, kind, window, used, pending, clock: tenant.limits.clock });
                 }
             }
@@ -272,7 +279,7 @@ impl State {
         totals
     }
 
-    /// A tenant's row in the present windows.
+    /// Returns a copy of a tenant's row with its quotas advanced to the current windows.
     fn rolled(&self, tenant: &Tenant) -> Tenant {
         let mut tenant = tenant.clone();
         let windows = tenant.windows(self.windows);
@@ -280,52 +287,55 @@ impl State {
         tenant
     }
 
-    /// Whether a key must be refused, by its SHA-256, whatever any store of keys has.
+    /// Returns whether the key with this SHA-256 hash is revoked. A revocation overrides every key store.
     pub fn is_revoked(&self, hash: &[u8; 32]) -> bool {
         self.revoked.contains(Credential::Hash(*hash))
     }
 
-    /// Whether every key of a tenant must be refused.
+    /// Returns whether all of a tenant's keys are revoked.
     pub fn is_scope_revoked(&self, scope: Scope) -> bool {
         self.revoked.contains(Credential::Scope(scope))
     }
 
-    /// How many keys and tenants are revoked.
+    /// Returns the number of revoked keys and tenants.
     pub fn revoked_count(&self) -> usize {
         self.revoked.rows.len()
     }
 
-    /// Changes whenever what is revoked does: whoever keeps keys then checks them again.
+    /// Returns a counter that changes whenever the revocations change. Cached keys must then be checked again.
     pub fn revoked_version(&self) -> u64 {
         self.revoked.version
     }
 
-    /// The limits that a tenant is held to, if the ledger has a row of it. They bind only above the version at hand.
+    /// Returns the limits that the ledger has stored for a tenant, if any. They override the caller's copy only if
+    /// their version is newer.
     pub fn limits_of(&self, scope: Scope) -> Option<TenantLimits> {
         self.time_rules.limits_of(scope).or_else(|| self.tenants.get(&scope).map(|tenant| tenant.limits))
     }
 
-    /// Changes whenever an operation sets a tenant's limits: whoever keeps limits then compares versions.
+    /// Returns a counter that changes whenever an operation sets a tenant's limits. The versions of cached limits must
+    /// then be checked again.
     pub fn limits_version(&self) -> u64 {
         self.limits_version
     }
 
-    /// The level that the group has finalized: what it may write is known to builds of this level, and of higher ones.
+    /// Returns the finalized cluster level. Builds of this level or higher can read everything that the cluster writes.
     pub fn level(&self) -> u32 {
         self.level.max(1)
     }
 
-    /// The rules of the firewall that hold.
+    /// Returns the active guardrail rules.
     pub fn firewall(&self) -> FirewallRules {
         self.firewall
     }
 
-    /// The models that were added to those of the nodes' files.
+    /// Returns the list of models that were added in addition to the models in the nodes' configuration files.
     pub fn models(&self) -> ModelList {
         self.models
     }
 
-    /// Why a tenant's limit would refuse a request now, beside what waits already.
+    /// Returns the tenant limit that would reject a request at `now` and the time to retry, taking the `queued` amounts
+    /// into account. Returns `None` if the request fits.
     pub fn tenant_refuses(
         &self,
         limits: &TenantLimits,
@@ -336,7 +346,7 @@ impl State {
         self.tenant_at(limits, now).refuses(amounts, queued, self.rules_in_force())
     }
 
-    /// A tenant as it is at `now`, with these limits unless newer ones are known.
+    /// Returns a copy of a tenant's row as of `now`, using `limits` unless the ledger has newer limits.
     pub(super) fn tenant_at(&self, limits: &TenantLimits, now: Stamp) -> Tenant {
         let limits = &self.time_rules.limits_with(limits);
         let mut tenant = match self.tenants.get(&limits.scope) {
@@ -347,35 +357,35 @@ impl State {
         tenant
     }
 
-    /// The present lease of a node.
+    /// Returns a node's current lease.
     pub fn who(&self, node: NodeId) -> Option<LeaseId> {
         self.nodes.get(&node).map(|row| row.who(node))
     }
 
-    /// A node's row.
+    /// Returns a node's row.
     pub fn node(&self, node: NodeId) -> Option<&NodeRow> {
         self.nodes.get(&node)
     }
 
-    /// Every node.
+    /// Returns an iterator over all nodes.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeRow)> {
         self.nodes.iter().map(|(&node, row)| (node, row))
     }
 
-    /// Leases that nobody renewed in time and that still hold something.
+    /// Returns the leases that were not renewed in time and still hold capacity.
     pub(crate) fn due_expiries(&self, now: Stamp) -> impl Iterator<Item = LeaseId> + '_ {
         let due = self.nodes.iter().filter(move |(_, row)| now.0 >= row.renewed.0 + LEASE_US);
         due.filter(|&(&node, row)| self.holds_units(node, row)).map(|(&node, row)| row.who(node))
     }
 
-    /// When the next lease ends unless it is renewed, or a lost permit comes back.
+    /// Returns the next time at which a lease expires unless it is renewed, or at which a lost permit is released.
     pub(crate) fn next_expiry(&self) -> Option<Stamp> {
         let holding = self.nodes.iter().filter(|&(&node, row)| self.holds_units(node, row));
         let leases = holding.map(|(_, row)| Stamp(row.renewed.0 + LEASE_US));
         leases.chain(self.lost_dues()).min()
     }
 
-    /// Whether permits of lost incarnations come back at `now`.
+    /// Returns whether any permits of lost incarnations are due for release at `now`.
     pub(crate) fn lost_is_due(&self, now: Stamp) -> bool {
         self.lost_dues().any(|due| due <= now)
     }
@@ -395,7 +405,8 @@ impl State {
         pools.chain(tenants).chain(silent).chain(slices)
     }
 
-    /// Whether a node holds anything that its lease's end takes away, or puts in doubt.
+    /// Returns whether a node holds units that would be burned, or permits that would become unsettled, if its lease
+    /// ended.
     pub(crate) fn holds_units(&self, node: NodeId, row: &NodeRow) -> bool {
         let is_lent = |slice: LentSlice| slice.is_leased || (slice.permits > 0 && !row.is_silent);
         let is_held = |open: &Reservation| open.attached || open.slice.is_some_and(is_lent);
@@ -407,7 +418,7 @@ impl State {
         self.nodes.get(&NodeId(node)).is_some_and(|row| row.open.contains_key(&seq))
     }
 
-    /// Units that are out on any resource: zero after quiet.
+    /// Returns the total outstanding units across all resources. The total is zero once all activity has stopped.
     pub fn outstanding(&self) -> u64 {
         let out = |buckets: ByRate<Option<&Bucket>>| {
             buckets.into_iter().flatten().map(|bucket| bucket.outstanding).sum::<u64>()
@@ -426,7 +437,7 @@ impl State {
         pools.sum::<u64>() + tenants.sum::<u64>() + self.replicas.placed.len() as u64
     }
 
-    /// What is wrong with the books of pools and tenants, if anything: L1, L5.
+    /// Returns a description of the first violation of L1 or L5 in any pool or tenant, if there is one.
     pub fn breach(&self) -> Option<String> {
         for pool in self.pools.values() {
             if let Some(why) = pool.breach(self.rules) {
@@ -456,7 +467,8 @@ pub(super) fn quota_views(tenant: &Tenant) -> Vec<QuotaView> {
 }
 
 fn pool_view(id: PoolId, pool: &Pool, now: Stamp, rules: Rules) -> PoolView {
-    let (buckets, limits) = (pool.buckets(), pool.in_force().rates());
+    let buckets = pool.buckets();
+    let limits = pool.in_force().rates();
     let [tokens, requests, input_tokens, output_tokens] =
         std::array::from_fn(|kind| limits[kind].and(buckets[kind]).map(|bucket| bucket_view(bucket, now)));
     PoolView {
@@ -487,12 +499,12 @@ fn bucket_view(bucket: &Bucket, now: Stamp) -> BucketView {
 }
 
 impl NodeRow {
-    /// The number of the process's life, which grows with each start of the node.
+    /// Returns the node's start count, which increases each time the node starts.
     pub fn life(&self) -> u64 {
         self.life
     }
 
-    /// When the lease was last renewed.
+    /// Returns the time at which the lease was last renewed.
     pub fn renewed(&self) -> Stamp {
         self.renewed
     }

@@ -1,36 +1,39 @@
-//! An engine as vLLM schedules: slots, KV memory, a cache of prefixes, prompts read in chunks between the tokens of others, and the youngest
-//! request preempted when memory runs out.
+//! A simulated inference engine that schedules like vLLM.
+//!
+//! It models slots, KV memory, a prefix cache, and chunked prefill interleaved with decoding. The newest request is
+//! preempted when memory runs out.
 
 use crate::trace::{SYSTEM_TOKENS, Turn};
 use ledger::entry::Reading;
 use std::collections::{BTreeMap, VecDeque};
 
-/// What a step takes: so much in any case, and so much for each token that is read or written. Units: nanoseconds.
+/// The fixed duration of a step, in nanoseconds. Each prefilled token adds `READ_NS`, and each generated token adds
+/// `WRITE_NS`.
 ///
-/// Source: the coefficients that the simulator BLIS (github.com/inference-sim/inference-sim) fitted to measurements of vLLM with Llama 3.1 8B
-/// on two H100 (its `defaults.yaml`).
+/// These are the coefficients that the BLIS simulator (github.com/inference-sim/inference-sim) fitted to measurements
+/// of vLLM with Llama 3.1 8B on two H100 GPUs (see its `defaults.yaml`).
 const STEP_NS: u64 = 6_910_420;
 const READ_NS: u64 = 17_670;
 const WRITE_NS: u64 = 2_840;
 
-/// Tokens of prompts in one step.
+/// The maximum number of prompt tokens that one step processes.
 const CHUNK_TOKENS: u64 = 2_048;
 
-/// How fast it reads.
+/// The engine's prefill throughput.
 pub(crate) const PROMPT_TOKENS_PER_SEC: u64 = 1_000_000_000 / READ_NS;
 
-/// What an engine has room for.
+/// The capacity of an engine.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Size {
     pub(crate) slots: u32,
     pub(crate) kv_tokens: u32,
-    /// Whether the gateway is told its slots; vLLM's metrics do not have them.
+    /// Whether the engine reports its slot count to the gateway. The metrics of vLLM do not include it.
     pub(crate) says_slots: bool,
 }
 
-/// What a client sees of its request.
+/// An event that a client observes for its request.
 pub(crate) enum Event {
-    /// Its first token, and how much of its prompt came out of the cache.
+    /// The first token, with the number of prompt tokens that came from the cache.
     First {
         user: usize,
         cached: u64,
@@ -40,7 +43,7 @@ pub(crate) enum Event {
     },
 }
 
-/// Text that requests have in common.
+/// A prefix that several requests share.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Text {
     System(u64),
@@ -57,7 +60,7 @@ struct Job {
 }
 
 impl Job {
-    /// Its memory beside the system prompt.
+    /// Returns the job's KV memory in tokens, excluding the system prompt.
     fn own_tokens(&self) -> u64 {
         self.turn.prompt_tokens - SYSTEM_TOKENS + self.written
     }
@@ -67,13 +70,13 @@ pub(crate) struct Engine {
     size: Size,
     running: Vec<Job>,
     waiting: VecDeque<Job>,
-    /// What no running request uses, the oldest first.
+    /// The cached prefixes that no running request is using, oldest first.
     cache: VecDeque<(Text, u64)>,
-    /// How many running requests use each system prompt.
+    /// The number of running requests that use each system prompt.
     systems: BTreeMap<u64, u64>,
     step_ends_us: u64,
     pub(crate) preempted: u64,
-    /// Tokens of answers, in all.
+    /// The total number of output tokens generated.
     pub(crate) written: u64,
 }
 
@@ -83,14 +86,14 @@ impl Engine {
         Self { size, running, waiting, cache, systems, step_ends_us: 0, preempted: 0, written: 0 }
     }
 
-    /// Takes a request into its queue: at the end, or `by_priority` before all that are less urgent.
+    /// Adds a request to the end of the queue, or ahead of all lower-priority requests if `by_priority` is set.
     pub(crate) fn send(&mut self, user: usize, turn: Turn, by_priority: bool) {
         let place = self.waiting.iter().position(|job| by_priority && job.turn.priority > turn.priority);
         let job = Job { user, turn, written: 0, unread: 0, cached: None, was_preempted: false };
         self.waiting.insert(place.unwrap_or(self.waiting.len()), job);
     }
 
-    /// The connection of a request is closed.
+    /// Aborts a request whose connection was closed.
     pub(crate) fn abort(&mut self, user: usize) {
         self.waiting.retain(|job| job.user != user);
         if let Some(at) = self.running.iter().position(|job| job.user == user) {
@@ -102,12 +105,12 @@ impl Engine {
         self.running.iter().map(Job::own_tokens).sum::<u64>() + self.systems.len() as u64 * SYSTEM_TOKENS
     }
 
-    /// Requests that it has, and those of them in its queue.
+    /// Returns the total number of requests on the engine, and the number that are queued.
     pub(crate) fn requests(&self) -> (u64, u64) {
         ((self.running.len() + self.waiting.len()) as u64, self.waiting.len() as u64)
     }
 
-    /// How much of a prompt it would not have to read now.
+    /// Returns the number of a prompt's tokens that are currently cached.
     pub(crate) fn knows(&self, turn: &Turn) -> u64 {
         let cached = |text| self.cache.iter().find(|(known, _)| *known == text).map_or(0, |(_, tokens)| *tokens);
         match if self.systems.contains_key(&turn.system) { SYSTEM_TOKENS } else { cached(Text::System(turn.system)) } {
@@ -116,7 +119,7 @@ impl Engine {
         }
     }
 
-    /// What its metrics say.
+    /// Returns the engine's metrics.
     pub(crate) fn reading(&self) -> Reading {
         Reading {
             slots: self.size.says_slots.then_some(self.size.slots),
@@ -127,7 +130,7 @@ impl Engine {
         }
     }
 
-    /// Ends the step that is over by now, and begins the next.
+    /// Completes the current step if it has ended by `now_us`, and starts the next step.
     pub(crate) fn advance(&mut self, now_us: u64, events: &mut Vec<Event>) {
         if now_us < self.step_ends_us {
             return;
@@ -195,7 +198,7 @@ impl Engine {
         true
     }
 
-    /// What it has read stays in the cache.
+    /// Stops a running job. The tokens that it has processed stay in the cache.
     fn stop(&mut self, at: usize) -> Job {
         let job = self.running.remove(at);
         self.cache.push_back((Text::Conversation(job.turn.conversation), job.own_tokens().saturating_sub(job.unread)));
@@ -213,7 +216,7 @@ impl Engine {
         at.and_then(|at| self.cache.remove(at)).map_or(0, |(_, tokens)| tokens)
     }
 
-    /// The ends of the oldest texts go.
+    /// Evicts tokens from the ends of the oldest cached prefixes until the cache fits in memory.
     fn evict(&mut self) {
         let cached: u64 = self.cache.iter().map(|(_, tokens)| tokens).sum();
         let mut over = (self.kv_used() + cached).saturating_sub(u64::from(self.size.kv_tokens));

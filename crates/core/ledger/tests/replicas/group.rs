@@ -1,4 +1,5 @@
-//! Three nodes: the shipped lease holders, policy and ledger, and the messages between them. It holds no rule of admission.
+//! A simulated three-node cluster that passes messages between the production lease holders, policy and ledger. It
+//! contains no admission logic.
 
 use crate::chance::Chance;
 use ledger::entry::{
@@ -15,14 +16,14 @@ use std::collections::BTreeMap;
 pub(crate) const NODES: usize = 3;
 pub(crate) const MODEL: &str = "m";
 
-/// The defaults of a node's file, but for the speed of these engines.
+/// The default replica settings of a node's config file, except for the speed of the simulated engines.
 pub(crate) const TERMS: ReplicaTerms = ReplicaTerms {
     kv_percent: 100,
     prompt_tokens_per_sec: crate::engine::PROMPT_TOKENS_PER_SEC,
     wait_aim_us: 2_000_000,
 };
 
-/// From the beginning of a round until its replies are at the nodes.
+/// The time from the start of a round until its replies reach the nodes.
 const ROUND_US: u64 = 3_000;
 const ELECTION_US: u64 = 1_500_000;
 pub(crate) const REQUEST_US_MAX: u64 = 600_000_000;
@@ -30,18 +31,18 @@ pub(crate) const REQUEST_US_MAX: u64 = 600_000_000;
 pub(crate) struct Group {
     pub(crate) state: State,
     pub(crate) now_us: u64,
-    /// None: killed.
+    /// Each node's lease holder, or `None` if the node was killed.
     holders: Vec<Option<LeaseHolder>>,
     users: BTreeMap<(usize, WaitId), usize>,
     policy: Policy,
     term: u64,
     contacts: Vec<Contact>,
     replies: Vec<Reply>,
-    /// Until then a round is in flight, or nobody leads.
+    /// The time until which a round is in flight or there is no leader.
     busy_until_us: u64,
     is_electing: bool,
     wake_us: u64,
-    /// So many messages in a thousand are lost, and so many come twice.
+    /// The number of messages per thousand that are lost. The same number are duplicated.
     pub(crate) loss_per_mille: u64,
     chance: Chance,
 }
@@ -71,7 +72,7 @@ impl Group {
         group
     }
 
-    /// A process begins on a node, whose machine has run all the time.
+    /// Starts a process on a node whose machine has not rebooted.
     pub(crate) fn start(&mut self, node: usize, life: u64) {
         let id = NodeId(node as u64);
         let outcome = self.apply(vec![Op::NodeUp { node: id, boot_id: "boot".into(), life }]).outcomes.remove(0);
@@ -91,7 +92,7 @@ impl Group {
         self.apply(vec![Op::Replicas { pool: MODEL.into(), change }]).outcomes.remove(0)
     }
 
-    /// So many replicas are there.
+    /// Reports that the model has the given number of replicas.
     pub(crate) fn find(&mut self, replicas: usize) {
         let addresses = (0..replicas).map(|number| format!("gpu-{number}:8000").into()).collect();
         self.change(ReplicaChange::Found { terms: TERMS, addresses, problem: None });
@@ -109,7 +110,7 @@ impl Group {
         self.holders[node].is_some()
     }
 
-    /// The node that leads dies, with all that it knew beside the ledger.
+    /// Kills the leader, which loses all its state outside the ledger.
     pub(crate) fn kill_leader(&mut self, node: usize) {
         self.holders[node] = None;
         self.replies.clear();
@@ -117,8 +118,11 @@ impl Group {
     }
 
     pub(crate) fn ask(&mut self, node: usize, user: usize, priority: u8, need: ReplicaNeed) {
-        let (spend, weight) = (Spend::tokens(need.tokens()), need.tokens());
-        let (pool, priority, tenant) = (PoolId(0), Priority(priority), need.team);
+        let spend = Spend::tokens(need.tokens());
+        let weight = need.tokens();
+        let pool = PoolId(0);
+        let priority = Priority(priority);
+        let tenant = need.team;
         let request = Request { pool, priority, spend, weight, tenant, tenants: [].into(), replica: Some(need.into()) };
         match self.holders[node].as_mut().unwrap().admit(Boot(self.now_us), &request) {
             Decision::Wait(id) => self.users.insert((node, id), user),
@@ -130,10 +134,11 @@ impl Group {
         self.holders[node].as_mut().unwrap().settle(ticket, used);
     }
 
-    /// A millisecond goes by; gives the users whose requests may go.
+    /// Advances time by one millisecond, and returns the users whose requests were granted, with their tickets.
     pub(crate) fn tick(&mut self) -> Vec<(usize, Ticket)> {
         self.now_us += 1_000;
-        let (now, mut granted) = (Boot(self.now_us), Vec::new());
+        let now = Boot(self.now_us);
+        let mut granted = Vec::new();
         let is_free = self.now_us >= self.busy_until_us;
         if is_free && std::mem::take(&mut self.is_electing) {
             self.term += 1;
@@ -142,7 +147,8 @@ impl Group {
             self.holders.iter_mut().flatten().for_each(LeaseHolder::resend_unanswered);
         }
         for reply in if is_free { std::mem::take(&mut self.replies) } else { Vec::new() } {
-            let (node, copies) = (reply.who.node.0 as usize, self.copies());
+            let node = reply.who.node.0 as usize;
+            let copies = self.copies();
             let Some(holder) = &mut self.holders[node] else { continue };
             for (id, outcome) in (0..copies).flat_map(|_| holder.reply(now, &reply)) {
                 let WaitOutcome::Granted { ticket, .. } = outcome else { panic!("{outcome:?}") };

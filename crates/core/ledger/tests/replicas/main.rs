@@ -1,9 +1,11 @@
-//! A simulator of engines behind the shipped ledger, beside other ways of routing on the same conversations. `make sim-replicas` prints its
-//! tables; `TRACES` says how many traces are run, each from a seed.
+//! A simulator that compares the production ledger with other routing strategies, using the same engines and
+//! conversations.
+//!
+//! `make sim-replicas` prints the result tables. `TRACES` sets the number of traces to run, each with its own seed.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on stops where it is")]
 
-#[path = "../../../tests/sim/chance.rs"]
+#[path = "../../../../../tests/sim/chance.rs"]
 mod chance;
 mod engine;
 mod group;
@@ -15,10 +17,10 @@ use engine::Size;
 use run::{Figures, Router, SECOND_US, Setup, run};
 use std::io::Write;
 
-/// Slots run out long before memory does.
+/// An engine that runs out of slots long before it runs out of memory.
 const FEW_SLOTS: Size = Size { slots: 32, kv_tokens: 600_000, says_slots: true };
 
-/// Memory runs out, and nobody is told the slots.
+/// An engine that runs out of memory first, and does not report its slot count.
 const LITTLE_MEMORY: Size = Size { slots: 256, kv_tokens: 200_000, says_slots: false };
 
 fn setups(size: Size, users: usize) -> impl Iterator<Item = Setup> {
@@ -39,7 +41,7 @@ fn ms(sorted_us: &[u64], percent: usize) -> u64 {
     sorted_us[(sorted_us.len() - 1) * percent / 100] / 1_000
 }
 
-/// Runs these routers and the ledger, and prints a line for each.
+/// Runs the given routers and the ledger, and prints a line of results for each.
 fn side_by_side(what: &str, setup: Setup, others: &[Router]) -> (Figures, Vec<Figures>) {
     let mut table = format!(
         "\n{what}, seed {}\nrouter       first token p50/p99 ms  urgent p50/p99 ms  hits (choice, best) tokens/s  uneven  own queue  KV used  preempted\n",
@@ -78,8 +80,8 @@ fn most_tokens(all: &[Figures]) -> f64 {
 }
 
 #[test]
-fn replicas_are_even_within_a_tenth_and_hits_within_a_tenth_of_the_best() {
-    // Few users take longer for enough conversations to be even at all.
+fn replica_balance_and_cache_hits_are_within_a_tenth_of_ideal() {
+    // With few users, it takes longer to run enough conversations for the load to even out.
     let few = setups(FEW_SLOTS, 16).map(|setup| Setup { lasts_us: 900 * SECOND_US, ..setup });
     for setup in few.chain(setups(FEW_SLOTS, 170)) {
         let (ours, _) = side_by_side(&format!("{} users, 32 slots", setup.users), setup, &OTHERS);
@@ -94,7 +96,8 @@ fn at_full_load_urgent_requests_are_next_and_no_tokens_are_lost() {
         assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.98);
         assert!(ours.uneven <= 0.1 && ours.hits >= ours.best_hits * 0.9);
         assert!(ours.own_queue < 1.0 && ours.most_at_once == 32, "{} {}", ours.own_queue, ours.most_at_once);
-        // The last of the others has priorities, too; but its replicas are uneven, and everybody else waits for that.
+        // The last of the other routers also has priorities, but it loads the replicas unevenly, which delays all other
+        // requests.
         let (target_first, without_priorities) = others.split_last().unwrap();
         assert!(without_priorities.iter().all(|other| ms(&ours.urgent_us, 99) * 10 < ms(&other.urgent_us, 99)));
         assert!(ms(&ours.first_us, 99) * 2 < ms(&target_first.first_us, 99));
@@ -102,7 +105,7 @@ fn at_full_load_urgent_requests_are_next_and_no_tokens_are_lost() {
 }
 
 #[test]
-fn slots_that_an_engine_does_not_name_are_learned_from_its_queue() {
+fn unreported_engine_slots_are_learned_from_the_queue() {
     for setup in setups(Size { slots: 48, says_slots: false, ..FEW_SLOTS }, 400) {
         let (ours, others) = side_by_side("400 users, 48 slots that nobody names", setup, &[Router::Hash]);
         assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.98 && ours.own_queue < 4.0);
@@ -110,7 +113,7 @@ fn slots_that_an_engine_does_not_name_are_learned_from_its_queue() {
 }
 
 #[test]
-fn where_memory_is_short_no_tokens_are_lost_either_and_what_caches_still_have_is_found() {
+fn low_memory_loses_no_tokens_and_still_finds_cached_prefixes() {
     for setup in [160, 190, 320].into_iter().flat_map(|users| setups(LITTLE_MEMORY, users)) {
         let (ours, others) = side_by_side(&format!("{} users, little memory", setup.users), setup, &OTHERS);
         assert!(ours.tokens_per_sec >= most_tokens(&others) * 0.98 && ours.own_queue < 1.0);
@@ -119,7 +122,7 @@ fn where_memory_is_short_no_tokens_are_lost_either_and_what_caches_still_have_is
 }
 
 #[test]
-fn with_a_kill_at_nine_tenths_of_memory_at_most_one_request_in_a_thousand_is_preempted() {
+fn a_kill_at_90_percent_memory_preempts_at_most_one_request_in_a_thousand() {
     for setup in setups(LITTLE_MEMORY, 320) {
         let (ours, _) = side_by_side(
             "320 users, little memory, the leader killed",
@@ -131,23 +134,24 @@ fn with_a_kill_at_nine_tenths_of_memory_at_most_one_request_in_a_thousand_is_pre
 }
 
 #[test]
-fn long_answers_of_models_that_reason_are_hardly_preempted_either() {
+fn long_reasoning_responses_are_rarely_preempted() {
     for setup in setups(Size { kv_tokens: 400_000, ..LITTLE_MEMORY }, 320) {
-        // So few and so unlike answers take an hour for chance to move the tokens of a second by less than a percent.
+        // Responses are so few and so varied that it takes an hour for the random variation in throughput to fall below
+        // 1%.
         let setup = Setup { output_times: 6, lasts_us: 3_600 * SECOND_US, ..setup };
         let (ours, others) = side_by_side(
             "320 users, little memory, answers six times as long",
             setup,
             &[Router::Hash, Router::LeastBusy],
         );
-        // The others fill all memory, at the price of preempting one request in six.
+        // The other routers fill all memory, at the cost of preempting one request in six.
         assert!(ours.kv_used >= 0.9 && ours.tokens_per_sec >= most_tokens(&others) * 0.98);
         assert!(ours.preempted * 1_000 <= ours.requests && ours.uneven <= 0.1);
     }
 }
 
 #[test]
-fn no_engine_gets_more_than_its_slots_whatever_is_lost_or_repeated() {
+fn no_engine_exceeds_its_slots_despite_lost_or_duplicated_messages() {
     for setup in setups(FEW_SLOTS, 320) {
         let setup = Setup { kill_us: Some(50 * SECOND_US), loss_per_mille: 50, lasts_us: 100 * SECOND_US, ..setup };
         let ours = run(setup, Router::Ledger);
@@ -156,14 +160,14 @@ fn no_engine_gets_more_than_its_slots_whatever_is_lost_or_repeated() {
 }
 
 #[test]
-fn a_share_is_lent_while_its_team_sleeps_and_is_its_own_when_it_wakes() {
+fn an_idle_teams_share_is_lent_and_reclaimed_when_it_becomes_active() {
     for setup in setups(FEW_SLOTS, 320) {
         let setup = Setup { lasts_us: 120 * SECOND_US, ..setup };
         let with_team =
             |users, wakes_us| run(Setup { users: 320 + users, team: Some((users, wakes_us)), ..setup }, Router::Ledger);
         assert!(with_team(1, 1_000 * SECOND_US).tokens_per_sec >= run(setup, Router::Ledger).tokens_per_sec * 0.98);
 
-        // It asks with the lowest priority, which nobody else would be served at.
+        // The team uses the lowest priority, at which no other user would be served.
         let one = with_team(1, 60 * SECOND_US);
         let longest_ms = one.team_us.iter().max().unwrap() / 1_000;
         assert!(longest_ms < 600 && ms(&one.first_us, 50) > 1_500, "{longest_ms} ms");

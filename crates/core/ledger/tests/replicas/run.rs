@@ -1,4 +1,4 @@
-//! Users, four engines, and a way of routing between them; and what comes of it.
+//! One simulation run, with users, four engines and a routing strategy, and the metrics that it produces.
 
 use crate::chance::Chance;
 use crate::engine::{Engine, Event, Size};
@@ -13,21 +13,22 @@ pub(crate) const REPLICAS: usize = 4;
 pub(crate) const SECOND_US: u64 = 1_000_000;
 pub(crate) const TEAM: Scope = Scope { kind: ScopeKind::Team, id: [1; 16] };
 
-/// Nothing counts before, but preemptions.
+/// The warm-up period, during which only preemptions are counted.
 const WARM_US: u64 = 30 * SECOND_US;
 
-/// As the leader does it.
+/// The interval between replica checks, which matches the real leader's interval.
 const CHECK_EVERY_US: u64 = 250_000;
 const CHECK_TAKES_US: u64 = 10_000;
 
-/// Who chooses the replica. All but the ledger send at once, into the engines' own queues.
+/// The strategy for choosing a replica. All strategies except the ledger send requests immediately to the engines' own
+/// queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Router {
     RoundRobin,
     Hash,
-    /// Each of three routers by its own requests in flight.
+    /// Each of three routers picks the replica with the fewest of that router's own requests in flight.
     LeastBusy,
-    /// A target by the hash, then a queue by priority before each: decisions 0011 and 0024.
+    /// The target is chosen by hash, and each target has a priority queue (decisions 0011 and 0024).
     TargetFirst,
     Ledger,
 }
@@ -37,34 +38,40 @@ pub(crate) struct Setup {
     pub(crate) seed: u64,
     pub(crate) size: Size,
     pub(crate) users: usize,
-    /// Answers are so many times as long as those of a chat.
+    /// The length of responses, as a multiple of the length of chat responses.
     pub(crate) output_times: u64,
     pub(crate) lasts_us: u64,
-    /// When the leader is killed. It does not come back.
+    /// The time at which the leader is permanently killed.
     pub(crate) kill_us: Option<u64>,
     pub(crate) loss_per_mille: u64,
-    /// So many of the users are of a team that owns half, and ask with the lowest priority from then on.
+    /// The number of users in a team that is guaranteed half of the capacity, and the time at which they start sending
+    /// requests with the lowest priority.
     pub(crate) team: Option<(usize, u64)>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
-    /// Times to the first token, in order: of all, of the urgent, and of the team in the order in which they came.
+    /// The sorted times to first token of all requests. `urgent_us` has the sorted times of urgent requests, and
+    /// `team_us` has the team's times in chronological order.
     pub(crate) first_us: Vec<u64>,
     pub(crate) urgent_us: Vec<u64>,
     pub(crate) team_us: Vec<u64>,
     pub(crate) hits: f64,
-    /// With caches that forget nothing; and with these, had each request gone at its time to the one that knew most of it, full or not.
+    /// The hit rate with caches that never evict.
+    ///
+    /// `best_choice_hits` is the hit rate with the real caches if each request had gone to the replica that had most of
+    /// its prompt cached at the time, even if that replica was full.
     pub(crate) best_hits: f64,
     pub(crate) best_choice_hits: f64,
     pub(crate) tokens_per_sec: f64,
-    /// How far the replica that is furthest from the mean is, in tokens written.
+    /// The largest relative deviation of any replica's output tokens from the mean.
     pub(crate) uneven: f64,
-    /// Means over time: of KV memory, of requests in one engine's queue, and of the team's part of all requests at engines.
+    /// The average KV memory utilization over time. `own_queue` is the average queue length of an engine, and
+    /// `team_part` is the team's average share of the requests on the engines.
     pub(crate) kv_used: f64,
     pub(crate) own_queue: f64,
     pub(crate) team_part: f64,
-    /// The most requests that one engine had at once.
+    /// The maximum number of concurrent requests on one engine.
     pub(crate) most_at_once: u64,
     pub(crate) requests: u64,
     pub(crate) preempted: u64,
@@ -73,7 +80,7 @@ pub(crate) struct Figures {
 #[derive(Default)]
 struct User {
     turns: Vec<Turn>,
-    /// When it asks next; none while it waits for an answer.
+    /// The time of the user's next request, or `None` while the user is waiting for a response.
     asks_us: Option<u64>,
     asked_us: u64,
     node: usize,
@@ -88,19 +95,21 @@ struct World {
     users: Vec<User>,
     conversations: u64,
     sent: usize,
-    /// What a node has learned of the length of answers.
+    /// A node's moving average of the response length, multiplied by 32.
     usual_output: u64,
     checks: Vec<ReplicaCheck>,
     figures: Figures,
-    /// Tokens of prompts: cached, known, all.
+    /// The prompt tokens as `[cached, previously seen, total]`.
     prompts: [u64; 3],
-    /// Of those that were sent: what the best engine knew, all.
+    /// The prompt tokens of the sent requests as `[cached on the best engine, total]`.
     sent_prompts: [u64; 2],
 }
 
 pub(crate) fn run(setup: Setup, router: Router) -> Figures {
     let mut world = World::new(setup, router);
-    let (mut before, mut samples, mut team_samples) = (Vec::new(), 0.0, 0.0);
+    let mut before = Vec::new();
+    let mut samples = 0.0;
+    let mut team_samples = 0.0;
     while world.group.now_us < setup.lasts_us {
         world.tick(true);
         let now_us = world.group.now_us;
@@ -122,7 +131,8 @@ pub(crate) fn run(setup: Setup, router: Router) -> Figures {
     }
     let written: Vec<f64> =
         world.engines.iter().zip(before).map(|(engine, before)| (engine.written - before) as f64).collect();
-    let (all, [cached, known, prompts]) = (written.iter().sum::<f64>(), world.prompts);
+    let all = written.iter().sum::<f64>();
+    let [cached, known, prompts] = world.prompts;
     let best_choice_hits = world.sent_prompts[0] as f64 / world.sent_prompts[1] as f64;
     let mut figures = std::mem::take(&mut world.figures);
     world.drain();
@@ -271,7 +281,8 @@ impl World {
     fn hear(&mut self, event: &Event) {
         match *event {
             Event::First { user, cached } if self.group.now_us > WARM_US => {
-                let (turn, took_us) = (self.turn(user), self.group.now_us - self.users[user].asked_us);
+                let turn = self.turn(user);
+                let took_us = self.group.now_us - self.users[user].asked_us;
                 self.figures.first_us.push(took_us);
                 match self.wakes_us(user) {
                     Some(_) => self.figures.team_us.push(took_us),
@@ -294,7 +305,7 @@ impl World {
         }
     }
 
-    /// The connections of the node close, and its clients ask another one.
+    /// Kills the leader. Its connections close, and its clients retry on another node.
     fn kill(&mut self) {
         self.group.kill_leader(0);
         self.checks.clear();
@@ -306,7 +317,7 @@ impl World {
         }
     }
 
-    /// Nobody asks any more: every request is answered, and then nothing is held.
+    /// Stops new requests, and asserts that all remaining requests complete and that no capacity stays reserved.
     fn drain(&mut self) {
         let until_us = self.group.now_us + 120 * SECOND_US * self.setup.output_times;
         while self.users.iter().any(|user| user.asks_us.is_none()) || self.group.state.outstanding() > 0 {

@@ -1,4 +1,5 @@
-//! Single requests before the shipped ledger, with engines that only say what a scene needs.
+//! Scenarios with individual requests against the production ledger, using stub engines that report only what each
+//! scenario needs.
 
 use crate::group::{Group, REQUEST_US_MAX};
 use crate::run::TEAM;
@@ -11,7 +12,8 @@ const TWO_SLOTS: Reading =
     Reading { slots: Some(2), kv_tokens: Some(100_000), running: None, waiting: 0, kv_used: None };
 
 fn check(group: &mut Group, replica: u32, reading: Reading) {
-    let (replica, began) = (ReplicaId(replica), Stamp(group.now_us));
+    let replica = ReplicaId(replica);
+    let began = Stamp(group.now_us);
     let ended = group.set().rows[&replica].ended;
     group.change(ReplicaChange::Checked(ReplicaCheck { replica, found: Ok(reading), began, ended }));
 }
@@ -32,7 +34,7 @@ fn need(hash: u64, tokens: u64) -> ReplicaNeed {
     }
 }
 
-/// What is granted within so many milliseconds.
+/// Runs for `ms` milliseconds, and returns the grants made in that time.
 fn wait(group: &mut Group, ms: u64) -> Vec<(usize, Ticket)> {
     (0..ms).flat_map(|_| group.tick()).collect()
 }
@@ -47,12 +49,13 @@ fn places(granted: &[(usize, Ticket)]) -> Vec<(usize, u32)> {
 }
 
 #[test]
-fn the_ledger_places_nothing_where_there_is_no_room_whatever_a_leader_proposes() {
+fn the_ledger_never_places_a_request_on_a_full_replica() {
     let mut group = ready(1, TWO_SLOTS);
     group.find(2);
     let who = group.state.who(NodeId(0)).unwrap();
     let mut place = |seq, replica, tokens| {
-        let (spend, need) = (Spend::tokens(1), need(seq, tokens).into());
+        let spend = Spend::tokens(1);
+        let need = need(seq, tokens).into();
         let op = Op::Place { who, seq, pool: PoolId(0), spend, tenants: [].into(), replica: ReplicaId(replica), need };
         match group.apply(vec![op]).outcomes.remove(0) {
             Outcome::Reserved(hold) => hold.replica.map(|replica| replica.0),
@@ -87,7 +90,7 @@ fn a_short_wait_for_a_warm_cache_is_worth_it_and_a_long_one_is_not() {
 }
 
 #[test]
-fn one_that_leaves_finishes_what_it_has_and_gets_nothing_more() {
+fn a_departing_replica_finishes_its_requests_and_gets_no_new_ones() {
     let mut group = ready(1, TWO_SLOTS);
     let running = served(&mut group, 0, need(1, 10));
     group.find(0);
@@ -102,7 +105,7 @@ fn one_that_leaves_finishes_what_it_has_and_gets_nothing_more() {
 }
 
 #[test]
-fn what_a_dead_node_had_is_free_when_its_engine_or_its_next_process_or_the_time_says_so() {
+fn a_dead_nodes_placements_are_freed_by_engine_report_restart_or_timeout() {
     let full = || {
         let mut group = ready(1, Reading { slots: Some(1), ..TWO_SLOTS });
         served(&mut group, 0, need(1, 10));
@@ -128,7 +131,7 @@ fn what_a_dead_node_had_is_free_when_its_engine_or_its_next_process_or_the_time_
 }
 
 #[test]
-fn requests_of_other_clients_take_room() {
+fn requests_from_other_clients_consume_capacity() {
     let mut group = ready(1, Reading { running: Some(2), ..TWO_SLOTS });
     (1..=2).for_each(|user| group.ask(1, user, 5, need(2, 10)));
     assert_eq!(wait(&mut group, 200).len(), 1, "one, since its figures may be old");
@@ -156,7 +159,7 @@ fn a_booking_is_accepted_only_if_it_can_be_kept() {
 }
 
 #[test]
-fn a_booking_goes_first_in_its_time_only() {
+fn a_booking_has_priority_only_during_its_period() {
     for (quarter, first) in [(101, 1), (102, 2), (104, 1)] {
         let mut group = ready(1, Reading { slots: Some(1), ..TWO_SLOTS });
         group.change(ReplicaChange::Guarantee(Guarantee {
@@ -176,7 +179,7 @@ fn a_booking_goes_first_in_its_time_only() {
 }
 
 #[test]
-fn replicas_are_wanted_for_what_runs_what_waits_and_what_is_booked() {
+fn desired_replicas_cover_running_queued_and_booked_demand() {
     let needed = |group: &Group, waiting, quarter| group.set().needed(waiting, Stamp(group.now_us), quarter);
     let mut group = Group::new(1);
     group.find(0);

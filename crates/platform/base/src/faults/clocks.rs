@@ -1,26 +1,29 @@
-//! Clocks of a machine of its own, though the process shares one with others: the boot clock stands elsewhere and runs at
-//! another rate, the wall clock is set by somebody. A file says how, and may change while the process runs.
+//! Simulates the clocks of a separate machine for a process that shares its machine with other processes.
+//!
+//! The simulated boot clock has an offset and runs at a different rate, and the simulated wall clock can be set. The
+//! settings come from a file, which can change while the process runs.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-/// The environment variable that names the file: four numbers, see [`Clocks`]. What is obeyed is written beside it, into a
-/// file of the same name that ends in `.heard`.
+/// The environment variable with the path of the settings file, which contains the four numbers of [`Clocks`].
+///
+/// Applied settings are written to a file in the same directory, with the same name and the extension `.heard`.
 const FILE: &str = "GATEWAYD_CLOCKS";
 
-/// How long a change of the file may go unnoticed.
+/// The minimum interval between two reads of the settings file.
 const LOOKS_US: u64 = 10_000;
 
-/// How far the clocks are off.
+/// The offsets and drift of the simulated clocks.
 #[derive(Clone, Copy, Debug, Default)]
 struct Clocks {
-    /// The boot clock's true time at which the file was written.
+    /// The real boot-clock time at which the file was written.
     from_us: u64,
-    /// What the boot clock was ahead then.
+    /// The offset of the simulated boot clock at `from_us`.
     ahead_us: i64,
-    /// What it gains since, in millionths.
+    /// The drift of the simulated boot clock since `from_us`, in parts per million.
     rate_ppm: i64,
-    /// What the wall clock is ahead.
+    /// The offset of the simulated wall clock.
     wall_ahead_us: i64,
 }
 
@@ -29,11 +32,11 @@ struct State {
     looked_us: u64,
     text: String,
     clocks: Clocks,
-    /// The boot clock never goes back.
+    /// The latest simulated boot-clock time, which keeps that clock from going backward.
     last_us: u64,
 }
 
-/// The boot clock of this machine's own.
+/// Converts a real boot-clock time to the simulated boot-clock time.
 pub(crate) fn boot(true_us: u64) -> u64 {
     with(true_us, |state| {
         let Clocks { from_us, ahead_us, rate_ppm, .. } = state.clocks;
@@ -44,7 +47,7 @@ pub(crate) fn boot(true_us: u64) -> u64 {
     })
 }
 
-/// The wall clock of this machine's own.
+/// Converts a real wall-clock time to the simulated wall-clock time.
 pub(crate) fn wall(true_us: u64, true_boot_us: u64) -> u64 {
     with(true_boot_us, |state| true_us.saturating_add_signed(state.clocks.wall_ahead_us))
 }
@@ -71,7 +74,8 @@ impl State {
         let numbers: Vec<i64> = text.split_whitespace().filter_map(|number| number.parse().ok()).collect();
         if let [from_us, ahead_us, rate_ppm, wall_ahead_us] = numbers[..] {
             self.clocks = Clocks { from_us: from_us.unsigned_abs(), ahead_us, rate_ppm, wall_ahead_us };
-            // Who changes the file wants to know when it is in force; a failure only leaves it waiting.
+            // Tell the writer of the file that the settings are in effect. If this fails, the writer only keeps
+            // waiting.
             let _ = std::fs::write(path.with_extension("heard"), &text);
             self.text = text;
         }

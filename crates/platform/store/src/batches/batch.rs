@@ -1,47 +1,47 @@
-//! What is known of a batch, and what follows from that: its status, and what all of it will cost. Times are microseconds since 1970, and
-//! money is nano-USD.
+//! The data model of a batch, and the status and cost estimate derived from it. Times are in microseconds since the
+//! Unix epoch, and costs are in nano-USD.
 
 use super::Id;
-use crate::written::moment;
+use crate::format::moment;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// So many lines give the estimate of the whole.
+/// The number of lines from which the cost of the whole batch is estimated.
 pub const SAMPLE_LINES: u64 = 100;
 
-/// A batch.
+/// A batch of requests that run asynchronously.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Batch {
-    /// Its id.
+    /// The ID of the batch.
     pub id: Id,
-    /// Who alone sees it.
+    /// The owner, who has exclusive access to the batch.
     pub owner: Id,
-    /// The key that its lines go under.
+    /// The ID of the API key under which the lines run.
     pub key_id: Id,
-    /// By which routes it was made.
+    /// The API format through which the batch was created.
     pub dialect: Dialect,
-    /// Its session in the ledger; none while scheduling is off.
+    /// The batch's session in the ledger, or `None` if scheduling is disabled.
     pub session: Option<Id>,
-    /// The model of its first line.
+    /// The model of the first line.
     pub model: String,
-    /// The file that has its lines.
+    /// The ID of the file that contains the lines.
     pub input_file: Id,
-    /// When it was made.
+    /// The time at which the batch was created.
     pub created_at: u64,
-    /// What was asked for.
+    /// The parameters that the client requested.
     pub terms: Terms,
-    /// How it stands.
+    /// The current state of the batch.
     pub progress: Progress,
 }
 
-/// Whose interface a batch has.
+/// The API format of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {
-    /// `/v1/batches`.
+    /// OpenAI's format, served at `/v1/batches`.
     #[default]
     Openai,
-    /// `/v1/messages/batches`.
+    /// Anthropic's format, served at `/v1/messages/batches`.
     Anthropic,
 }
 
@@ -53,7 +53,7 @@ impl Dialect {
         }
     }
 
-    /// How the ids of its batches begin.
+    /// Returns the prefix of batch IDs in this API format.
     pub fn prefix(self) -> &'static str {
         match self {
             Self::Openai => "batch_",
@@ -62,132 +62,132 @@ impl Dialect {
     }
 }
 
-/// What was asked for; it never changes.
+/// The immutable parameters with which a batch was created.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Terms {
-    /// The route of its lines.
+    /// The endpoint to which the lines are sent.
     pub endpoint: String,
-    /// Its window, as the client wrote it.
+    /// The completion window, as the client specified it.
     pub window: String,
-    /// The end of that.
+    /// The time at which the completion window ends.
     pub expires_at: u64,
-    /// How many lines it has.
+    /// The number of lines.
     pub lines: u64,
-    /// How long they are together.
+    /// The total size of the lines, in bytes.
     pub bytes: u64,
-    /// The client's own notes.
+    /// The metadata that the client supplied.
     pub metadata: Option<BTreeMap<String, String>>,
-    /// Headers of the request that made it, which each line has.
+    /// The headers of the request that created the batch. They apply to every line.
     pub headers: Vec<(String, String)>,
-    /// The most money that its client allows.
+    /// The maximum spend that the client allows.
     pub budget_nano_usd: Option<u64>,
-    /// The most tokens that its client allows.
+    /// The maximum number of tokens that the client allows.
     pub tokens: Option<u64>,
-    /// The session that it is a part of.
+    /// The session to which the batch belongs.
     pub parent_session: Option<String>,
-    /// How long its results are kept.
+    /// The retention period of the results.
     pub results_kept_us: u64,
 }
 
-/// Why a batch takes no further lines.
+/// The reason why a batch starts no more lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ending {
-    /// Somebody said so.
+    /// The batch was canceled.
     Cancelled,
-    /// Its window is over.
+    /// The completion window has ended.
     Expired,
-    /// Its file is wrong, or it would cost more than there is.
+    /// The input file is invalid, or the batch would cost more than the available budget.
     Failed,
 }
 
-/// Why a batch failed, as OpenAI says that.
+/// An error that made a batch fail, in OpenAI's format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// By which programs know it.
+    /// The machine-readable error code.
     pub code: String,
-    /// For people.
+    /// The human-readable error message.
     pub message: String,
-    /// The line of the file, from 1.
+    /// The one-based line number in the input file.
     pub line: Option<u64>,
-    /// The member that is wrong.
+    /// The name of the invalid field.
     pub param: Option<String>,
 }
 
-/// A node's work on a batch.
+/// A worker that processes a batch on one node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Worker {
-    /// The node.
+    /// The ID of the node.
     pub node: u64,
-    /// One life of its process.
+    /// An ID that identifies one run of the node's process.
     pub process: u64,
-    /// Grows with each of its turns.
+    /// A heartbeat counter, incremented on each of the worker's turns.
     pub beat: u64,
 }
 
-/// When a batch will end.
+/// The predicted completion time of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forecast {
-    /// In the best case.
+    /// The best-case completion time.
     pub earliest: u64,
-    /// Most likely.
+    /// The most likely completion time.
     pub likely: u64,
-    /// In the worst case.
+    /// The worst-case completion time.
     pub latest: u64,
-    /// On how many past weeks that rests.
+    /// The number of past weeks on which the forecast is based.
     pub weeks: u64,
 }
 
-/// What answered lines cost at one price.
+/// The cost of the successful lines at one price.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Costs {
-    /// Their prompts.
+    /// The cost of the input.
     pub prompts: u64,
-    /// All else.
+    /// The cost of everything except the input.
     pub answers: u64,
 }
 
-/// Sums over lines that have their results.
+/// The totals over lines that have a result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Totals {
-    /// Lines with an answer.
+    /// The number of successful lines.
     pub answered: u64,
-    /// Lines with an error.
+    /// The number of failed lines.
     pub failed: u64,
-    /// The length of all of these.
+    /// The total size of the successful and failed lines.
     pub bytes: u64,
-    /// The length of those with an answer.
+    /// The total size of the successful lines.
     pub answered_bytes: u64,
-    /// Lines that a provider's batch service has answered.
+    /// The number of lines that a provider's batch service completed.
     pub served: u64,
-    /// What was booked.
+    /// The recorded cost.
     pub cost: u64,
-    /// Tokens that were read.
+    /// The number of input tokens.
     pub input_tokens: u64,
-    /// Of those, out of a cache.
+    /// The number of input tokens that were read from a cache.
     pub cached_tokens: u64,
-    /// Tokens that were written.
+    /// The number of output tokens.
     pub output_tokens: u64,
-    /// Of those, thoughts.
+    /// The number of output tokens that were reasoning tokens.
     pub reasoning_tokens: u64,
-    /// How long the calls took that were answered here.
+    /// The total duration of the successful requests that the gateway ran itself.
     pub took_us: u64,
-    /// What the answers cost when they run here.
+    /// The cost of the successful lines if the gateway runs them itself.
     pub here: Costs,
-    /// What they cost at a provider's batch service.
+    /// The cost of the successful lines at a provider's batch service.
     pub at_service: Costs,
 }
 
 impl Totals {
-    /// Lines that have their results.
+    /// Returns the number of lines that have a result.
     pub fn done(&self) -> u64 {
         self.answered + self.failed
     }
 
-    /// Counts others in.
+    /// Adds `more` to these totals.
     pub fn add(&mut self, more: &Self) {
         for (sum, more) in [
             (&mut self.answered, more.answered),
@@ -211,42 +211,43 @@ impl Totals {
     }
 }
 
-/// How a batch stands.
+/// The mutable state of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Progress {
-    /// What its lines came to so far.
+    /// The totals of the lines that have finished so far.
     pub totals: Totals,
-    /// Who works on it, by numbers of their own.
+    /// The workers that are processing the batch, by worker ID.
     pub workers: BTreeMap<u64, Worker>,
-    /// Its estimate was held against its budgets, or it has none. Until then its first lines run alone.
+    /// Whether the cost estimate has been checked against the batch's budgets, or no budget applies. Until then, only
+    /// the first lines run.
     pub is_judged: bool,
-    /// Why no line starts for now.
+    /// The reason why the batch is paused and starts no lines.
     pub paused: Option<String>,
-    /// When it will end.
+    /// The predicted completion time.
     pub forecast: Option<Forecast>,
-    /// The target whose batch service gets its lines.
+    /// The target whose batch service receives the lines.
     pub service: Option<String>,
-    /// Why that gets no more.
+    /// The reason why the provider's batch service receives no more lines.
     pub service_ended: Option<String>,
-    /// What it still has is to come back, since the time is short.
+    /// Whether the lines that are still at the provider's batch service are being recalled because time is running out.
     pub is_recalled: bool,
-    /// Why it takes no further lines, and since when.
+    /// The reason why the batch starts no more lines, and the time at which it stopped.
     pub ending: Option<(Ending, u64)>,
-    /// Why it failed.
+    /// The errors that made the batch fail.
     pub problems: Vec<Problem>,
-    /// Since when no line runs any more.
+    /// The time since which no lines are running.
     pub finalizing_at: Option<u64>,
-    /// Since when its results are there.
+    /// The time at which the results became available.
     pub ended_at: Option<u64>,
-    /// The file of its answers.
+    /// The ID of the file that contains the successful responses.
     pub output_file: Option<Id>,
-    /// The file of its errors.
+    /// The ID of the file that contains the errors.
     pub error_file: Option<Id>,
 }
 
 impl Progress {
-    /// Has it take no further lines, unless that is so already; says whether it was not.
+    /// Stops the batch from starting more lines. Returns `false` if the batch was already ending or finalizing.
     pub fn close(&mut self, why: Ending, now: u64) -> bool {
         let is_open = self.ending.is_none() && self.finalizing_at.is_none();
         if is_open {
@@ -255,25 +256,25 @@ impl Progress {
         is_open
     }
 
-    /// The target whose batch service gets further lines.
+    /// Returns the target whose batch service still receives lines.
     pub fn service_in_use(&self) -> Option<&str> {
         self.service.as_deref().filter(|_| self.service_ended.is_none())
     }
 }
 
 impl Batch {
-    /// Its id as clients know it, which is the name of its session, too.
+    /// Returns the client-visible ID of the batch, which is also the name of its session.
     pub fn name(&self) -> String {
         format!("{}{}", self.dialect.prefix(), hex::encode(self.id))
     }
 
-    /// The id in such a name.
+    /// Parses a client-visible batch ID.
     pub fn id_of(name: &str) -> Option<Id> {
         let digits = [Dialect::Openai, Dialect::Anthropic].into_iter().find_map(|of| name.strip_prefix(of.prefix()));
         crate::identity::parse_id(digits?)
     }
 
-    /// Its status in OpenAI's words.
+    /// Returns the status of the batch, using OpenAI's status names.
     pub fn status(&self) -> &'static str {
         let progress = &self.progress;
         match (progress.ending.map(|(why, _)| why), progress.ended_at.is_some()) {
@@ -287,14 +288,16 @@ impl Batch {
         }
     }
 
-    /// Whether its first lines have their results.
+    /// Returns whether enough lines have a result to estimate the total cost.
     pub fn has_sample(&self) -> bool {
         self.progress.totals.done() >= SAMPLE_LINES.min(self.terms.lines)
     }
 
-    /// What the lines without a result will cost, by those with an answer: prompts by their lengths, answers by their number.
+    /// Estimates the cost of the unfinished lines from the successful lines. Input cost is extrapolated by size, and
+    /// output cost by the number of lines.
     pub fn cost_of_rest(&self) -> Option<u64> {
-        let (totals, terms) = (&self.progress.totals, &self.terms);
+        let totals = &self.progress.totals;
+        let terms = &self.terms;
         let costs = if self.progress.service_in_use().is_some() { totals.at_service } else { totals.here };
         let scaled = |cost: u64, rest: u64, of: u64| (u128::from(cost) * u128::from(rest)).checked_div(of.into());
         let prompts = scaled(costs.prompts, terms.bytes.saturating_sub(totals.bytes), totals.answered_bytes)?;
@@ -302,13 +305,13 @@ impl Batch {
         Some(u64::try_from(prompts + answers).unwrap_or(u64::MAX))
     }
 
-    /// What all of it will cost, once its first lines say so.
+    /// Returns the estimated total cost, once the sample lines have a result.
     pub fn estimate(&self) -> Option<u64> {
         let rest = self.cost_of_rest().filter(|_| self.has_sample())?;
         Some(self.progress.totals.cost.saturating_add(rest))
     }
 
-    /// What the gateway says of it beside the members that vendors have.
+    /// Returns the gateway-specific fields that are reported in addition to the providers' standard fields.
     pub fn details(&self) -> Value {
         let progress = &self.progress;
         let forecast = progress.forecast.map(|forecast| {

@@ -1,52 +1,53 @@
-//! The rows of files: whose each is, and until when.
+//! SQL storage for the metadata of batch files, including their owner and expiration time.
 
 use super::{Asked, BatchStore, Id, Page};
 use crate::db::sql::{Query, Row, sql, sql_among, sql_of};
 
 const COLUMNS: &str = "id, owner, key_id, purpose, filename, bytes, created_at, expires_at";
 
-/// Files that are purged in one go.
+/// The maximum number of files that are purged at a time.
 const PURGED_MAX: u64 = 100;
 
-/// A file.
+/// The metadata of an input or result file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct File {
-    /// Its id.
+    /// The ID of the file.
     pub id: Id,
-    /// Who alone sees it.
+    /// The owner, who has exclusive access to the file.
     pub owner: Id,
-    /// The key whose room it takes.
+    /// The ID of the API key whose storage quota the file counts against.
     pub key_id: Id,
-    /// What it is for.
+    /// The purpose of the file.
     pub purpose: String,
-    /// What its owner calls it.
+    /// The file name that the owner sees.
     pub filename: String,
-    /// Its length.
+    /// The size of the file.
     pub bytes: u64,
-    /// When it was made, in microseconds since 1970.
+    /// The creation time, in microseconds since the Unix epoch.
     pub created_at: u64,
-    /// When it ends.
+    /// The time at which the file expires.
     pub expires_at: u64,
 }
 
 impl File {
-    /// The largest that is uploaded.
+    /// The maximum size of an uploaded file.
     pub const BYTES_MAX: u64 = 200 << 20;
 }
 
 impl BatchStore {
-    /// Notes a file before anything of it is written, so that it is purged even where its writer dies. Nobody sees it yet.
+    /// Registers a file before any content is written, so that the file is purged even if its writer dies. The file is
+    /// not visible yet.
     pub fn begin_file(&self, file: &File) -> Asked<'_, u64> {
         let insert = sql_of(format!("INSERT INTO batch_files ({COLUMNS}) VALUES ($1, $2, $3, '', '', NULL, $4, $5)"));
         self.run(insert.bind(file.id).bind(file.owner).bind(file.key_id).bind(file.created_at).bind(file.expires_at))
     }
 
-    /// Has a file be there.
+    /// Marks a file as completely written, which makes it visible.
     pub fn complete_file(&self, file: &File) -> Asked<'_, u64> {
         self.run(completion(file))
     }
 
-    /// A file of an owner.
+    /// Returns the file with this ID if it belongs to `owner`, is complete and has not expired.
     pub fn file(&self, owner: Id, id: Id, now: u64) -> Asked<'_, Option<File>> {
         let text = format!(
             "SELECT {COLUMNS} FROM batch_files WHERE id = $1 AND owner = $2 AND expires_at > $3 AND bytes IS NOT NULL"
@@ -54,7 +55,7 @@ impl BatchStore {
         Box::pin(async move { Ok(self.all(sql_of(text).bind(id).bind(owner).bind(now), read).await?.pop()) })
     }
 
-    /// The files of an owner that have one of two purposes.
+    /// Returns a page of the owner's files that have either of two purposes.
     pub fn files(&self, owner: Id, purposes: [&str; 2], page: Page, now: u64) -> Asked<'_, Vec<File>> {
         let text = format!(
             "SELECT {COLUMNS} FROM batch_files WHERE owner = $3 AND expires_at > $4 AND purpose IN ($5, $6) AND bytes IS NOT NULL AND"
@@ -62,7 +63,9 @@ impl BatchStore {
         self.all(page.of(&text).bind(owner).bind(now).bind(purposes[0]).bind(purposes[1]), read)
     }
 
-    /// What the files of a key take, with those that a batch still reads, in bytes; the shortest one counts as 64 KiB, and one that is being written as the largest.
+    /// Returns the bytes used by a key's files, including expired files that a batch still reads.
+    ///
+    /// Each file counts as at least 64 KiB. A file that is still being written counts as the maximum file size.
     pub fn bytes_of_key(&self, key_id: Id, now: u64) -> Asked<'_, u64> {
         let query = sql(
             "SELECT CAST(coalesce(sum(CASE WHEN bytes < 65536 THEN 65536 ELSE coalesce(bytes, $3) END), 0) AS BIGINT) AS bytes \
@@ -73,30 +76,30 @@ impl BatchStore {
         Box::pin(async move { Ok(sums.await?.into_iter().sum()) })
     }
 
-    /// Ends a file now.
+    /// Expires a file immediately.
     pub fn expire_file(&self, id: Id) -> Asked<'_, u64> {
         self.run(sql("UPDATE batch_files SET expires_at = 0 WHERE id = $1").bind(id))
     }
 
-    /// Some files that have ended and that no batch reads any more, each with its length where it was written to its end.
+    /// Returns some of the expired files that no open batch reads, each with its size if it was written completely.
     pub fn files_to_purge(&self, now: u64) -> Asked<'_, Vec<(Id, Option<u64>)>> {
         let query = sql("SELECT id, bytes FROM batch_files WHERE purged_at IS NULL AND expires_at <= $1 \
                          AND id NOT IN (SELECT input_file FROM batches WHERE kept_until IS NULL) LIMIT $2");
         self.all(query.bind(now).bind(PURGED_MAX), |row| Ok((row.bytes("id")?, row.optional_whole("bytes")?)))
     }
 
-    /// Notes that what a file held is gone, and forgets its name.
+    /// Records that a file's content has been deleted, and clears the file name.
     pub fn note_purged(&self, id: Id, now: u64) -> Asked<'_, u64> {
         self.run(sql("UPDATE batch_files SET purged_at = $2, filename = '' WHERE id = $1").bind(id).bind(now))
     }
 
-    /// Those of these files that were purged.
+    /// Returns the IDs in `ids` whose files have been purged.
     pub fn purged_among(&self, ids: &[Id]) -> Asked<'_, Vec<Id>> {
         let query = sql_among("SELECT id FROM batch_files WHERE id IN ({}) AND purged_at + 0 > 0", ids.iter().copied());
         self.all(query, |row| row.bytes("id"))
     }
 
-    /// Removes the rows of files that were purged before then.
+    /// Deletes the rows of files that were purged earlier than `before`.
     pub fn forget_files(&self, before: u64) -> Asked<'_, u64> {
         self.run(sql("DELETE FROM batch_files WHERE purged_at < $1").bind(before))
     }

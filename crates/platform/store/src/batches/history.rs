@@ -1,4 +1,4 @@
-//! What people used of a model in past hours, by the sums of usage rows: all calls, less the lines of batches.
+//! The hourly history of a model's interactive usage: the usage totals of all requests, minus the lines of batches.
 
 use super::{Asked, BatchStore};
 use crate::db::sql::sql_among;
@@ -6,14 +6,14 @@ use crate::db::sql::{Query, Row};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// What was used in one hour.
+/// The usage in one hour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HourOfUse {
-    /// Calls.
+    /// The number of requests.
     pub calls: u64,
-    /// Tokens that were read.
+    /// The number of input tokens.
     pub input_tokens: u64,
-    /// Tokens that were written.
+    /// The number of output tokens.
     pub output_tokens: u64,
 }
 
@@ -27,11 +27,12 @@ const OF_BATCHES: &str = "SELECT q.quarter / 4 AS hour, CAST(sum(q.calls) AS BIG
     FROM usage_sessions AS q JOIN batches AS b ON b.session_id = q.session_id \
     WHERE b.model IN ({}) AND q.quarter >= $9 AND q.quarter < $10 GROUP BY 1";
 
-/// Names of a model that are looked for: the queries have so many places.
+/// The number of model names that the queries have parameters for.
 const NAMES: usize = 8;
 
 impl BatchStore {
-    /// What people used of a model under its first eight names, by hours since 1970. Hours without any call are left out.
+    /// Returns the interactive usage of a model under its first eight names, by hour since the Unix epoch. Hours
+    /// without requests are omitted.
     pub fn use_by_people<'a>(&'a self, names: &'a [String], hours: Range<u64>) -> Asked<'a, BTreeMap<u64, HourOfUse>> {
         let query = move |text| -> Query {
             let names = (0..NAMES).map(|place| names.get(place).map_or("", String::as_str));
@@ -51,6 +52,8 @@ impl BatchStore {
 }
 
 fn read(row: &Row) -> Result<(u64, HourOfUse), sqlx::Error> {
-    let (calls, input_tokens, output_tokens) = (row.whole("calls")?, row.whole("input")?, row.whole("output")?);
+    let calls = row.whole("calls")?;
+    let input_tokens = row.whole("input")?;
+    let output_tokens = row.whole("output")?;
     Ok((row.whole("hour")?, HourOfUse { calls, input_tokens, output_tokens }))
 }

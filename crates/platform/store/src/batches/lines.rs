@@ -1,124 +1,129 @@
-//! The lines of a batch: workers take some, and bring results. The first result of a line is its only one, whoever brings it.
+//! SQL storage for the lines of a batch. Workers claim lines and report results. Only the first result for a line is
+//! stored, whichever worker reports it.
 
 use super::{Asked, Batch, BatchStore, Ending, Id, Totals, Worker, commit, lock};
 use crate::db::Change;
 use crate::db::sql::{Query, Row, Value, sql, sql_among, sql_in_order, sql_of, unreadable};
-use crate::seal;
+use crate::encryption;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// Lines that one statement inserts, and results that one writes.
+/// The number of lines that one statement inserts. `WRITTEN` is the number of results that one statement writes.
 const INSERTED: usize = 500;
 const WRITTEN: usize = 16;
 
-/// Lines that one statement names; and one that stands between their admission and their calls.
+/// The number of lines that one statement lists. `NOTED` is the same for the statement that runs between the admission
+/// of lines and their upstream requests.
 const NAMED: usize = 512;
 const NOTED: usize = 8;
 
-/// Lines and bytes of results that are read at a time.
+/// The maximum number of lines that are read at a time. `READ_BYTES_MAX` limits the size of their results.
 const READ_MAX: u64 = 1_000;
 const READ_BYTES_MAX: u64 = 8 << 20;
 
-/// How long after its window a batch waits for lines that a provider has.
+/// The time for which a batch keeps waiting for lines at a provider after its completion window has ended.
 const REMOTE_US: u64 = 2 * 3_600_000_000;
 
-/// A line of a file.
+/// A line of an input file, to be inserted with a new batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewLine {
-    /// What its owner calls it, as a JSON string.
+    /// The client's ID for the line, as a JSON string.
     pub custom_id: String,
-    /// Where in the file it begins.
+    /// The byte offset of the line in the file.
     pub start: u64,
-    /// Its length.
+    /// The length of the line.
     pub bytes: u64,
 }
 
-/// A line that a worker has taken.
+/// A line that a worker has claimed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Line {
-    /// Its place among the lines, from 0.
+    /// The zero-based index of the line.
     pub number: u64,
-    /// Where in the file it begins.
+    /// The byte offset of the line in the file.
     pub start: u64,
-    /// Its length.
+    /// The length of the line.
     pub bytes: u64,
-    /// The batch at a provider that has it; empty where it came back from there without an answer.
+    /// The ID of the provider's batch that contains the line. It is empty if the provider returned no response for the
+    /// line.
     pub remote: Option<String>,
 }
 
-/// What a line came to.
+/// The result of one line, as a worker reports it.
 #[derive(Clone, Debug, Default)]
 pub struct LineResult {
-    /// Which line.
+    /// The index of the line.
     pub number: u64,
-    /// What it adds to its batch.
+    /// The amounts that the line adds to the batch's totals.
     pub totals: Totals,
-    /// What stands of it in the file of results.
+    /// The line's content in the result file.
     pub text: Vec<u8>,
 }
 
-/// What a worker says in its turn.
+/// The report that a worker submits on each turn.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Its number.
+    /// The ID of the worker.
     pub worker: u64,
-    /// Who it is, in its first turn.
+    /// The worker's identity, which is set on its first turn.
     pub joins: Option<Worker>,
-    /// Results.
+    /// The results of finished lines.
     pub results: Vec<LineResult>,
-    /// Lines that it has not called for.
+    /// The lines that the worker releases without having sent them upstream.
     pub given_back: Vec<u64>,
-    /// Lines that a provider's batch service has not answered.
+    /// The lines for which a provider's batch service returned no response.
     pub unanswered: Vec<u64>,
-    /// Why no line starts, or that they do again; nothing where there is no news of that.
+    /// A change to the paused state: `Some(Some(reason))` pauses the batch, `Some(None)` resumes it, and `None` changes
+    /// nothing.
     pub paused: Option<Option<String>>,
-    /// All lines that it knows to have, after a turn whose outcome it did not hear. What else it has goes back.
+    /// All lines that the worker knows it holds, set after a turn with an unknown outcome. Any other lines assigned to
+    /// the worker are released.
     pub holds: Option<BTreeSet<u64>>,
-    /// How many lines it takes.
+    /// The number of lines to claim.
     pub wanted: u64,
-    /// It takes none from this one on.
+    /// The exclusive upper bound on the indexes of the lines to claim.
     pub before: u64,
-    /// It gives back all that it has, and is gone.
+    /// Whether the worker releases all its lines and leaves the batch.
     pub leaves: bool,
-    /// The time.
+    /// The current time.
     pub now: u64,
 }
 
-/// What a worker hears in its turn.
+/// The response to a worker's report.
 #[derive(Clone, Debug)]
 pub struct Turn {
-    /// How the batch stands. A worker that is not among its workers was taken for dead.
+    /// The current state of the batch. A worker that is missing from the batch's workers has been declared dead.
     pub batch: Batch,
-    /// Lines that it has taken.
+    /// The lines that the worker has claimed.
     pub taken: Vec<Line>,
 }
 
-/// A line when its batch ends.
+/// The stored result of a line, as it is read when the batch ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredResult {
-    /// Its place among the lines.
+    /// The index of the line.
     pub number: u64,
-    /// What its owner calls it, as a JSON string.
+    /// The client's ID for the line, as a JSON string.
     pub custom_id: String,
-    /// What it came to.
+    /// The outcome of the line.
     pub written: Written,
 }
 
-/// What a line came to.
+/// The outcome of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Written {
-    /// An answer.
+    /// A successful response.
     Answer(Vec<u8>),
-    /// An error.
+    /// An error response.
     Error(Vec<u8>),
-    /// Two nodes died with a call for it.
+    /// Two nodes died while an upstream request for the line was in flight.
     Lost,
-    /// It did not run.
+    /// The line did not run.
     Nothing,
 }
 
 impl BatchStore {
-    /// Takes a worker's report, and gives it further lines. Nothing where there is no such batch.
+    /// Applies a worker's report and assigns more lines to the worker. Returns `None` if the batch does not exist.
     pub fn turn<'a>(&'a self, id: Id, report: &'a Report) -> Asked<'a, Option<Turn>> {
         self.ask(move |database| async move {
             let Some((mut change, mut batch)) = lock(database, id).await? else { return Ok(None) };
@@ -149,7 +154,7 @@ impl BatchStore {
         })
     }
 
-    /// Takes a worker for dead, unless it has had a turn since this beat.
+    /// Declares a worker dead, unless its heartbeat counter has advanced past `beat`.
     pub fn lose(&self, id: Id, worker: u64, beat: u64) -> Asked<'_, ()> {
         self.ask(move |database| async move {
             let Some((mut change, mut batch)) = lock(database, id).await? else { return Ok(()) };
@@ -160,13 +165,14 @@ impl BatchStore {
         })
     }
 
-    /// Notes that these lines are called for, or that they are no more. Gives those that are still this worker's.
+    /// Marks lines as sent upstream, or clears the mark. Returns the lines that still belong to this worker.
     pub fn note_sent<'a>(&'a self, id: Id, worker: u64, lines: &'a [u64], is_sent: bool) -> Asked<'a, Vec<u64>> {
         const UPDATE: &str = "UPDATE batch_lines SET is_sent = $1 \
                               WHERE batch_id = $2 AND line IN ($4, $5, $6, $7, $8, $9, $10, $11) AND worker = $3 AND state + 0 = 1 \
                               RETURNING line";
         self.ask(move |database| async move {
-            let (mut change, mut noted) = (database.begin().await?, Vec::new());
+            let mut change = database.begin().await?;
+            let mut noted = Vec::new();
             for lines in lines.chunks(NOTED) {
                 let update = sql(UPDATE).bind(u64::from(is_sent)).bind(id).bind(worker);
                 let lines = lines.iter().copied().cycle().take(NOTED).map(Value::from);
@@ -178,7 +184,7 @@ impl BatchStore {
         })
     }
 
-    /// Notes which batch at a provider has these lines.
+    /// Records the ID of the provider's batch that contains these lines.
     pub fn note_remote<'a>(&'a self, id: Id, lines: &'a [u64], remote: &'a str) -> Asked<'a, ()> {
         self.ask(move |database| async move {
             let Some((mut change, _)) = lock(database, id).await? else { return Ok(()) };
@@ -190,13 +196,15 @@ impl BatchStore {
         })
     }
 
-    /// The next lines of a batch from this one on, with their results; none behind the last.
+    /// Returns the next page of lines with their results, starting at index `from`. The page is empty after the last
+    /// line.
     pub fn results(&self, id: Id, from: u64) -> Asked<'_, Vec<StoredResult>> {
         self.ask(move |database| async move {
             let sizes =
                 sql("SELECT line, CAST(coalesce(octet_length(result), 0) AS BIGINT) AS bytes FROM batch_lines \
                              WHERE batch_id = $1 AND line >= $2 ORDER BY line LIMIT $3");
-            let (mut end, mut bytes) = (from, 0);
+            let mut end = from;
+            let mut bytes = 0;
             for row in database.all(sizes.bind(id).bind(from).bind(READ_MAX)).await? {
                 if bytes < READ_BYTES_MAX {
                     (end, bytes) = (row.whole("line")? + 1, bytes + row.whole("bytes")?);
@@ -237,7 +245,8 @@ pub(super) async fn insert(change: &mut Change, id: Id, lines: &[NewLine]) -> Re
     Ok(())
 }
 
-/// Notes who works on the batch. What an earlier process of a node had is lost as soon as the next one comes.
+/// Records a worker's join, heartbeat or departure. When a node's new process joins, the workers of its earlier
+/// processes are declared dead immediately.
 async fn attend(change: &mut Change, batch: &mut Batch, report: &Report) -> Result<(), sqlx::Error> {
     if let Some(own) = report.joins {
         let is_earlier = |known: &Worker| known.node == own.node && known.process != own.process;
@@ -257,7 +266,7 @@ async fn attend(change: &mut Change, batch: &mut Batch, report: &Report) -> Resu
     Ok(())
 }
 
-/// The lines of a dead worker wait again, but for those whose second call was lost with it.
+/// Requeues the lines of a dead worker, except for lines whose second attempt was lost with the worker.
 async fn lose(change: &mut Change, batch: &mut Batch, worker: u64) -> Result<(), sqlx::Error> {
     batch.progress.workers.remove(&worker);
     let twice = sql("UPDATE batch_lines SET state = 4 \
@@ -286,7 +295,7 @@ async fn note_results(change: &mut Change, batch: &mut Batch, results: &[LineRes
         let values = (0..WRITTEN).flat_map(|at| match results.get(at) {
             Some(result) => {
                 let state: u64 = if result.totals.answered > 0 { 2 } else { 3 };
-                let text = seal::sealed(&place(batch.id, result.number), &result.text);
+                let text = encryption::sealed(&place(batch.id, result.number), &result.text);
                 [result.number.into(), state.into(), Value::Bytes(Some(text))]
             }
             None => [Value::from(-1_i64), Value::Whole(None), Value::Bytes(None)],
@@ -327,7 +336,8 @@ async fn give_back(change: &mut Change, id: Id, report: &Report) -> Result<(), s
     Ok(())
 }
 
-/// Gives a worker the first lines that wait; of a batch that is ending, those alone that a provider has: they have to be booked.
+/// Assigns the first pending lines to a worker. If the batch is ending, only lines at a provider are assigned, because
+/// their usage must still be recorded.
 async fn take(change: &mut Change, batch: &Batch, report: &Report) -> Result<Vec<Line>, sqlx::Error> {
     let (which, before) = match batch.progress.ending {
         None => ("", report.before),
@@ -340,7 +350,9 @@ async fn take(change: &mut Change, batch: &Batch, report: &Report) -> Result<Vec
     );
     let mut taken = Vec::new();
     for row in change.all(sql_of(first).bind(batch.id).bind(before).bind(report.wanted)).await? {
-        let (number, start, bytes) = (row.whole("line")?, row.whole("start")?, row.whole("bytes")?);
+        let number = row.whole("line")?;
+        let start = row.whole("start")?;
+        let bytes = row.whole("bytes")?;
         taken.push(Line { number, start, bytes, remote: row.optional_text("remote")? });
     }
     if let Some((first, last)) = taken.first().zip(taken.last()) {
@@ -356,7 +368,7 @@ fn may_have_remote(batch: &Batch, now: u64) -> bool {
     batch.progress.service.is_some() && now < batch.terms.expires_at + REMOTE_US
 }
 
-/// Whether no further result will come.
+/// Returns whether the batch expects no more results.
 async fn is_over(change: &mut Change, batch: &Batch, now: u64) -> Result<bool, sqlx::Error> {
     if batch.progress.totals.done() >= batch.terms.lines {
         return Ok(true);
@@ -373,12 +385,12 @@ async fn is_over(change: &mut Change, batch: &Batch, now: u64) -> Result<bool, s
         && !(may_have_remote(batch, now) && change.first(remote.bind(batch.id)).await?.is_some()))
 }
 
-/// A statement whose first [`NAMED`] values are these lines.
+/// Builds a statement whose first [`NAMED`] parameters are these lines.
 fn among(text: &'static str, lines: &[u64]) -> Query {
     sql_among(text, lines.iter().copied().cycle().take(NAMED))
 }
 
-/// What the result of a line is sealed for.
+/// Returns the context to which the encrypted result of a line is bound.
 fn place(id: Id, line: u64) -> String {
     format!("{}/{line}", hex::encode(id))
 }
@@ -386,8 +398,8 @@ fn place(id: Id, line: u64) -> String {
 fn stored(id: Id, row: &Row) -> Result<StoredResult, sqlx::Error> {
     let number = row.whole("line")?;
     let text = || {
-        let opened = seal::opened(&place(id, number), row.optional_blob("result")?.unwrap_or_default());
-        opened.map_err(|_| unreadable("result", "is sealed with a key that this node does not have"))
+        let opened = encryption::opened(&place(id, number), row.optional_blob("result")?.unwrap_or_default());
+        opened.map_err(|_| unreadable("result", "is encrypted with a key that this node does not have"))
     };
     let written = match row.whole("state")? {
         2 => Written::Answer(text()?),

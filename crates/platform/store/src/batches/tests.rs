@@ -1,7 +1,7 @@
-//! Lines are taken, lost and answered alike in both databases, without reading whole tables.
+//! Tests that lines are claimed, lost and completed in the same way on both databases, without full table scans.
 
 use super::*;
-use crate::db::plans::none_scans;
+use crate::db::query_plans::none_scans;
 
 const ID: Id = [7; 16];
 
@@ -49,7 +49,7 @@ async fn sent(store: &BatchStore, worker: u64, lines: &[u64], is_sent: bool) -> 
 }
 
 #[tokio::test]
-async fn a_line_has_its_first_result_and_is_called_for_once_more_when_it_was_lost() {
+async fn a_line_keeps_its_first_result_and_is_retried_once_when_lost() {
     on_both(async |store| {
         begin(store, 503).await;
         assert_eq!(numbers(&turn(store, joins(1, 3)).await), [0, 1, 2]);
@@ -64,11 +64,11 @@ async fn a_line_has_its_first_result_and_is_called_for_once_more_when_it_was_los
         assert_eq!(numbers(&again), [0, 1, 2]);
         assert!(sent(store, 1, &[1], true).await.is_empty());
         assert_eq!(sent(store, 3, &(1..20).collect::<Vec<_>>(), true).await, [1, 2]);
-        // The first one was only slow.
+        // The first worker was not dead, only slow.
         let late = turn(store, Report { wanted: 5, before: 9, ..answers(1, [0]) }).await;
         assert!(late.taken.is_empty());
         assert_eq!(turn(store, answers(3, [0])).await.batch.progress.totals.cost, 5);
-        // The next process of the third node finds line 1 sent for the second time, and line 2 for the first.
+        // When node 3 restarts, line 1 has been sent twice and line 2 once.
         let next = Report { joins: Some(Worker { node: 3, process: 9, beat: 0 }), ..joins(4, 600) };
         let rest = turn(store, next).await;
         assert_eq!((numbers(&rest)[..2].to_vec(), rest.batch.progress.totals.failed), (vec![2, 4], 1));
@@ -90,7 +90,7 @@ async fn a_line_has_its_first_result_and_is_called_for_once_more_when_it_was_los
 }
 
 #[tokio::test]
-async fn a_batch_that_expires_waits_for_what_runs_and_for_what_a_provider_has() {
+async fn an_expiring_batch_waits_for_running_and_provider_side_lines() {
     on_both(async |store| {
         begin(store, 5).await;
         store.change(ID, |progress| progress.service = Some("there".to_owned())).await.unwrap();
@@ -112,7 +112,7 @@ async fn a_batch_that_expires_waits_for_what_runs_and_for_what_a_provider_has() 
 }
 
 #[tokio::test]
-async fn a_file_is_its_owners_until_it_ends_and_is_purged_when_no_batch_reads_it() {
+async fn a_file_belongs_to_its_owner_until_expiry_and_is_purged_when_unused() {
     on_both(async |store| {
         let file = File { id: [1; 16], owner: [2; 16], purpose: "batch".into(), expires_at: 100, ..File::default() };
         store.begin_file(&file).await.unwrap();
@@ -136,8 +136,9 @@ async fn a_file_is_its_owners_until_it_ends_and_is_purged_when_no_batch_reads_it
 }
 
 #[test]
-fn the_estimate_goes_by_the_length_of_prompts_and_the_number_of_answers() {
-    let (here, at_service) = (Costs { prompts: 100, answers: 200 }, Costs { prompts: 50, answers: 100 });
+fn the_estimate_uses_prompt_length_and_response_count() {
+    let here = Costs { prompts: 100, answers: 200 };
+    let at_service = Costs { prompts: 50, answers: 100 };
     let totals =
         Totals { answered: 100, bytes: 1_000, answered_bytes: 1_000, cost: 300, here, at_service, ..Totals::default() };
     let terms = Terms { lines: 300, bytes: 11_000, ..Terms::default() };

@@ -1,37 +1,43 @@
-//! The hours of rules by time: which moments of a wall clock they are, in the calendar of a time zone.
+//! The weekly hours of schedules, evaluated against wall-clock time in a time zone.
 
 use jiff::civil::{Date, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan};
 
-/// Days on which a rule begins, from when and until when.
+/// The weekdays on which a schedule starts, with its start and end times.
 #[derive(Clone, Debug)]
 pub struct Hours {
-    /// From Monday on.
+    /// Whether the schedule starts on each weekday, with Monday first.
     days: [bool; 7],
     from: Time,
     to: Time,
     zone: TimeZone,
 }
 
-/// Hours that cannot be: which of their parts is wrong, and why.
+/// A validation error for hours: the name of the invalid field, and a message.
 pub type WrongHours = (&'static str, String);
 
 const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 impl Hours {
-    /// Reads hours: days as `mon` or `mon-fri`, all where none is named; `from` and `to` as `22:00`. Where `to` is not behind `from`, it is
-    /// on the next day.
+    /// Parses hours. Days are written as `mon` or `mon-fri`, and an empty list means every day.
+    ///
+    /// `from` and `to` are written as `22:00`. If `to` is not later than `from`, it falls on the next day.
     ///
     /// # Errors
     /// See [`WrongHours`].
     pub fn of(days: &[String], from: &str, to: &str, zone: &str) -> Result<Self, WrongHours> {
-        let zone = TimeZone::get(zone).map_err(|_| ("time_zone", format!("there is no time zone {zone}")))?;
+        let zone = TimeZone::get(zone).map_err(|_| {
+            ("time_zone", format!("unknown time zone \"{zone}\"; use an IANA name, e.g. Europe/Berlin"))
+        })?;
         let mut on = [days.is_empty(); 7];
         for text in days {
             let (first, last) = text.split_once('-').unwrap_or((text, text));
             let (Some(first), Some(last)) = (day(first), day(last)) else {
-                return Err(("days", format!("`{text}` is no weekday: write `mon`, or `mon-fri`")));
+                return Err((
+                    "days",
+                    format!("`{text}` is not a day of the week; use a day or a range, e.g. `mon` or `mon-fri`"),
+                ));
             };
             (0..=(last + 7 - first) % 7).for_each(|step| on[(first + step) % 7] = true);
         }
@@ -39,20 +45,20 @@ impl Hours {
         Ok(Self { days: on, from: time("from", from)?, to: time("to", to)?, zone })
     }
 
-    /// Whether a wall clock shows them.
+    /// Returns whether a wall-clock time is within these hours.
     pub fn are_at(&self, wall_us: u64) -> bool {
         self.around(wall_us).any(|(begin, end)| (begin..end).contains(&wall_us))
     }
 
-    /// When they next begin or end, and whether they begin.
+    /// Returns the next time at which the hours start or end, and whether it is a start.
     pub fn next_edge(&self, wall_us: u64) -> Option<(u64, bool)> {
         let edges = self.around(wall_us).flat_map(|(begin, end)| [begin, end]).filter(|edge| *edge > wall_us);
-        // Where one ends as the next begins, nothing changes.
+        // Nothing changes if one interval ends exactly when the next starts.
         let changes = |edge: &u64| self.are_at(*edge) != self.are_at(*edge - 1);
         edges.filter(changes).min().map(|edge| (edge, self.are_at(edge)))
     }
 
-    /// Those that begin between yesterday and a week later, as moments of the wall clock.
+    /// Returns the intervals that start between yesterday and eight days from today, as wall-clock times.
     fn around(&self, wall_us: u64) -> impl Iterator<Item = (u64, u64)> + '_ {
         let at = i64::try_from(wall_us).ok().and_then(|us| Timestamp::from_microsecond(us).ok()).unwrap_or_default();
         let today = at.to_zoned(self.zone.clone()).date();
@@ -66,7 +72,8 @@ impl Hours {
         })
     }
 
-    /// When clocks first show a time. One that they skip comes as they jump.
+    /// Returns the first occurrence of a local time. A time that a clock change skips maps to the instant of the
+    /// change.
     fn moment(&self, date: Date, time: Time) -> Option<u64> {
         let ambiguous = self.zone.to_ambiguous_timestamp(date.to_datetime(time));
         let is_skipped = matches!(ambiguous.offset(), AmbiguousOffset::Gap { .. });
@@ -76,14 +83,14 @@ impl Hours {
     }
 }
 
-/// A day by its name, or the beginning of it, as a number from Monday on.
+/// Parses a weekday name, or a prefix of at least three letters, into an index in which Monday is 0.
 fn day(name: &str) -> Option<usize> {
     let name = name.trim().to_ascii_lowercase();
     DAYS.iter().position(|day| name.len() >= 3 && day.starts_with(&name))
 }
 
 fn time(part: &'static str, text: &str) -> Result<Time, WrongHours> {
-    let wrong = || (part, format!("`{text}` is no time of the day: write it as 06:30"));
+    let wrong = || (part, format!("`{text}` is not a valid time; use the format HH:MM, e.g. 06:30"));
     let (hour, minute) = text.split_once(':').ok_or_else(wrong)?;
     let number = |digits: &str| digits.parse::<i8>().ok().filter(|_| digits.bytes().all(|byte| byte.is_ascii_digit()));
     let (Some(hour), Some(minute)) = (number(hour), number(minute).filter(|_| minute.len() == 2)) else {
@@ -105,7 +112,7 @@ mod tests {
         Hours::of(&days.iter().map(|&day| day.to_owned()).collect::<Vec<_>>(), from, to, zone).unwrap()
     }
 
-    /// The edges that follow a moment, each with whether the hours begin.
+    /// Returns the transitions after `from`, each with whether it starts the hours.
     fn edges(hours: &Hours, from: &str, count: usize) -> Vec<(String, bool)> {
         let next = |&(at, _): &(u64, bool)| hours.next_edge(at);
         let edges = std::iter::successors(hours.next_edge(us(from)), next).take(count);
@@ -119,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_night_ends_on_the_next_day_and_belongs_to_the_one_it_began_on() {
+    fn an_overnight_range_ends_the_next_day_and_belongs_to_its_start_day() {
         let night = hours(&["mon-thu", "Sunday"], "22:00", "06:00", "UTC");
         // Thursday, 24 December 2026.
         check(
@@ -132,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn hours_follow_summer_time_in_berlin_and_new_york_both_ways() {
+    fn hours_follow_both_dst_changes_in_berlin_and_new_york() {
         let work = |zone| hours(&[], "08:00", "18:00", zone);
         let berlin = work("Europe/Berlin");
         check(&berlin, "2026-03-28T00:00:00Z", &[("2026-03-28T07:00:00Z", true), ("2026-03-28T17:00:00Z", false)]);
@@ -144,8 +151,8 @@ mod tests {
     }
 
     #[test]
-    fn an_hour_that_clocks_skip_comes_as_they_jump_and_one_that_comes_twice_counts_once() {
-        // In Berlin 02:00 to 03:00 is missing on 29 March, and there twice on 25 October.
+    fn a_skipped_hour_starts_at_the_jump_and_a_repeated_hour_counts_once() {
+        // In Berlin, the hour from 02:00 to 03:00 is skipped on March 29 and occurs twice on October 25.
         let early = hours(&[], "00:30", "02:30", "Europe/Berlin");
         let late = hours(&[], "02:30", "04:00", "Europe/Berlin");
         let spring = "2026-03-28T23:00:00Z";
@@ -165,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_days_have_no_edge_between_them() {
+    fn consecutive_whole_days_have_no_transition() {
         let weekend = hours(&["sat-sun"], "00:00", "24:00", "Europe/Berlin");
         check(&weekend, "2026-12-24T12:00:00Z", &[("2026-12-25T23:00:00Z", true), ("2026-12-27T23:00:00Z", false)]);
         let always = hours(&[], "08:00", "08:00", "UTC");
@@ -174,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn invalid_hours_are_reported() {
         let wrong = |days: &str, from: &str, to: &str, zone: &str| {
             Hours::of(&[days.to_owned()], from, to, zone).map(|_| ()).unwrap_err().0
         };

@@ -1,5 +1,5 @@
-//! Models that operators add while the nodes serve. The nodes' files are the base, and these stand beside them: each has what a table of
-//! `provider.local` has, as it was written.
+//! Models that operators add at runtime. They are layered on top of each node's configuration file. Each model stores
+//! the settings of a `provider.local` table as they were entered.
 
 use super::{Auth, Config, Pool, Problem, Secret, Target, cloud_check, quoted};
 use crate::nearest;
@@ -9,45 +9,45 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Models and aliases beside those of the files. `Debug` shows no key.
+/// The models and aliases that were added on top of the configuration files. `Debug` shows no API keys.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AddedModels {
-    /// By their names or patterns.
+    /// The added models, by name or pattern.
     pub models: BTreeMap<String, AddedModel>,
-    /// By the other name.
+    /// The added aliases, by alias name.
     pub aliases: BTreeMap<String, AddedAlias>,
 }
 
-/// A model that was added.
+/// A model that was added at runtime.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AddedModel {
-    /// It counts though the files have the name, too: over what they say.
+    /// Whether this entry overrides a model with the same name in the configuration file.
     pub over_file: bool,
-    /// What is set, by the keys of a table of `provider.local`.
+    /// The model's settings, with the keys of a `provider.local` table.
     pub fields: Map<String, Value>,
 }
 
-/// An alias that was added.
+/// An alias that was added at runtime.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AddedAlias {
-    /// As for a model.
+    /// Whether this entry overrides an alias with the same name in the configuration file.
     pub over_file: bool,
-    /// What it stands for.
+    /// The model to which the alias refers.
     pub model: String,
 }
 
-/// Where an entry is from.
+/// The origin of a model or an alias.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// The file of the node.
+    /// The entry is from the node's configuration file.
     File,
-    /// It was added, on all nodes.
+    /// The entry was added at runtime for all nodes.
     Cluster,
-    /// It was added, and counts over what the file says.
+    /// The entry was added at runtime and overrides the configuration file.
     ClusterOverFile,
 }
 
@@ -64,10 +64,11 @@ impl fmt::Debug for AddedModel {
 }
 
 impl Config {
-    /// What a node serves whose file this is, and what of the added models it cannot serve. A name that the file has is the file's,
-    /// unless it was taken over.
+    /// Merges the added models into this configuration. Returns the result and the problems of added models that cannot
+    /// be served. The file takes precedence for a name unless `over_file` is set.
     pub fn with(&self, added: &AddedModels) -> (Self, Vec<Problem>) {
-        let (mut served, mut problems) = (self.clone(), Vec::new());
+        let mut served = self.clone();
+        let mut problems = Vec::new();
         let pools = &mut served.provider.local.pools;
         for (label, model) in &added.models {
             let in_file = self.provider.local.pools.get(label);
@@ -111,20 +112,22 @@ impl Config {
         if let Some(key) = pool.replicas.beyond(&base.replicas) {
             return Err((
                 format!("replicas.{key}"),
-                "has a node run or read something, and is set in the nodes' files only".to_owned(),
+                "can be set only in the configuration file, because it makes the node run a command or read a file"
+                    .to_owned(),
             ));
         }
         self.find_key(&mut pool.api_key, &base.api_key, "api_key")?;
         for (at, target) in (1..).zip(&mut pool.targets) {
             let of_file = base.targets.iter().find(|other| other.name == target.name);
-            // The model's one upstream became one of several.
+            // The model's single upstream may have become one of several targets, so fall back to the model's key.
             let of_file = of_file.map_or(&base.api_key, |target| &target.api_key);
             self.find_key(&mut target.api_key, of_file, &format!("targets[{at}].api_key"))?;
         }
         Ok(pool)
     }
 
-    /// Completes what a pool says of clouds. Whoever adds one chooses no address at which the machine's token could be read.
+    /// Completes and validates an added pool's cloud settings. Rejects URLs that would let the user who adds the pool
+    /// capture the machine's token.
     fn at_clouds(&self, label: &str, mut pool: Pool) -> Result<Pool, (String, String)> {
         pool.fill(label, &self.cloud_variables);
         for (at, target) in (1..).zip(pool.targets(label)) {
@@ -134,28 +137,30 @@ impl Config {
                 return Err((field(key), problem));
             }
             if target.uses_identity() && !self.trusts(&target) {
-                let problem = "would get the machine's token, and is no address of its cloud: leave it out, or name it with \
-                               the same `auth` in a model of the nodes' files";
+                let problem = "is not an endpoint of this cloud, so the machine's credentials cannot be sent to it; omit it, or \
+                     first use it with the same `auth` for a model in the configuration file";
                 return Err((field("base_url"), problem.to_owned()));
             }
         }
         Ok(pool)
     }
 
-    /// A key that stands in the file, or in a place that the file names.
+    /// Resolves a redacted key to the key in the configuration file, and a `secret:NAME` reference to the file's entry
+    /// in `[secrets]`.
     fn find_key(&self, key: &mut Secret, in_file: &Secret, field: &str) -> Result<(), (String, String)> {
         if key.is_text(HIDDEN) {
             key.clone_from(in_file);
         }
         if let Some(name) = key.name() {
-            let unknown = || format!("this node's file has no `{name}` in its `[secrets]`");
+            let unknown =
+                || format!("the secret \"{name}\" is not defined under `[secrets]` in this node's configuration file");
             let named = self.secrets.get(name).ok_or_else(|| (field.to_owned(), unknown()))?;
             *key = named.clone();
         }
         Ok(())
     }
 
-    /// Where a model that is served with `added` ones is from.
+    /// Returns the origin of a served model, given the `added` models.
     pub fn origin(&self, label: &str, added: &AddedModels) -> Origin {
         match (self.provider.local.pools.contains_key(label), added.models.get(label)) {
             (true, Some(model)) if model.over_file => Origin::ClusterOverFile,
@@ -172,14 +177,15 @@ impl Pool {
         without_defaults(all, &Self::default())
     }
 
-    /// The targets as `targets` has them, the one that a model is itself among them; keys by their source only.
+    /// Returns the targets in the format of the `targets` setting, including a model's implicit single target. API keys
+    /// appear by source only.
     pub fn shown_targets(&self, label: &str) -> Vec<Value> {
         let shown = |target: &Target| {
             let all =
                 serde_json::to_value(target).ok().and_then(|value| value.as_object().cloned()).unwrap_or_default();
             Value::Object(without_defaults(all, &Target::default()))
         };
-        // What is made of a cloud's region stays unsaid, so that it follows the region.
+        // Omit values that are derived from a cloud's region, so that they follow changes of the region.
         let pairs = self.written_targets(label).into_iter().zip(self.targets(label));
         let said = |(written, whole): (Target, Target)| match written.auth {
             Auth::Key => Target { region: written.region, ..whole },
@@ -189,12 +195,12 @@ impl Pool {
     }
 }
 
-/// Says which key is none, and which one was probably meant.
+/// Returns an error for the first unknown key, with a suggestion of the closest known key.
 fn known_keys(table: &Map<String, Value>, defaults: &impl Serialize) -> Result<(), (String, String)> {
     let known = serde_json::to_value(defaults).ok().and_then(|value| value.as_object().cloned()).unwrap_or_default();
     let Some(key) = table.keys().find(|key| !known.contains_key(*key)) else { return Ok(()) };
     let nearest = nearest(key, known.keys().map(String::as_str));
-    let nearest = nearest.map(|near| format!("; the nearest known one is `{near}`")).unwrap_or_default();
+    let nearest = nearest.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
     Err((String::new(), format!("unknown key `{key}`{nearest}")))
 }
 
@@ -224,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_the_base_and_a_name_is_taken_over_by_word_only() {
+    fn the_file_is_the_base_and_overriding_a_name_must_be_explicit() {
         let mut added = AddedModels::default();
         added.models.insert("m".into(), model(json!({ "max_rps": 9 }), false));
         added
@@ -249,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_beside_that_of_the_file_leaves_its_key_where_it_is() {
+    fn adding_a_target_leaves_the_file_targets_key_in_place() {
         let file = of_file();
         let mut targets = file.provider.local.pools["m"].shown_targets("m");
         assert_eq!(targets[0]["api_key"], HIDDEN);
@@ -265,15 +271,18 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_cannot_serve_is_named_and_the_others_are_served() {
+    fn unservable_models_are_reported_and_the_others_are_served() {
         let mut added = AddedModels::default();
         added.models.insert("a".into(), model(json!({ "api_key": "secret:absent" }), false));
         added.models.insert("b".into(), model(json!({ "max_rsp": 1 }), false));
         added.models.insert("c".into(), model(json!({ "dialect": "loopback" }), false));
         let (served, problems) = of_file().with(&added);
         let shown: Vec<_> = problems.iter().map(Problem::to_string).collect();
-        assert_eq!(shown[0], "provider.local.a.api_key: this node's file has no `absent` in its `[secrets]`");
-        assert_eq!(shown[1], "provider.local.b: unknown key `max_rsp`; the nearest known one is `max_rps`");
+        assert_eq!(
+            shown[0],
+            "provider.local.a.api_key: the secret \"absent\" is not defined under `[secrets]` in this node's configuration file"
+        );
+        assert_eq!(shown[1], "provider.local.b: unknown key `max_rsp`; did you mean `max_rps`?");
         assert_eq!(served.provider.local.pools["c"].dialect, Dialect::Loopback);
     }
 }

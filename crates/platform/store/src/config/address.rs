@@ -1,11 +1,13 @@
-//! Addresses as people write them: with a password that has any letter, and with more or less of the path than there should be.
+//! Normalizes user-entered URLs, which can have unescaped characters in the password or too much or too little of the
+//! path.
 
 use super::Dialect;
 use dialects::Family;
 use reqwest::Url;
 use std::fmt::Write as _;
 
-/// The base URL that an address stands for: an endpoint of the API stands for what is above it, and a vendor's host for its API.
+/// Derives the base URL from an address. Strips a trailing API endpoint, and adds the API version to a provider's bare
+/// host.
 pub(super) fn base_url(dialect: Dialect, address: &str) -> String {
     let Ok(mut url) = Url::parse(address) else { return address.to_owned() };
     let path = url.path().trim_end_matches('/');
@@ -25,10 +27,10 @@ pub(super) fn base_url(dialect: Dialect, address: &str) -> String {
     url.into()
 }
 
-/// What is wrong with a base URL, and what to write instead.
+/// Returns a message that explains why a base URL is invalid and how to fix it, or `None` if it is valid.
 pub(super) fn problem(address: &str) -> Option<String> {
     if address.is_empty() {
-        return Some("must be set: where the model is, as `http://127.0.0.1:9999/v1`".to_owned());
+        return Some("is required; set it to the provider's API URL, e.g. `http://127.0.0.1:9999/v1`".to_owned());
     }
     let is_http = ["http://", "https://"].iter().any(|scheme| address.starts_with(scheme));
     let cause = match Url::parse(address) {
@@ -39,17 +41,18 @@ pub(super) fn problem(address: &str) -> Option<String> {
     let address = crate::redact::url(address);
     let host = address.split(['/', ':']).next().unwrap_or_default();
     let is_host = host.contains('.') || host == "localhost";
-    let mend = match Url::parse(&format!("http://{address}")) {
+    let advice = match Url::parse(&format!("http://{address}")) {
         Ok(_) if !is_http && is_host && !address.contains("://") => {
             let is_near = host == "localhost" || host.parse::<std::net::IpAddr>().is_ok();
-            format!("; write `{}://{address}`", if is_near { "http" } else { "https" })
+            format!("; did you mean `{}://{address}`?", if is_near { "http" } else { "https" })
         }
         _ => String::new(),
     };
-    Some(format!("`{address}` is not an http:// or https:// address{cause}{mend}"))
+    Some(format!("`{address}` is not a valid http:// or https:// URL{cause}{advice}"))
 }
 
-/// The address of a database, with its password as URLs have to have it: people paste one with `/`, `#` or `?` as it is.
+/// Percent-encodes the password in a database URL if necessary. Users often paste passwords that contain an unescaped
+/// `/`, `#` or `?`.
 pub(super) fn with_password(address: &str) -> String {
     let Some((scheme, rest)) = address.split_once("://") else { return address.to_owned() };
     let next = format!(",{scheme}://");
@@ -60,7 +63,7 @@ pub(super) fn with_password(address: &str) -> String {
     if is_whole(&of_first_host(address)) {
         return address.to_owned();
     }
-    // The password ends before the first `@` behind which there is a place, and nothing else.
+    // The password ends at the first `@` that is followed only by a valid host, path and query.
     let end = rest.match_indices('@').map(|(at, _)| at).find(|at| is_place(&rest[at + 1..]));
     let Some((user, password)) = end.and_then(|end| rest[..end].split_once(':')) else { return address.to_owned() };
     let place = &rest[user.len() + password.len() + 2..];
@@ -75,7 +78,7 @@ pub(super) fn with_password(address: &str) -> String {
     whole + "@" + place
 }
 
-/// An address without the hosts behind its first one.
+/// Returns the address with all hosts after the first removed.
 fn of_first_host(address: &str) -> String {
     let hosts = address.rfind('@').or_else(|| address.rfind("//").map(|at| at + 1)).map_or(0, |at| at + 1);
     let end = address[hosts..].find(['/', '?']).map_or(address.len(), |at| hosts + at);
@@ -83,19 +86,19 @@ fn of_first_host(address: &str) -> String {
     [&address[..first], &address[end..]].concat()
 }
 
-/// Whether an address is read as it was meant: no part of a password stands behind the host.
+/// Returns whether an address parses as intended, with no part of the password ending up after the host.
 fn is_whole(address: &str) -> bool {
     let Ok(url) = Url::parse(address) else { return false };
     let is_cut = url.path().contains('@') || url.path().is_empty() && !url.query().is_none_or(is_query);
     url.fragment().is_none() && !is_cut
 }
 
-/// Whether a text begins as `KEY=VALUE`, and is not the end of a password.
+/// Returns whether a string starts with `KEY=VALUE`, as opposed to being the end of a password.
 fn is_query(text: &str) -> bool {
     text.split('@').next().is_some_and(|said| said.contains('='))
 }
 
-/// Whether a text is `HOST:PORT/NAME?KEY=VALUE`, of which all but the host may be absent.
+/// Returns whether a string has the form `HOST:PORT/NAME?KEY=VALUE`, in which only the host is required.
 fn is_place(text: &str) -> bool {
     let (path, query) = text.split_once('?').map_or((text, None), |(path, query)| (path, Some(query)));
     let (authority, name) = path.split_once('/').unwrap_or((path, ""));
@@ -113,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoint_stands_for_its_api_and_a_vendor_for_its_version() {
+    fn an_endpoint_url_implies_its_api_and_a_vendor_url_its_version() {
         for (dialect, address, expected) in [
             (Dialect::Openai, "https://api.openai.com", "https://api.openai.com/v1"),
             (Dialect::Openai, "https://api.openai.com/", "https://api.openai.com/v1"),
@@ -121,7 +124,7 @@ mod tests {
             (Dialect::Openai, "http://a:1/v1/chat/completions", "http://a:1/v1"),
             (Dialect::Openai, "http://a:1/v1/embeddings/", "http://a:1/v1"),
             (Dialect::Openai, "https://a/openai/x/chat/completions?api-version=2", "https://a/openai/x?api-version=2"),
-            // An API may be at the root, or in a folder `models`.
+            // An API can be at the root or under a path named `models`.
             (Dialect::Openai, "http://a:1", "http://a:1"),
             (Dialect::Openai, "https://a/models", "https://a/models"),
             (Dialect::Anthropic, "https://api.anthropic.com/v1/messages", "https://api.anthropic.com/v1"),
@@ -138,15 +141,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_hears_what_to_write() {
+    fn an_invalid_url_gets_a_suggested_fix() {
         for (address, said) in [
-            ("", "must be set: where the model is, as `http://127.0.0.1:9999/v1`"),
-            ("localhost:11434/v1", "; write `http://localhost:11434/v1`"),
-            ("10.0.0.7:8000/v1", "; write `http://10.0.0.7:8000/v1`"),
-            ("api.example.com/v1", "; write `https://api.example.com/v1`"),
-            ("http://a:99999/v1", "address: invalid port number"),
-            ("nowhere", "`nowhere` is not an http:// or https:// address"),
-            ("ftp://a.example/v1", "`ftp://a.example/v1` is not an http:// or https:// address"),
+            ("", "is required; set it to the provider's API URL, e.g. `http://127.0.0.1:9999/v1`"),
+            ("localhost:11434/v1", "; did you mean `http://localhost:11434/v1`?"),
+            ("10.0.0.7:8000/v1", "; did you mean `http://10.0.0.7:8000/v1`?"),
+            ("api.example.com/v1", "; did you mean `https://api.example.com/v1`?"),
+            ("http://a:99999/v1", "URL: invalid port number"),
+            ("nowhere", "`nowhere` is not a valid http:// or https:// URL"),
+            ("ftp://a.example/v1", "`ftp://a.example/v1` is not a valid http:// or https:// URL"),
         ] {
             let found = problem(address).unwrap();
             assert!(found.ends_with(said), "{found}");
@@ -155,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_may_have_any_letter() {
+    fn a_password_may_contain_any_character() {
         for password in
             ["plain", "a/b", "a#b", "a?b", "a@b", "12/34", "12?x", "a:b", "50%#", "é/ü", "#@/?:", "p#w@x?y", "a@b/c"]
         {
@@ -185,7 +188,7 @@ mod tests {
         assert_eq!(with_password("redis://:a/b@h,redis://:a#b@i"), "redis://:a%2Fb@h,redis://:a%23b@i");
     }
 
-    /// As a database's driver reads it.
+    /// Percent-decodes a string as a database driver would.
     fn decoded(text: &str) -> Vec<u8> {
         let mut bytes = text.bytes();
         let mut decoded = Vec::new();

@@ -16,7 +16,7 @@ impl AllowedIps {
     /// Parses addresses and networks in CIDR notation.
     ///
     /// # Errors
-    /// A message about the first entry that is not valid.
+    /// Returns an error if an entry is invalid or the list is too long. The message describes the first invalid entry.
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, String> {
         if entries.len() > NETWORKS_MAX {
             return Err(format!("has {} entries, and the limit is {NETWORKS_MAX}", entries.len()));
@@ -64,7 +64,9 @@ fn parse_network(entry: &str) -> Result<IpNet, String> {
     }
     let Ok(network) = entry.parse::<IpNet>() else {
         let shown: String = entry.chars().take(64).flat_map(char::escape_debug).collect();
-        return Err(format!("`{shown}` is not an IP address or a network, e.g. 192.0.2.7 or 10.0.0.0/8"));
+        return Err(format!(
+            "`{shown}` is not a valid address; use an IP address or a CIDR range, such as 192.0.2.7 or 10.0.0.0/8"
+        ));
     };
     if network.addr().to_canonical() != network.addr() {
         return Err(format!("`{entry}` is an IPv4 network in IPv6 notation. Use IPv4 notation, e.g. 10.0.0.0/8"));
@@ -100,9 +102,9 @@ mod tests {
     #[test]
     fn invalid_and_ambiguous_entries_are_rejected() {
         for (entry, expected) in [
-            ("office", "is not an IP address"),
-            ("", "is not an IP address"),
-            ("10.0.0.0/33", "is not an IP address"),
+            ("office", "is not a valid address"),
+            ("", "is not a valid address"),
+            ("10.0.0.0/33", "is not a valid address"),
             ("10.0.0.5/8", "Use 10.0.0.5 or 10.0.0.0/8"),
             ("::ffff:10.0.0.0/104", "Use IPv4 notation"),
         ] {

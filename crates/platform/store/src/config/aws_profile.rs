@@ -1,14 +1,15 @@
-//! A profile of AWS's two shared files. Source: AWS SDKs and Tools Reference Guide, "Shared config and credentials files".
+//! Reads a profile from the two shared AWS files. Source: AWS SDKs and Tools Reference Guide, "Shared config and
+//! credentials files".
 
 use super::CloudVariables;
 use std::collections::BTreeMap;
 
-/// What both files say of one profile. It has no `Debug`: keys are among that.
+/// The merged settings of one profile from both files. It does not implement `Debug` because the settings include keys.
 #[derive(Default)]
 pub struct AwsProfile(BTreeMap<String, String>);
 
 impl AwsProfile {
-    /// Reads a profile, that of `AWS_PROFILE` where none is named; none where no file has it.
+    /// Reads the named profile, which defaults to `AWS_PROFILE`. Returns `None` if neither file contains the profile.
     pub fn read(variables: &CloudVariables, name: Option<&str>) -> Option<Self> {
         let name = name.or_else(|| variables.first(&["AWS_PROFILE", "AWS_DEFAULT_PROFILE"])).unwrap_or("default");
         let text = |variable, at_home| {
@@ -23,18 +24,19 @@ impl AwsProfile {
         (!profile.0.is_empty()).then_some(profile)
     }
 
-    /// One of its settings.
+    /// Returns the value of a setting.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     fn take(&mut self, text: &str, is_meant: impl Fn(&[&str]) -> bool) {
-        let (mut is_within, mut is_nested) = (false, false);
+        let mut is_within = false;
+        let mut is_nested = false;
         for line in text.lines() {
             if let Some((head, _)) = line.trim().strip_prefix('[').and_then(|rest| rest.split_once(']')) {
                 (is_within, is_nested) = (is_meant(&head.split_whitespace().collect::<Vec<_>>()), false);
             } else if let Some((key, value)) = line.split_once('=').filter(|_| is_within)
-                // What is indented below a key without a value is that of one service.
+                // Indented lines below a key without a value are settings for a single service.
                 && !(is_nested && line.starts_with([' ', '\t']))
             {
                 is_nested = value.trim().is_empty();
@@ -44,7 +46,7 @@ impl AwsProfile {
     }
 }
 
-/// The region of the environment, else of the profile.
+/// Returns the AWS region from the environment, or otherwise from the profile.
 pub(super) fn region(variables: &CloudVariables) -> Option<String> {
     let of_profile = || Some(AwsProfile::read(variables, None)?.get("region")?.to_owned());
     variables.first(&["AWS_REGION", "AWS_DEFAULT_REGION"]).map(str::to_owned).or_else(of_profile)

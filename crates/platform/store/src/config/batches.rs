@@ -1,30 +1,31 @@
-//! `[batches]`: where files of batches lie and for how long, and how many lines run at once.
+//! The `[batches]` section: the location and retention of batch files, and the concurrency of batch lines.
 
 use super::Secret;
 use base::Problem;
 use serde::{Deserialize, Serialize};
 
-/// `[batches]`: work that can wait.
+/// The `[batches]` section, which configures asynchronous batch processing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Batches {
-    /// How long files and ended batches are kept at the most.
+    /// The maximum time for which files and finished batches are kept.
     pub retention_days: u64,
-    /// What the files of one key may take together before it can upload no more.
+    /// The total size of one key's files at which further uploads are rejected.
     pub max_key_mb: u64,
-    /// Lines of one batch that run on one node at once.
+    /// The maximum number of lines of one batch that run concurrently on one node.
     pub max_concurrent: u64,
-    /// The same for a model without any limit, of which nobody knows what is free.
+    /// The maximum number of concurrent lines for a model without any limits, whose free capacity is unknown.
     pub max_concurrent_without_limits: u64,
-    /// Whether lines go to a provider's batch service where that is cheaper.
+    /// Whether lines are sent to a provider's batch service if that is cheaper.
     pub provider_services: bool,
-    /// An S3-compatible bucket for files, with a folder in it if any; empty: they lie on two nodes.
+    /// The URL of an S3-compatible bucket for files, with an optional path. If it is empty, files are stored on two
+    /// nodes.
     pub s3_url: String,
-    /// The region that its signatures name.
+    /// The region that is used to sign S3 requests.
     pub s3_region: String,
-    /// The id of its key; empty: the machine's identity at AWS.
+    /// The S3 access key ID. If it is empty, the machine's AWS identity is used.
     pub s3_access_key_id: Secret,
-    /// The secret of that key.
+    /// The S3 secret access key.
     pub s3_secret_access_key: Secret,
 }
 
@@ -48,14 +49,14 @@ impl Batches {
     pub(super) fn check(&self, found: &mut Vec<Problem>) {
         let mut problem = |key: &str, problem: String| found.push(Problem::new(format!("batches.{key}"), problem));
         if !(1..=3_650).contains(&self.retention_days) {
-            problem("retention_days", "must be 1 to 3650".to_owned());
+            problem("retention_days", "must be between 1 and 3650".to_owned());
         }
         for (key, value) in [
             ("max_concurrent", self.max_concurrent),
             ("max_concurrent_without_limits", self.max_concurrent_without_limits),
         ] {
             if value == 0 {
-                problem(key, "must be above 0".to_owned());
+                problem(key, "must be greater than 0".to_owned());
             }
         }
         let place = ["http://", "https://"].iter().find_map(|scheme| self.s3_url.strip_prefix(scheme));
@@ -65,11 +66,12 @@ impl Batches {
             !host.is_empty() && !host.contains(['@', '?', '#']) && path.chars().all(is_plain)
         });
         if !self.s3_url.is_empty() && !is_address {
-            let form = "https://HOST/BUCKET or https://BUCKET.HOST, with a folder of letters, digits and -._ if any";
-            problem("s3_url", format!("must be {form}; or empty"));
+            let form = "https://HOST/BUCKET or https://BUCKET.HOST, optionally followed by a path of letters, digits and \
+                 `-._`";
+            problem("s3_url", format!("must be empty or have the format {form}"));
         }
         if self.s3_access_key_id.is_empty() != self.s3_secret_access_key.is_empty() {
-            problem("s3_secret_access_key", "goes with batches.s3_access_key_id: set both, or neither".to_owned());
+            problem("s3_secret_access_key", "must be set together with `batches.s3_access_key_id`".to_owned());
         }
         for (key, secret) in
             [("s3_access_key_id", &self.s3_access_key_id), ("s3_secret_access_key", &self.s3_secret_access_key)]

@@ -1,20 +1,21 @@
-//! How much a token of a prompt counts in limits that its provider reads out of its cache.
+//! The weight with which input tokens from the provider's prompt cache count against limits.
 
 use super::Dialect;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-/// `auto`, or so many percent.
+/// The weight of cached input tokens: `auto` or a percentage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CachedInput {
-    /// As the vendor counts.
+    /// Counts cached tokens in the same way as the provider.
     #[default]
     Auto,
-    /// So much.
+    /// Counts cached tokens at this percentage.
     Percent(u8),
 }
 
 impl CachedInput {
-    /// How much it is where this dialect is spoken, in percent. Groq speaks OpenAI's, and counts none: console.groq.com/docs/rate-limits.
+    /// Returns the percentage for a target with this API format and host. Groq uses OpenAI's format but does not count
+    /// cached tokens: console.groq.com/docs/rate-limits.
     pub fn of(self, dialect: Dialect, host: Option<&str>) -> u8 {
         match self {
             Self::Percent(percent) => percent,
@@ -41,10 +42,10 @@ impl<'de> Deserialize<'de> for CachedInput {
             Word(String),
             Percent(u64),
         }
-        let problem = || D::Error::custom("must be auto, or percent from 0 to 100");
+        let problem = || D::Error::custom("must be \"auto\" or a percentage from 0 to 100");
         let percent = match Written::deserialize(deserializer).map_err(|_| problem())? {
             Written::Word(word) if word.eq_ignore_ascii_case("auto") => return Ok(Self::Auto),
-            // Variables of the environment are texts.
+            // Values from environment variables are always strings.
             Written::Word(word) => word.trim_end_matches('%').trim().parse().map_err(|_| problem())?,
             Written::Percent(percent) => percent,
         };
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_a_word_or_percent() {
+    fn the_weight_is_a_keyword_or_a_percentage() {
         let read = |text: &str| serde_json::from_str::<CachedInput>(text).ok();
         assert_eq!((read(r#""Auto""#), read("10"), read(r#""10 %""#)), {
             let ten = Some(CachedInput::Percent(10));

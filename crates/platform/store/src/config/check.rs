@@ -1,4 +1,4 @@
-//! Finds what is wrong with a configuration, everything at once.
+//! Validates a configuration and reports all problems together.
 
 use super::{
     Auth, Config, Dialect, Http, Identity, Pool, Problem, Quotas, RedisServers, Scheduling, Secret, Target, address,
@@ -6,21 +6,21 @@ use super::{
 };
 use crate::calendar::Calendar;
 use crate::db::postgres_hosts;
-use dialects::own::Own;
+use dialects::profile_overrides::Own;
 use http::HeaderValue;
 use reqwest::{Proxy, Url};
 use std::net::SocketAddr;
 
-/// The last priority that a key may have.
+/// The lowest priority that a key can have, which is the largest number.
 const PRIORITY_MAX: u8 = 9;
 
-/// The shortest key that seals anything.
+/// The minimum length of an encryption key.
 const SEAL_LEAST: usize = 16;
 
-/// The largest weight of a target.
+/// The maximum weight of a target.
 const WEIGHT_MAX: u32 = 1_000;
 
-/// The largest answer that nodes give each other, with room for its head.
+/// The maximum size of a response that nodes can send to each other, leaving room for its headers.
 const ANSWER_BYTES_MAX: usize = 15 << 20;
 
 pub(super) fn config(config: &Config) -> Vec<Problem> {
@@ -49,9 +49,11 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     }
     above_zero("circuit", "open_ms", config.circuit.open_ms, &mut found);
     above_zero("usage", "sync_interval_ms", config.usage.sync_interval_ms, &mut found);
-    let (rows, sums) = (config.usage.retention_days, config.usage.sums_retention_days);
+    let rows = config.usage.retention_days;
+    let sums = config.usage.sums_retention_days;
     if sums > 0 && (rows == 0 || sums < rows) {
-        let problem = "must be 0, for ever, or as long as usage.retention_days at least: reports are made of sums";
+        let problem = "must be 0 (keep permanently) or at least `usage.retention_days`, because reports are built from these \
+             totals";
         found.push(Problem::new("usage.sums_retention_days", problem));
     }
     for (label, pool) in &config.provider.local.pools {
@@ -65,7 +67,7 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     }
     match config.traces.endpoint.reveal() {
         Ok(url) if url.is_empty() || ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) => {}
-        Ok(_) => found.push(Problem::new("traces.endpoint", "must be an http:// or https:// address, or empty")),
+        Ok(_) => found.push(Problem::new("traces.endpoint", "must be empty or an http:// or https:// URL")),
         Err(error) => found.push(Problem::new("traces.endpoint", error.to_string())),
     }
     if let Err(error) = config.traces.authorization.reveal() {
@@ -81,9 +83,8 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     {
         match secret.reveal() {
             Ok(key) if key.is_empty() || key.len() >= SEAL_LEAST => {}
-            Ok(_) => {
-                found.push(Problem::new(format!("seal.{field}"), format!("must have at least {SEAL_LEAST} characters")))
-            }
+            Ok(_) => found
+                .push(Problem::new(format!("seal.{field}"), format!("must be at least {SEAL_LEAST} characters long"))),
             Err(error) => found.push(Problem::new(format!("seal.{field}"), error.to_string())),
         }
     }
@@ -93,14 +94,20 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     config.batches.check(&mut found);
     let url = &config.price_catalogue.url;
     if !url.is_empty() && !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
-        found.push(Problem::new("price_catalogue.url", "must be an http:// or https:// address, or empty"));
+        found.push(Problem::new("price_catalogue.url", "must be empty or an http:// or https:// URL"));
     }
     for (alias, model) in &config.aliases {
         if config.provider.local.pools.contains_key(alias) {
-            found.push(Problem::new(format!("aliases.{}", quoted(alias)), "is the name of a pool too"));
+            found.push(Problem::new(
+                format!("aliases.{}", quoted(alias)),
+                "an alias cannot have the same name as a model",
+            ));
         }
         if model.is_empty() || config.aliases.contains_key(model) {
-            found.push(Problem::new(format!("aliases.{}", quoted(alias)), "must name a model, not another alias"));
+            found.push(Problem::new(
+                format!("aliases.{}", quoted(alias)),
+                "must refer to a model, not to another alias",
+            ));
         }
     }
     found
@@ -112,7 +119,7 @@ fn quotas(quotas: &Quotas, found: &mut Vec<Problem>) {
     }
     match quotas.alert_url.reveal() {
         Ok(url) if url.is_empty() || ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) => {}
-        Ok(_) => found.push(Problem::new("quotas.alert_url", "must be an http:// or https:// address, or empty")),
+        Ok(_) => found.push(Problem::new("quotas.alert_url", "must be empty or an http:// or https:// URL")),
         Err(error) => found.push(Problem::new("quotas.alert_url", error.to_string())),
     }
     if let Err(error) = quotas.alert_secret.reveal() {
@@ -123,7 +130,7 @@ fn quotas(quotas: &Quotas, found: &mut Vec<Problem>) {
 fn http(http: &Http, found: &mut Vec<Problem>) {
     if let Err(cause) = http.listen.parse::<SocketAddr>() {
         let listen = &http.listen;
-        found.push(Problem::new("http.listen", format!("`{listen}` is not an address with a port: {cause}")));
+        found.push(Problem::new("http.listen", format!("`{listen}` is not a valid IP address and port: {cause}")));
     }
     for (name, value) in [
         ("max_connections", http.max_connections as u64),
@@ -141,12 +148,16 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
     for origin in &http.allowed_origins {
         let is_one = Url::parse(origin).is_ok_and(|url| url.has_host() && url.path() == "/" && url.query().is_none());
         if origin != "*" && !is_one {
-            let problem = format!("`{origin}` is no origin of a page, as https://chat.example.org, nor *");
+            let problem = format!(
+                "`{origin}` is not a valid origin; use `*` or a scheme and host, e.g. https://chat.example.org"
+            );
             found.push(Problem::new("http.allowed_origins", problem));
         }
     }
     for proxy in http.trusted_proxies.iter().filter(|proxy| super::network(proxy).is_none()) {
-        let problem = format!("`{proxy}` is no address, as 10.0.0.7, nor a network, as 10.0.0.0/8");
+        let problem = format!(
+            "`{proxy}` is not a valid address; use an IP address or a CIDR range, such as 10.0.0.7 or 10.0.0.0/8"
+        );
         found.push(Problem::new("http.trusted_proxies", problem));
     }
     if let Err(problem) = super::AllowedIps::parse(&http.admin_allowed_ips) {
@@ -163,18 +174,18 @@ fn identity(identity: &Identity, found: &mut Vec<Problem>) {
         Ok(_) => found.push(Problem::new(format!("identity.{key}"), problem)),
         Err(error) => found.push(Problem::new(format!("identity.{key}"), error.to_string())),
     };
-    // No message says what is there: it may have a password.
-    let database =
-        "must be sqlite:PATH or postgres://USER:PASSWORD@HOST:PORT/NAME, with further hosts as HOST:PORT,HOST:PORT";
+    // The messages never include the URL, because it may contain a password.
+    let database = "must have the format sqlite:PATH or postgres://USER:PASSWORD@HOST:PORT/NAME; separate multiple hosts with \
+         commas";
     url("database_url", &identity.database_url, is_database, database);
-    let redis = "must be redis://:PASSWORD@HOST:PORT, for a cluster HOST:PORT,HOST:PORT,.., or empty; for TLS rediss://, with ?ssl_ca_certs=FILE \
-         for an authority of your own";
+    let redis = "must be empty or have the format redis://:PASSWORD@HOST:PORT; separate cluster hosts with commas, use \
+         rediss:// for TLS, and add ?ssl_ca_certs=FILE for a custom CA";
     url("redis_url", &identity.redis_url, |url| RedisServers::parse(url).is_some(), redis);
     above_zero("identity", "cache_ttl_ms", identity.cache_ttl_ms, found);
     above_zero("identity", "cached_keys", identity.cached_keys, found);
     above_zero("identity", "snapshot_refresh_ms", identity.snapshot_refresh_ms, found);
     if identity.admin_key.is_empty() {
-        found.push(Problem::new("identity.admin_key", "must be set, best as env:NAME or file:PATH"));
+        found.push(Problem::new("identity.admin_key", "is required; we recommend setting it as env:NAME or file:PATH"));
     } else if let Err(error) = identity.admin_key.reveal() {
         found.push(Problem::new("identity.admin_key", error.to_string()));
     }
@@ -185,11 +196,11 @@ fn is_database(url: &str) -> bool {
     url.strip_prefix("sqlite:").is_some_and(|path| !path.is_empty()) || is_postgres && postgres_hosts(url).is_some()
 }
 
-/// A proxy that no call could go through keeps a node from starting.
+/// Validates the proxy setting, so that an unusable proxy prevents the node from starting.
 fn proxy(proxy: &Secret, found: &mut Vec<Problem>) {
     let problem = match proxy.reveal() {
         Ok(url) if ["", "none"].contains(&url.as_str()) || Proxy::all(&url).is_ok() => return,
-        Ok(_) => "must be the URL of a proxy, as http://HOST:PORT, or none, or empty".to_owned(),
+        Ok(_) => "must be a proxy URL (e.g. http://HOST:PORT), \"none\" or empty".to_owned(),
         Err(error) => error.to_string(),
     };
     found.push(Problem::new("upstream.proxy", problem));
@@ -198,52 +209,52 @@ fn proxy(proxy: &Secret, found: &mut Vec<Problem>) {
 fn scheduling(scheduling: &Scheduling, found: &mut Vec<Problem>) {
     let mut problem = |key: &str, message: &str| found.push(Problem::new(format!("scheduling.{key}"), message));
     if !(2..=32).contains(&scheduling.priority_levels) {
-        problem("priority_levels", "must be 2 to 32");
+        problem("priority_levels", "must be between 2 and 32");
     }
     if scheduling.default_priority > PRIORITY_MAX {
-        problem("default_priority", "must be 0 to 9, as those of keys");
+        problem("default_priority", "must be between 0 and 9");
     }
     if scheduling.queue_timeout_ms_max < scheduling.queue_timeout_ms {
-        problem("queue_timeout_ms_max", "must be at least queue_timeout_ms");
+        problem("queue_timeout_ms_max", "must be at least `queue_timeout_ms`");
     }
     if !(1..=90).contains(&scheduling.fair_share_percent) {
-        problem("fair_share_percent", "must be 1 to 90: something must be left for whoever needs it");
+        problem("fair_share_percent", "must be between 1 and 90, so that some capacity remains available to any node");
     }
 }
 
 fn pool(config: &Config, label: &str, pool: &Pool, found: &mut Vec<Problem>) {
     let table = format!("provider.local.{}", quoted(label));
     if label.is_empty() || label.matches('*').count() > 1 {
-        found.push(Problem::new(table.clone(), "must be a model's name or a pattern with one `*`"));
+        found.push(Problem::new(table.clone(), "must be a model name or a pattern with at most one `*`"));
     }
     let mut problem = |key: &str, message: String| found.push(Problem::new(format!("{table}.{key}"), message));
     rates(pool, &mut problem);
     super::replicas::check(pool, &mut problem);
     let larger = &pool.larger_model;
     if larger == label {
-        problem("larger_model", "names the model itself".to_owned());
+        problem("larger_model", "cannot refer to the model itself".to_owned());
     } else if !larger.is_empty() && !serves(config, larger) {
-        problem("larger_model", format!("`{larger}` is not a model of this configuration"));
+        problem("larger_model", format!("refers to model \"{larger}\", which is not configured"));
     }
     for model in &pool.fallback {
         if model == label {
-            problem("fallback", "names the model itself".to_owned());
+            problem("fallback", "cannot refer to the model itself".to_owned());
         } else if !serves(config, model) {
-            problem("fallback", format!("`{model}` is not a model of this configuration"));
+            problem("fallback", format!("refers to model \"{model}\", which is not configured"));
         }
     }
     let targets = pool.targets(label);
     for (at, target) in targets.iter().enumerate() {
         if target.upstream_model.contains('*') && !label.contains('*') {
-            let message = "has a `*`, which stands for what stands there in a pattern, and this is none".to_owned();
+            let message = "can contain `*` only if the model name is a pattern that also contains `*`".to_owned();
             problem("upstream_model", message);
         }
         let table = if pool.targets.is_empty() { String::new() } else { format!("targets[{}].", at + 1) };
         let mut problem = |key: &str, message: String| problem(&format!("{table}{key}"), message);
         if target.name.is_empty() {
-            problem("name", "must be set".to_owned());
+            problem("name", "is required".to_owned());
         } else if targets[..at].iter().any(|other| other.name == target.name) {
-            problem("name", format!("`{}` is there twice", target.name));
+            problem("name", format!("more than one target is named \"{}\"", target.name));
         }
         self::target(target, &mut problem);
         if target.dialect == Dialect::Marketplace
@@ -253,7 +264,13 @@ fn pool(config: &Config, label: &str, pool: &Pool, found: &mut Vec<Problem>) {
         }
         rates(&target.rates(), &mut problem);
         if target.own_pool(label).is_some_and(|own| config.provider.local.pools.contains_key(&own)) {
-            problem("name", format!("the limits of `{}` have the name of a pool", target.name));
+            problem(
+                "name",
+                format!(
+                    "the limits of target \"{}\" would have the same name as a model; rename the target",
+                    target.name
+                ),
+            );
         }
     }
 }
@@ -261,22 +278,22 @@ fn pool(config: &Config, label: &str, pool: &Pool, found: &mut Vec<Problem>) {
 pub(super) fn rates(pool: &Pool, problem: &mut impl FnMut(&str, String)) {
     let mut problem = |key: &str, message: &str| problem(key, message.to_owned());
     if pool.max_tokens_per_sec > 0 && pool.max_tokens_per_min > 0 {
-        problem("max_tokens_per_min", "set one of max_tokens_per_sec and max_tokens_per_min");
+        problem("max_tokens_per_min", "cannot be set together with `max_tokens_per_sec`");
     }
     if pool.max_rps > 0 && pool.max_rpm > 0 {
-        problem("max_rpm", "set one of max_rps and max_rpm");
+        problem("max_rpm", "cannot be set together with `max_rps`");
     }
     if pool.burst_tokens > 0 && pool.max_tokens_per_sec == 0 && pool.max_tokens_per_min == 0 {
-        problem("burst_tokens", "needs max_tokens_per_sec or max_tokens_per_min");
+        problem("burst_tokens", "requires `max_tokens_per_sec` or `max_tokens_per_min`");
     }
     if pool.burst_requests > 0 && pool.max_rps == 0 && pool.max_rpm == 0 {
-        problem("burst_requests", "needs max_rps or max_rpm");
+        problem("burst_requests", "requires `max_rps` or `max_rpm`");
     }
 }
 
 fn target(target: &Target, problem: &mut impl FnMut(&str, String)) {
     cloud_check::problems(target).into_iter().for_each(|(key, found)| problem(key, found));
-    // Where a cloud's address cannot be made, it was said what is missing.
+    // If a cloud's URL could not be derived, the missing setting has already been reported.
     if target.dialect.vendor().is_some()
         && (target.auth == Auth::Key || !target.base_url.is_empty())
         && let Some(found) = address::problem(&target.base_url)
@@ -285,17 +302,20 @@ fn target(target: &Target, problem: &mut impl FnMut(&str, String)) {
     }
     match target.api_key.reveal() {
         _ if let Some(right) = target.api_key.likely_meant() => {
-            problem("api_key", format!("is written `{right}` here"))
+            problem("api_key", format!("uses an unsupported syntax; write `{right}` instead"))
         }
         Ok(key) if HeaderValue::try_from(&key).is_ok() => {}
-        Ok(_) => problem("api_key", "holds characters that no header may hold: copy the key alone".to_owned()),
+        Ok(_) => problem(
+            "api_key",
+            "contains characters that are not allowed in an HTTP header; check that you copied only the key".to_owned(),
+        ),
         Err(error) => problem("api_key", error.to_string()),
     }
     if let Err(error) = Own::new(&target.takes, None, &target.upstream_model) {
         problem("takes", error);
     }
     if !(1..=WEIGHT_MAX).contains(&target.weight) {
-        problem("weight", format!("must be 1 to {WEIGHT_MAX}"));
+        problem("weight", format!("must be between 1 and {WEIGHT_MAX}"));
     }
 }
 
@@ -311,7 +331,7 @@ pub(super) fn serves(config: &Config, model: &str) -> bool {
 
 fn above_zero(section: &str, name: &str, value: u64, found: &mut Vec<Problem>) {
     if value == 0 {
-        found.push(Problem::new(format!("{section}.{name}"), "must be above 0"));
+        found.push(Problem::new(format!("{section}.{name}"), "must be greater than 0"));
     }
 }
 
@@ -339,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn every_problem_is_found_at_once() {
+    fn all_problems_are_reported_together() {
         let mut config = valid();
         config.http.listen = "here".into();
         config.scheduling.priority_levels = 1;
@@ -363,8 +383,8 @@ mod tests {
         }
         let found: Vec<_> = config.validate().iter().map(Problem::to_string).collect();
         let expected = [
-            "provider.local.c.larger_model: `absent` is not a model of this configuration",
-            "provider.local.d.larger_model: names the model itself",
+            "provider.local.c.larger_model: refers to model \"absent\", which is not configured",
+            "provider.local.d.larger_model: cannot refer to the model itself",
         ];
         assert_eq!(found, expected);
     }

@@ -1,15 +1,16 @@
-//! Targets at Vertex AI, Azure and Bedrock: their addresses and dialects by what little a file says of them, and what is wrong with that.
+//! Targets on Vertex AI, Azure and Bedrock. Derives their URLs and API formats from minimal settings, and checks
+//! whether their URLs can be trusted.
 
 use super::{CloudVariables, Config, Dialect, Pool, Target, aws_profile};
 use dialects::cloud::Cloud;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
-/// Whose models a target has, and so how the gateway shows who it is.
+/// The cloud that hosts a target, which determines how the gateway authenticates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Auth {
-    /// By `api_key`, or not at all.
+    /// Authenticates with `api_key`, or not at all.
     #[default]
     Key,
     /// Vertex AI.
@@ -21,7 +22,7 @@ pub enum Auth {
 }
 
 impl Auth {
-    /// As the configuration has it.
+    /// Returns the name as used in the configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::Key => "key",
@@ -32,7 +33,8 @@ impl Auth {
     }
 }
 
-/// The cloud whose models are at a host, and the region that its name says. No customer of a cloud sees what is sent to such a host.
+/// Returns the cloud that serves models at this host, and the region in the host name. No customer of the cloud can see
+/// the requests sent to such a host.
 ///
 /// Sources: `vertex/_client.py`, `foundry.py` and `bedrock/_mantle.py` of anthropic; AWS, "Amazon Bedrock endpoints".
 pub(super) fn of_host(host: &str) -> Option<(Auth, &str)> {
@@ -42,19 +44,19 @@ pub(super) fn of_host(host: &str) -> Option<(Auth, &str)> {
     let azure = [".openai.azure.com", ".services.ai.azure.com", ".cognitiveservices.azure.com"];
     let azure = azure.iter().find_map(|tail| between("", tail)).map(|_| "");
     let aws = between("bedrock-runtime.", ".amazonaws.com").or_else(|| between("bedrock-mantle.", ".api.aws"));
-    // `bedrock-runtime.s3.amazonaws.com` would be somebody's bucket.
+    // `bedrock-runtime.s3.amazonaws.com` would be a customer's S3 bucket.
     let aws = aws.filter(|region| is_region_of_aws(region));
     [(Auth::Google, google), (Auth::Azure, azure), (Auth::Aws, aws)]
         .into_iter()
         .find_map(|(auth, region)| Some((auth, region?)))
 }
 
-/// Whether a text may be a part of a host's name.
+/// Returns whether a string can be part of a host name.
 pub(crate) fn is_word(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
 }
 
-/// Whether it is written as `eu-central-1`.
+/// Returns whether a string has the format of an AWS region, e.g. `eu-central-1`.
 pub(super) fn is_region_of_aws(region: &str) -> bool {
     let Some((words, number)) = region.rsplit_once('-') else { return false };
     words.contains('-')
@@ -63,7 +65,7 @@ pub(super) fn is_region_of_aws(region: &str) -> bool {
 }
 
 impl Target {
-    /// The API of a cloud that it is called by.
+    /// Returns the cloud API through which the target is called.
     pub fn cloud(&self) -> Option<Cloud> {
         match self.auth {
             Auth::Key => None,
@@ -74,7 +76,7 @@ impl Target {
         }
     }
 
-    /// Whether it is called with the identity of the machine.
+    /// Returns whether the target is called with the machine's identity.
     pub fn uses_identity(&self) -> bool {
         self.auth != Auth::Key && self.api_key.is_empty()
     }
@@ -83,7 +85,8 @@ impl Target {
         Url::parse(&self.base_url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default()
     }
 
-    /// Gives one at a cloud the dialect of its model and its address, and any the region that its host says.
+    /// Infers the region of any target from its host. For a cloud target, also infers the API format from the model and
+    /// derives the URL.
     pub(super) fn complete(&mut self, label: &str) {
         if self.region.is_empty() {
             self.region = of_host(&self.host()).map(|(_, region)| region.to_owned()).unwrap_or_default();
@@ -93,7 +96,8 @@ impl Target {
         }
         let model = if self.upstream_model.is_empty() { label } else { &self.upstream_model };
         self.dialect = match self.dialect {
-            // No cloud has Claude in another dialect. Gemini has OpenAI's under the name `google/gemini-..`.
+            // Clouds offer Claude only in Anthropic's format. Gemini is available in OpenAI's format under the name
+            // `google/gemini-..`.
             Dialect::Openai if model.contains("claude") => Dialect::Anthropic,
             Dialect::Openai if self.auth == Auth::Google && model.starts_with("gemini") => Dialect::Gemini,
             said => said,
@@ -113,7 +117,8 @@ impl Target {
     }
 
     fn own_host(&self) -> Option<String> {
-        let (region, resource) = (self.region.as_str(), self.resource.to_ascii_lowercase());
+        let region = self.region.as_str();
+        let resource = self.resource.to_ascii_lowercase();
         let host = match self.auth {
             Auth::Key => return None,
             Auth::Google if region == "global" => "aiplatform.googleapis.com".to_owned(),
@@ -127,7 +132,7 @@ impl Target {
     }
 }
 
-/// What a pool and a target both say of their place.
+/// The location settings that pools and targets have in common.
 struct Place<'a> {
     auth: Auth,
     is_claude: bool,
@@ -144,7 +149,7 @@ impl Place<'_> {
                 names.iter().find_map(|name| variables.get(name)).unwrap_or_default().clone_into(value);
             }
         };
-        // Each vendor's SDK has a variable of its own.
+        // Each provider's SDK uses its own environment variable.
         if self.auth == Auth::Azure && self.is_claude && self.base_url.is_empty() {
             set(self.resource, &["ANTHROPIC_FOUNDRY_RESOURCE"]);
         }
@@ -169,7 +174,7 @@ impl Place<'_> {
 }
 
 impl Pool {
-    /// Takes from the clouds' variables what its targets do not say.
+    /// Fills in the unset settings of the pool's targets from the cloud environment variables.
     pub(super) fn fill(&mut self, label: &str, variables: &CloudVariables) {
         let spoken: Vec<_> = self.targets(label).iter().map(|target| target.dialect == Dialect::Anthropic).collect();
         let Self { auth, base_url, region, project, resource, targets, .. } = self;
@@ -183,14 +188,16 @@ impl Pool {
 }
 
 impl Config {
-    /// Keeps the clouds' variables, and takes from them what targets do not say.
+    /// Stores the cloud environment variables, and uses them to fill in the unset settings of all targets.
     pub fn find_clouds(&mut self, variables: CloudVariables) {
         self.provider.local.pools.iter_mut().for_each(|(label, pool)| pool.fill(label, &variables));
         self.cloud_variables = variables;
     }
 
-    /// Whether the machine's identity may be shown to a target that was added by an admin: at its cloud's own host, or where this node's file
-    /// or environment has it shown already.
+    /// Returns whether the machine's credentials can be sent to a target that an admin added.
+    ///
+    /// The target must be on its cloud's own host, or at an origin to which this node's configuration file or
+    /// environment already sends those credentials.
     pub(super) fn trusts(&self, target: &Target) -> bool {
         let Ok(url) = Url::parse(&target.base_url) else { return false };
         let is_own = url.host_str().and_then(of_host).is_some_and(|(auth, _)| auth == target.auth);

@@ -1,10 +1,10 @@
-//! Finds what is wrong with what a target says of its cloud and its region.
+//! Validates a target's cloud and region settings.
 
 use super::cloud::{is_region_of_aws, is_word, of_host};
 use super::{Auth, DeploymentType, Dialect, Target};
 use reqwest::Url;
 
-/// Every problem of a target that `Pool::targets` gave, by its key.
+/// Returns all problems of a target from `Pool::targets`, each with its configuration key.
 pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
     let Target { auth, region, project, resource, role, .. } = target;
     let host = target.host();
@@ -15,38 +15,56 @@ pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
     let is_name = |text: &str, more: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c));
 
     if *auth == Auth::Aws {
-        wrong(!is_region_of_aws(region), "region", "must be a region of AWS, as `eu-central-1`: set it, or AWS_REGION");
+        wrong(
+            !is_region_of_aws(region),
+            "region",
+            "must be an AWS region, e.g. `eu-central-1`; set this key or the AWS_REGION environment variable",
+        );
     } else {
-        wrong(!region.is_empty() && !is_word(region), "region", "must be small letters, digits and `-`, as `eu`");
+        wrong(
+            !region.is_empty() && !is_word(region),
+            "region",
+            "can contain only lowercase letters, digits and `-`, e.g. `eu`",
+        );
     }
-    // A key's target may name the area of its host's region.
+    // A target that authenticates with an API key can specify the area of its host's region.
     let differs = *auth != Auth::Key && !region_of_host.is_empty() && region_of_host != region;
-    wrong(differs, "region", &format!("is `{region}`, and `base_url` is in `{region_of_host}`: leave one of them out"));
+    wrong(
+        differs,
+        "region",
+        &format!("is `{region}`, but `base_url` points to `{region_of_host}`; remove one of the two settings"),
+    );
     wrong(
         *auth != Auth::Key && at != *auth,
         "base_url",
-        &format!("is of another cloud: write auth = \"{}\"", at.name()),
+        &format!("belongs to a different cloud than `auth` specifies; set auth = \"{}\"", at.name()),
     );
 
-    wrong(!project.is_empty() && *auth != Auth::Google, "project", "is for auth = \"google\"");
+    wrong(!project.is_empty() && *auth != Auth::Google, "project", "applies only when auth = \"google\"");
     wrong(
         !is_name(project, "-.:") || project.contains(".."),
         "project",
-        "must be the id of a project, as `my-project`",
+        "must be a Google Cloud project ID, e.g. `my-project`",
     );
     let lacks_project = *auth == Auth::Google && project.is_empty() && !target.uses_identity();
-    wrong(lacks_project, "project", "must be set beside a key, which does not say it");
-    wrong(!resource.is_empty() && *auth != Auth::Azure, "resource", "is for auth = \"azure\"");
+    wrong(lacks_project, "project", "is required when `api_key` is set, because the key does not identify a project");
+    wrong(!resource.is_empty() && *auth != Auth::Azure, "resource", "applies only when auth = \"azure\"");
     let lacks_resource = *auth == Auth::Azure && target.base_url.is_empty();
-    wrong(lacks_resource, "resource", "must be the name of the resource: NAME of `https://NAME.openai.azure.com`");
+    wrong(lacks_resource, "resource", "must be the Azure resource name (NAME in `https://NAME.openai.azure.com`)");
     let has_types = matches!(at, Auth::Azure | Auth::Aws);
-    wrong(target.deployment_type != DeploymentType::Auto && !has_types, "deployment_type", "is for Azure and Bedrock");
+    wrong(
+        target.deployment_type != DeploymentType::Auto && !has_types,
+        "deployment_type",
+        "applies only to Azure and Bedrock",
+    );
 
     let (is_role, form) = match auth {
-        _ if !target.uses_identity() => (false, "is for `auth` of a cloud, without `api_key`"),
-        Auth::Google => (role.contains('@') && is_name(role, "-_.@"), "must be the address of a service account"),
-        Auth::Aws => (role.starts_with("arn:") && role.contains(":role/"), "must be the ARN of a role"),
-        Auth::Azure | Auth::Key => (is_name(role, "-"), "must be the client id of a managed identity"),
+        _ if !target.uses_identity() => {
+            (false, "applies only when `auth` is a cloud provider and `api_key` is not set")
+        }
+        Auth::Google => (role.contains('@') && is_name(role, "-_.@"), "must be the email address of a service account"),
+        Auth::Aws => (role.starts_with("arn:") && role.contains(":role/"), "must be the ARN of an IAM role"),
+        Auth::Azure | Auth::Key => (is_name(role, "-"), "must be the client ID of a managed identity"),
     };
     wrong(!role.is_empty() && !is_role, "role", form);
 
@@ -56,7 +74,11 @@ pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
             Dialect::Gemini => *auth == Auth::Google,
             Dialect::Loopback | Dialect::Marketplace => false,
         };
-        wrong(!is_spoken, "dialect", "is not spoken at this cloud: leave it out, and the model's name says it");
+        wrong(
+            !is_spoken,
+            "dialect",
+            "is not supported by this cloud; omit it to infer the API format from the model name",
+        );
         found.extend(path_problem(target, &host).map(|problem| ("base_url", problem.to_owned())));
     }
     found
@@ -67,12 +89,12 @@ fn path_problem(target: &Target, host: &str) -> Option<&'static str> {
     let path = url.path().trim_end_matches('/');
     match target.auth {
         Auth::Google if !["/v1", "/v1beta1"].iter().any(|version| path.ends_with(version)) => {
-            Some("must end with its host, or with `/v1`: `project` and `region` say the rest")
+            Some("must end with the host name or `/v1`; the rest of the path is built from `project` and `region`")
         }
-        Auth::Aws if url.query().is_some() => Some("must have no query at Bedrock"),
-        // Any other path is answered with 200 there.
+        Auth::Aws if url.query().is_some() => Some("must not contain a query string for Bedrock"),
+        // This host responds with 200 to any other path.
         Auth::Aws if host.starts_with("bedrock-runtime.") && !["/anthropic/v1", "/openai/v1"].contains(&path) => {
-            Some("must end with its host, with `/anthropic/v1` or with `/openai/v1`")
+            Some("must end with the host name, `/anthropic/v1` or `/openai/v1`")
         }
         _ => None,
     }

@@ -1,5 +1,7 @@
-//! The variables by which the clouds' own libraries find an identity. Configuration reads them once, and nothing else reads any. Every address
-//! that is asked for a token without being named stands here, beside the variable that replaces it.
+//! The environment variables from which the cloud SDKs obtain credentials. The configuration reads them once, and no
+//! other code reads them.
+//!
+//! Every default address from which a token is requested is listed here, next to the variable that overrides it.
 
 use super::Auth;
 use std::collections::BTreeMap;
@@ -8,7 +10,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How their names begin.
+/// The name prefixes of the cloud environment variables.
 const BEGINNINGS: [&str; 11] = [
     "GOOGLE_",
     "GCLOUD_",
@@ -23,7 +25,7 @@ const BEGINNINGS: [&str; 11] = [
     "AWS_",
 ];
 
-/// The clouds' variables. `Debug` shows their names only.
+/// The cloud environment variables. `Debug` shows only their names.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct CloudVariables(Arc<BTreeMap<String, String>>);
 
@@ -34,7 +36,7 @@ impl fmt::Debug for CloudVariables {
 }
 
 impl CloudVariables {
-    /// Those of an environment. An empty one is not set.
+    /// Collects the cloud variables from an environment. An empty variable counts as unset.
     pub fn of(environment: &[(OsString, OsString)]) -> Self {
         let texts = environment.iter().filter_map(|(name, value)| name.to_str().zip(value.to_str()));
         let is_known = |name: &str| name == "HOME" || BEGINNINGS.iter().any(|start| name.starts_with(start));
@@ -42,22 +44,22 @@ impl CloudVariables {
         Self(Arc::new(known.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
     }
 
-    /// One of them.
+    /// Returns the value of a variable.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
 
-    /// The first of these that is set.
+    /// Returns the value of the first of these variables that is set.
     pub fn first(&self, names: &[&str]) -> Option<&str> {
         names.iter().find_map(|name| self.get(name))
     }
 
-    /// The path that a variable names, else one in the home folder.
+    /// Returns the path in the variable `name`, or otherwise `at_home` relative to the home directory.
     pub fn path(&self, name: &str, at_home: &str) -> Option<PathBuf> {
         self.get(name).map(PathBuf::from).or_else(|| Some(PathBuf::from(self.get("HOME")?).join(at_home)))
     }
 
-    /// Where the models of a cloud are, if a variable says so.
+    /// Returns a cloud's model endpoint, if a variable sets it.
     pub(super) fn endpoint(&self, auth: Auth) -> Option<&str> {
         match auth {
             Auth::Key => None,
@@ -67,7 +69,7 @@ impl CloudVariables {
         }
     }
 
-    /// Where a service that gives tokens is, without a `/` at its end.
+    /// Returns the URL of a token service, without a trailing `/`.
     pub fn address(&self, service: TokenService<'_>) -> String {
         let (names, scheme, default): (&[&str], _, _) = match service {
             TokenService::GoogleMetadata => {
@@ -88,7 +90,7 @@ impl CloudVariables {
         if address.contains("://") { address.to_owned() } else { format!("{scheme}://{address}") }
     }
 
-    /// Where ECS, or the agent of EKS Pod Identity, gives credentials, if this is such a container.
+    /// Returns the credentials URL of ECS or the EKS Pod Identity agent, if the node runs in such a container.
     pub fn aws_container(&self) -> Option<String> {
         let of_ecs =
             self.get("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI").map(|path| format!("http://169.254.170.2{path}"));
@@ -96,24 +98,24 @@ impl CloudVariables {
     }
 }
 
-/// Who gives tokens.
+/// A cloud service that issues tokens.
 #[derive(Clone, Copy, Debug)]
 pub enum TokenService<'a> {
     /// The metadata server of Compute Engine, GKE and Cloud Run.
     GoogleMetadata,
-    /// Takes keys of service accounts and sign-ins of people.
+    /// Google's OAuth service, which accepts service account keys and user credentials.
     GoogleOauth,
-    /// Lets one identity act as a service account.
+    /// Google's IAM service, which lets an identity impersonate a service account.
     GoogleIam,
     /// Microsoft Entra ID.
     AzureEntra,
-    /// The metadata service of Azure's machines.
+    /// The metadata service of Azure virtual machines.
     AzureMetadata,
     /// The metadata service of EC2.
     AwsMetadata,
-    /// Lets an identity take on a role.
+    /// AWS STS, which lets an identity assume a role.
     AwsSts {
-        /// Where it is asked.
+        /// The region of the STS endpoint.
         region: &'a str,
     },
 }

@@ -1,15 +1,15 @@
-//! The name of a header, or how several begin.
+//! Patterns that match a header by name or by prefix.
 
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 
-/// A name as `X-Title`, or a beginning as `Helicone-*`; capitals and small letters are alike.
+/// A header name such as `X-Title`, or a prefix such as `Helicone-*`. Matching is case-insensitive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct HeaderPattern(String);
 
 impl HeaderPattern {
-    /// Whether a name in small letters is meant.
+    /// Returns whether a lowercase header name matches the pattern.
     pub fn fits(&self, name: &str) -> bool {
         self.0.strip_suffix('*').map_or(self.0 == name, |start| name.starts_with(start))
     }
@@ -21,10 +21,10 @@ impl FromStr for HeaderPattern {
     fn from_str(text: &str) -> Result<Self, String> {
         let name = text.trim().trim_end_matches(':').to_ascii_lowercase();
         let start = name.strip_suffix('*').unwrap_or(&name);
-        // A beginning of nothing stands for every header.
+        // An empty prefix matches every header.
         let is_name = !start.contains('*') && http::HeaderName::from_bytes(start.as_bytes()).is_ok();
         if name != "*" && !is_name {
-            return Err(format!("`{text}` is no name of a header, as X-Title, nor a beginning, as Helicone-*"));
+            return Err(format!("`{text}` is not a header name or a header prefix, e.g. X-Title or Helicone-*"));
         }
         Ok(Self(name))
     }
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_beginnings_are_read_as_people_write_them() {
+    fn names_and_prefixes_are_parsed_as_users_write_them() {
         let pattern = |text: &str| text.parse::<HeaderPattern>().unwrap();
         assert!(pattern("X-Title").fits("x-title") && !pattern("X-Title").fits("x-title-2"));
         assert!(pattern(" Helicone-*").fits("helicone-auth") && pattern("Referer:").fits("referer"));

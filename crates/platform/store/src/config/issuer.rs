@@ -1,4 +1,4 @@
-//! `[issuers.NAME]`: whose tokens are believed, and what they say of people, teams and roles.
+//! The `[issuers.NAME]` sections: trusted token issuers, and the mapping of their claims to users, teams and roles.
 
 use super::{Problem, Secret};
 use reqwest::Url;
@@ -7,64 +7,65 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Names a cluster of Kubernetes in whose pods the nodes run.
+/// The issuer value that refers to the Kubernetes cluster in which the nodes run.
 pub const KUBERNETES: &str = "kubernetes";
 
-/// The roles that an issuer can give.
+/// The roles that an issuer can assign.
 pub const ROLES: [&str; 6] = ["gateway_user", "gateway_admin", "root_admin", "team_lead", "auditor", "finance"];
 
-/// One issuer of tokens: a company's sign-in, or a cluster of Kubernetes.
+/// The settings of one token issuer, such as a company's identity provider or a Kubernetes cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Issuer {
-    /// Its address, as its tokens have it in `iss`; `kubernetes` is the cluster that the node runs in.
+    /// The issuer URL, as it appears in the `iss` claim. `kubernetes` refers to the cluster in which the node runs.
     pub issuer: String,
-    /// Tokens for one of these are taken instead of API keys.
+    /// The audiences for which tokens are accepted in place of API keys.
     pub audiences: Vec<String>,
-    /// What the gateway is called there; people sign in with it.
+    /// The gateway's client ID at the issuer, which is used for user sign-in.
     pub client_id: String,
-    /// The secret that belongs to it, if it has one.
+    /// The client secret, if the client has one.
     pub client_secret: Secret,
-    /// What is asked of it when somebody signs in.
+    /// The scopes that are requested when a user signs in.
     pub scopes: Vec<String>,
-    /// The console's address as browsers see it, where the request does not say it.
+    /// The console's URL as seen by browsers, for deployments in which it cannot be derived from the request.
     pub address: String,
     /// Claims that every token and sign-in must have, each with its allowed values.
     pub required_claims: BTreeMap<String, ClaimValues>,
     /// The claim that identifies a user or a program permanently.
     pub subject: String,
-    /// Whether an email address counts as verified when the token does not say so.
+    /// Whether an email address counts as verified when the token does not mark it as verified.
     pub trust_email: bool,
-    /// The claim that has a person's e-mail address.
+    /// The claim that contains the user's email address.
     pub email: String,
-    /// The claim that has the name.
+    /// The claim that contains the name.
     pub name: String,
-    /// The claim that has the team, or several; dots lead into tables.
+    /// The claim that contains one or more teams. Dots select nested fields.
     pub team: String,
-    /// What its teams are called here, where that is another name.
+    /// The mapping from the issuer's team names to this gateway's team names, for names that differ.
     pub teams: BTreeMap<String, String>,
-    /// Whether a team that is unknown here is made.
+    /// Whether unknown teams are created automatically.
     pub new_teams: bool,
-    /// The claim that has the role, or groups.
+    /// The claim that contains the role or groups.
     pub role: String,
-    /// The roles here that these have.
+    /// The mapping from values of the role claim to this gateway's roles.
     pub roles: BTreeMap<String, String>,
-    /// The claim that has a priority.
+    /// The claim that contains a priority.
     pub priority: String,
-    /// People with an address of one of these are made at their first visit.
+    /// The email domains whose users are created automatically on first access.
     pub domains: Vec<String>,
-    /// The profile that gives these people their limits.
+    /// The profile that provides the limits of automatically created users.
     pub user_profile: String,
-    /// The profile that gives new teams theirs.
+    /// The profile that provides the limits of automatically created teams.
     pub team_profile: String,
-    /// How long a sign-in is good.
+    /// The time for which a sign-in is valid.
     pub sign_in_hours: u64,
-    /// The days after a user's last sign-in until the user's keys stop working; 0: never. The default depends on the install's age.
+    /// The number of days after a user's last sign-in until the user's keys stop working. 0 means never. The default
+    /// depends on whether the install is new or upgraded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub away_days: Option<u64>,
-    /// The certificate of its own authority, where machines do not know it.
+    /// The certificate file of the issuer's CA, if the nodes do not already trust that CA.
     pub ca_file: String,
-    /// A token that it wants to see before it says its keys.
+    /// The file with a token that the issuer requires before it returns its signing keys.
     pub token_file: String,
 }
 
@@ -119,30 +120,31 @@ impl Default for Issuer {
     }
 }
 
-/// What is wrong with the issuers.
+/// Validates the issuers and appends any problems to `found`.
 pub(super) fn check(issuers: &BTreeMap<String, Issuer>, found: &mut Vec<Problem>) {
     let is_address = |text: &str| Url::parse(text).is_ok_and(|url| matches!(url.scheme(), "http" | "https"));
     for (name, issuer) in issuers {
         let mut wrong = |key: &str, problem: &str| found.push(Problem::new(format!("issuers.{name}.{key}"), problem));
         if issuer.issuer != KUBERNETES && !is_address(&issuer.issuer) {
-            wrong("issuer", "must be an address, as its tokens have it in `iss`, or kubernetes");
+            wrong("issuer", "must be \"kubernetes\" or the issuer URL from the `iss` claim of its tokens");
         }
         if Url::parse(&issuer.issuer)
             .is_ok_and(|url| url.scheme() == "http" && !is_loopback(url.host_str().unwrap_or_default()))
         {
             wrong(
                 "issuer",
-                "must begin with https://: whoever can change its keys on their way can sign in as anybody",
+                "must start with https://, because without TLS an attacker could replace the signing keys and sign in \
+                 as any user",
             );
         }
         if issuer.audiences.is_empty() && issuer.client_id.is_empty() {
-            wrong("audiences", "must name what tokens are for, or client_id what people sign in with");
+            wrong("audiences", "must list the accepted token audiences, unless `client_id` is set for single sign-on");
         }
         if !issuer.address.is_empty() && !is_address(&issuer.address) {
-            wrong("address", "must be like https://gateway.example.com");
+            wrong("address", "must be the gateway's public URL, e.g. https://gateway.example.com");
         }
         if issuer.subject.is_empty() {
-            wrong("subject", "must name a claim, e.g. sub");
+            wrong("subject", "must be the name of a claim, e.g. sub");
         }
         for (claim, values) in &issuer.required_claims {
             let is_valid = |value: &String| !value.is_empty() && value.matches('*').count() <= 1;
@@ -156,7 +158,7 @@ pub(super) fn check(issuers: &BTreeMap<String, Issuer>, found: &mut Vec<Problem>
         let unknown = |role: &&String| !ROLES.contains(&role.as_str());
         if let Some(role) = issuer.roles.values().find(unknown) {
             let names = ROLES.join(", ");
-            wrong("roles", &format!("`{role}` is none: they are {names}"));
+            wrong("roles", &format!("`{role}` is not a valid role; valid roles are {names}"));
         }
     }
 }
@@ -165,8 +167,8 @@ fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// The gateway's address as the sender of a request sees it, where `address` does not say it. An issuer sends nobody to one that was not
-/// registered there.
+/// Returns the gateway's URL as seen by the sender of a request, for use when `address` is not set. An issuer never
+/// redirects users to a URL that is not registered with it.
 pub fn seen_address(headers: &HeaderMap, authority: Option<&str>) -> String {
     let text = |name: &str| headers.get(name)?.to_str().ok()?.split(',').next().map(str::trim);
     let host = text("x-forwarded-host").or_else(|| text("host")).or(authority).unwrap_or("localhost");

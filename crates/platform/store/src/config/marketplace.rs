@@ -1,42 +1,44 @@
-//! `[provider.marketplace]`: whether and how this gateway buys capacity of others, and sells what is left of its own.
+//! The `[provider.marketplace]` section, which controls how this gateway buys capacity from others and sells its spare
+//! capacity.
 
 use super::{Config, Dialect, Problem, Secret, address, quoted};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-/// `[provider.marketplace]`.
+/// The `[provider.marketplace]` section.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Marketplace {
-    /// Whether it takes part at all.
+    /// Whether the gateway participates in the marketplace.
     pub enabled: bool,
     /// The version of the terms that the operator agrees to, for buying and selling.
     pub consent: String,
-    /// Where the marketplace is.
+    /// The URL of the marketplace.
     pub base_url: String,
-    /// The key of the account there.
+    /// The API key of the marketplace account.
     pub api_key: Secret,
-    /// Where this gateway is, in the marketplace's words.
+    /// This gateway's region, in the marketplace's naming.
     pub region: String,
-    /// Regions whose suppliers may serve, `*` for any; none: this gateway's own, and suppliers that name none.
+    /// The regions whose suppliers can serve requests, or `*` for any region. An empty list allows this gateway's own
+    /// region and suppliers without a region.
     pub supplier_regions: Vec<String>,
-    /// The highest price that is paid, in dollars for a million tokens.
+    /// The maximum price to pay, in dollars per million tokens.
     pub max_price_usd_per_million: f64,
-    /// Requests that go to suppliers in a day of UTC, over the cluster; 0: any number.
+    /// The maximum number of requests sent to suppliers per UTC day across the cluster. 0 means unlimited.
     pub free_tier_limit: u64,
-    /// Whether only suppliers are used that were found before.
+    /// Whether only previously discovered suppliers are used.
     pub offline_mode: bool,
-    /// What happens while the marketplace cannot be reached.
+    /// The behavior while the marketplace is unreachable.
     pub degradation_mode: MarketplaceMode,
-    /// Private networks in which suppliers may be.
+    /// The private networks in which suppliers can be located.
     pub allowed_networks: Vec<String>,
-    /// Where buyers reach this gateway; needed to sell.
+    /// The URL at which buyers reach this gateway. It is required for selling.
     pub endpoint: String,
-    /// What is sold.
+    /// The pools that are offered for sale.
     pub publish: Vec<Publication>,
-    /// What the marketplace gets.
+    /// The data that is shared with the marketplace.
     pub privacy: Privacy,
-    /// Off: nothing is sold, whatever was published.
+    /// Whether selling is enabled. If not, nothing is sold, regardless of what was published.
     #[serde(skip)]
     pub sells: bool,
 }
@@ -63,28 +65,29 @@ impl Default for Marketplace {
     }
 }
 
-/// What happens while the marketplace cannot be reached.
+/// The behavior while the marketplace is unreachable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MarketplaceMode {
-    /// Suppliers that were found in the last five minutes serve, then nobody.
+    /// Uses the suppliers that were discovered in the last five minutes, and no suppliers after that.
     #[default]
     FailOpen,
-    /// Suppliers that were found last serve for a day.
+    /// Uses the most recently discovered suppliers for one day.
     Cached,
-    /// Models that only the marketplace has are refused at once.
+    /// Immediately rejects requests for models that are available only on the marketplace.
     FailClosed,
 }
 
-/// `[provider.marketplace.privacy]`: what the marketplace gets.
+/// The `[provider.marketplace.privacy]` section, which describes the data shared with the marketplace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Privacy {
-    /// Must stay false: it never gets requests or answers.
+    /// Whether request content is shared. It must be false, because the marketplace never receives requests or
+    /// responses.
     pub send_request_content: bool,
-    /// Must stay false: it never gets anything of people.
+    /// Whether personal data is shared. It must be false, because the marketplace never receives personal data.
     pub send_pii: bool,
-    /// What it gets when a supplier is looked for.
+    /// The fields that the marketplace receives in a supplier search.
     pub data_sent: String,
 }
 
@@ -94,24 +97,26 @@ impl Default for Privacy {
     }
 }
 
-/// `[[provider.marketplace.publish]]`: a pool whose spare capacity is sold.
+/// A `[[provider.marketplace.publish]]` entry, which offers a pool's spare capacity for sale.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Publication {
-    /// The pool, whose name is the model's in the marketplace, too.
+    /// The pool's name, which is also the model's name on the marketplace.
     pub pool: String,
-    /// What a million tokens cost that the model reads, in dollars.
+    /// The price of one million input tokens, in dollars.
     pub input_usd_per_million: f64,
-    /// What a million tokens cost that it writes, in dollars.
+    /// The price of one million output tokens, in dollars.
     pub output_usd_per_million: f64,
-    /// Where the model runs.
+    /// The region in which the model runs.
     pub region: String,
-    /// How much of the pool's limits buyers may use together, in percent.
+    /// The percentage of the pool's limits that all buyers can use together.
     pub share_percent: u8,
-    /// Tokens a second that buyers may expect; 0: unknown.
+    /// The tokens per second that buyers can expect. 0 means unknown.
     pub tokens_per_sec: u64,
-    /// Where another account of the marketplace offers the same model, with which it compares the answers; empty: none.
-    // Nodes of earlier versions know no such field, and read what all nodes agreed to.
+    /// The URL at which another marketplace account offers the same model. The marketplace compares responses with that
+    /// reference. An empty string means no reference.
+    // Omit the field if it is empty, because nodes of earlier versions read the replicated state and do not know this
+    // field.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reference: String,
 }
@@ -131,48 +136,57 @@ impl Default for Publication {
 }
 
 impl Publication {
-    /// One that shows all its keys.
+    /// Returns a publication that includes every key when it is serialized.
     pub fn with_every_key() -> Self {
         Self { reference: "https://llm.example.org".to_owned(), ..Self::default() }
     }
 
-    /// What is wrong with it, and with which of its keys, in this configuration.
+    /// Validates the publication against a configuration. Returns the invalid key and a message, if there is a problem.
     pub fn problem(&self, config: &Config) -> Option<(&'static str, String)> {
         let of_pool = config.provider.local.pools.get(&self.pool);
         let Some(pool) = of_pool.filter(|_| !self.pool.contains('*')) else {
-            return Some(("pool", format!("`{}` is no pool of this configuration", self.pool)));
+            return Some(("pool", format!("model \"{}\" is not configured", self.pool)));
         };
         let targets = pool.targets(&self.pool);
         if targets.iter().any(|target| target.dialect == Dialect::Marketplace) {
-            return Some(("pool", "has a target of the marketplace: what is bought may not be sold on".to_owned()));
+            return Some((
+                "pool",
+                "has a marketplace target, and capacity bought on the marketplace cannot be resold".to_owned(),
+            ));
         }
         let vendor = targets.iter().find_map(|target| {
             let url = reqwest::Url::parse(&target.base_url).ok()?;
-            trade::vendors::vendor_of(url.host_str()?)
+            market_protocol::vendors::vendor_of(url.host_str()?)
         });
         if let Some(vendor) = vendor {
-            let message = format!("has a target at {vendor}, a vendor, whose capacity may not be sold on");
+            let message =
+                format!("has a target at {vendor}, and capacity bought from a commercial provider cannot be resold");
             return Some(("pool", message));
         }
         if pool.limits().concurrent.is_none() {
-            return Some(("pool", "needs max_concurrent: buyers get a share of that".to_owned()));
+            return Some((
+                "pool",
+                "must refer to a model that sets `max_concurrent`, because buyers get a share of that limit".to_owned(),
+            ));
         }
         let is_price = |usd: f64| (0.0..=1_000_000.0).contains(&usd);
         match () {
             () if !is_price(self.input_usd_per_million) => {
-                Some(("input_usd_per_million", "must be dollars".to_owned()))
+                Some(("input_usd_per_million", "must be a valid price in USD".to_owned()))
             }
             () if !is_price(self.output_usd_per_million) => {
-                Some(("output_usd_per_million", "must be dollars".to_owned()))
+                Some(("output_usd_per_million", "must be a valid price in USD".to_owned()))
             }
-            () if !(1..=100).contains(&self.share_percent) => Some(("share_percent", "must be 1 to 100".to_owned())),
+            () if !(1..=100).contains(&self.share_percent) => {
+                Some(("share_percent", "must be between 1 and 100".to_owned()))
+            }
             () => None,
         }
     }
 }
 
 impl Marketplace {
-    /// Whether a supplier of this region may serve. One that names none is `anywhere`.
+    /// Returns whether a supplier in this region can serve requests. A supplier without a region counts as `anywhere`.
     pub fn takes_region(&self, region: &str) -> bool {
         let is = |one: &str| one.trim().eq_ignore_ascii_case(region.trim());
         match &self.supplier_regions[..] {
@@ -181,7 +195,7 @@ impl Marketplace {
         }
     }
 
-    /// The private networks in which suppliers may be.
+    /// Returns the private networks in which suppliers can be located.
     pub fn networks(&self) -> Vec<IpNet> {
         self.allowed_networks.iter().filter_map(|network| network.parse().ok()).collect()
     }
@@ -195,7 +209,10 @@ pub(super) fn check(config: &Config, found: &mut Vec<Problem>) {
         [("send_request_content", market.privacy.send_request_content), ("send_pii", market.privacy.send_pii)]
     {
         if is_on {
-            problem(&format!("privacy.{key}"), "must be false: the marketplace never gets that".to_owned());
+            problem(
+                &format!("privacy.{key}"),
+                "must be false, because this data is never sent to the marketplace".to_owned(),
+            );
         }
     }
     if market.privacy.data_sent != Privacy::default().data_sent {
@@ -203,7 +220,10 @@ pub(super) fn check(config: &Config, found: &mut Vec<Problem>) {
     }
     for (at, network) in market.allowed_networks.iter().enumerate() {
         if network.parse::<IpNet>().is_err() {
-            problem("allowed_networks", format!("`{network}`, number {}, is not like 10.0.0.0/8", at + 1));
+            problem(
+                "allowed_networks",
+                format!("`{network}` (entry {}) is not a valid network, e.g. 10.0.0.0/8", at + 1),
+            );
         }
     }
     for (at, publication) in market.publish.iter().enumerate() {
@@ -214,7 +234,12 @@ pub(super) fn check(config: &Config, found: &mut Vec<Problem>) {
     match market.api_key.reveal() {
         Err(error) => problem("api_key", error.to_string()),
         Ok(key) if market.enabled && key.trim().is_empty() => {
-            problem("api_key", "must be set where the marketplace is enabled: its admin gives accounts".to_owned());
+            problem(
+                "api_key",
+                "is required when the marketplace is enabled; request an account key from the marketplace \
+                 administrator"
+                    .to_owned(),
+            );
         }
         Ok(_) => {}
     }
@@ -228,19 +253,22 @@ pub(super) fn check(config: &Config, found: &mut Vec<Problem>) {
         .pools()
         .any(|(label, pool)| pool.targets(label).iter().any(|target| target.dialect == Dialect::Marketplace));
     if buys && !(0.000_001..=1_000_000.0).contains(&market.max_price_usd_per_million) {
-        problem("max_price_usd_per_million", "must be set: the most that you pay for a million tokens".to_owned());
+        problem(
+            "max_price_usd_per_million",
+            "is required; set it to the highest price that you will pay, in USD per million tokens".to_owned(),
+        );
     }
     if !market.publish.is_empty()
         && let Some(cause) = address::problem(&market.endpoint)
     {
-        problem("endpoint", format!("{cause}; buyers call this gateway there"));
+        problem("endpoint", format!("{cause}; buyers use this URL to reach the gateway"));
     }
 }
 
-/// A target of the marketplace has no address, and one model.
+/// Validates a marketplace target, which has no URL and must refer to a single model.
 pub(super) fn target(label: &str, upstream_model: &str) -> Option<String> {
     let is_pattern = label.contains('*') && upstream_model.is_empty();
-    is_pattern.then(|| format!("must be set: {} stands for many models", quoted(label)))
+    is_pattern.then(|| format!("is required because {} is a pattern that matches multiple models", quoted(label)))
 }
 
 #[cfg(test)]
@@ -273,11 +301,11 @@ mod tests {
             market.max_price_usd_per_million = 5.0;
         });
         assert_eq!(found.len(), 1);
-        assert!(found[0].starts_with("provider.marketplace.api_key: must be set"), "{found:?}");
+        assert!(found[0].starts_with("provider.marketplace.api_key: is required"), "{found:?}");
     }
 
     #[test]
-    fn only_what_runs_on_ones_own_machines_is_sold() {
+    fn only_self_hosted_models_are_sold() {
         let publish = |pool: &str| {
             let publication = Publication { pool: pool.into(), ..Publication::default() };
             problems(|market| market.publish = vec![publication])
@@ -288,8 +316,8 @@ mod tests {
             "{:?}",
             publish("vendors")
         );
-        assert!(publish("bought")[0].contains("may not be sold on"));
-        assert!(publish("other")[0].contains("is no pool"));
+        assert!(publish("bought")[0].contains("cannot be resold"));
+        assert!(publish("other")[0].contains("is not configured"));
     }
 
     #[test]

@@ -1,21 +1,21 @@
-//! `[monthly_report]`: the report of the month before, which comes by itself.
+//! The `[monthly_report]` section, which configures the automatic report for the previous month.
 
 use super::{Problem, Secret};
 use serde::{Deserialize, Serialize};
 
-/// Where the report goes, and what it has.
+/// The destination and content of the monthly report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MonthlyReport {
-    /// The folder that gets its files; empty for none.
+    /// The directory to which the report files are written. An empty string disables the files.
     pub folder: String,
-    /// The webhook that gets it; empty for none.
+    /// The webhook that receives the report. An empty value disables the webhook.
     pub url: Secret,
-    /// What its rows are by.
+    /// The dimensions by which the report's rows are grouped.
     pub by: Vec<String>,
-    /// The day of the next month from which on it is made.
+    /// The day of the following month on or after which the report is generated.
     pub day: u64,
-    /// Whether the month is closed with it.
+    /// Whether generating the report also closes the month.
     pub close: bool,
 }
 
@@ -35,10 +35,10 @@ impl MonthlyReport {
     pub(super) fn check(&self, found: &mut Vec<Problem>) {
         const BY: [&str; 7] = ["key", "user", "team", "model", "provider", "tag", "day"];
         if self.by.is_empty() || self.by.iter().any(|by| !BY.contains(&by.as_str())) {
-            found.push(Problem::new("monthly_report.by", format!("must be some of {}", BY.join(", "))));
+            found.push(Problem::new("monthly_report.by", format!("must contain one or more of {}", BY.join(", "))));
         }
         if !(1..=28).contains(&self.day) {
-            found.push(Problem::new("monthly_report.day", "must be from 1 to 28"));
+            found.push(Problem::new("monthly_report.day", "must be between 1 and 28"));
         }
     }
 }

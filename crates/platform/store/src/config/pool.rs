@@ -1,4 +1,4 @@
-//! One pool: an upstream behind a model, and its limits.
+//! The configuration of a pool: the upstreams that serve a model, and their limits.
 
 use super::{Auth, CachedInput, DeploymentType, HeaderPattern, Replicas, Secret, address};
 use dialects::Family;
@@ -8,80 +8,85 @@ use ledger::model::{BucketLimit, DegradedMode, PoolLimits, Rate};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// `[provider.local."MODEL"]`: one pool. In every number, 0 means unlimited or "derive it".
+/// A `[provider.local."MODEL"]` section, which configures one pool. In every numeric setting, 0 means unlimited or
+/// selects a derived default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Pool {
-    /// What the upstream speaks.
+    /// The upstream's API format.
     pub dialect: Dialect,
-    /// Which of OpenAI's two APIs it has, where it speaks OpenAI's dialect.
+    /// The OpenAI APIs that the upstream supports, if it uses OpenAI's format.
     pub api: Api,
-    /// Where the upstream is, up to and with its version: `http://127.0.0.1:9999/v1`.
+    /// The upstream's base URL, including the API version, e.g. `http://127.0.0.1:9999/v1`.
     pub base_url: String,
-    /// The key that the upstream wants.
+    /// The provider API key.
     pub api_key: Secret,
-    /// The cloud that it is at, which is shown the machine's identity where there is no `api_key`.
+    /// The cloud that hosts the upstream. If `api_key` is not set, the gateway authenticates with the machine's
+    /// identity.
     pub auth: Auth,
-    /// Where it is: a region of its cloud, or any word, as `eu`.
+    /// The upstream's location: a cloud region or any label, e.g. `eu`.
     pub region: String,
-    /// Its project at Google; empty: that of the identity.
+    /// The Google Cloud project. If it is empty, the project of the machine's identity is used.
     pub project: String,
-    /// The name of its resource at Azure.
+    /// The name of the Azure resource.
     pub resource: String,
-    /// Whom the machine acts as: a service account of Google, the client id of an identity of Azure, or a role of AWS.
+    /// The identity to assume: a Google service account, the client ID of an Azure identity, or an AWS role.
     pub role: String,
-    /// How far its deployment sends requests on.
+    /// The geographic scope within which the deployment can forward requests.
     pub deployment_type: DeploymentType,
-    /// The account that the key belongs to, where several targets are of one; empty: unknown.
+    /// The provider account that owns the key, for targets that share an account. An empty string means unknown.
     pub account: String,
-    /// The model's name at the upstream; empty: the name that was asked for.
+    /// The model's name at the upstream. If it is empty, the requested name is used.
     pub upstream_model: String,
-    /// Tokens each second.
+    /// The maximum tokens per second.
     pub max_tokens_per_sec: u64,
-    /// Tokens each minute; one of the two.
+    /// The maximum tokens per minute. It cannot be combined with `max_tokens_per_sec`.
     pub max_tokens_per_min: u64,
-    /// Tokens of prompts each minute, where the provider limits these apart. So many may come at once.
+    /// The maximum input tokens per minute, for providers that limit them separately. The burst has the same size.
     pub max_input_tokens_per_min: u64,
-    /// Tokens of answers each minute, as above.
+    /// The maximum output tokens per minute, for providers that limit them separately. The burst has the same size.
     pub max_output_tokens_per_min: u64,
-    /// How much a token of a prompt counts in all these limits that the provider reads out of its cache, in percent; `auto`: as its vendor
-    /// counts, Anthropic 0 and others 100.
+    /// The percentage at which input tokens from the provider's cache count against all token limits. `auto` follows
+    /// the provider, which is 0 for Anthropic and 100 for others.
     pub cached_input_percent: CachedInput,
-    /// Requests each second.
+    /// The maximum requests per second.
     pub max_rps: u64,
-    /// Requests each minute; one of the two.
+    /// The maximum requests per minute. It cannot be combined with `max_rps`.
     pub max_rpm: u64,
-    /// Requests in flight.
+    /// The maximum number of concurrent requests.
     pub max_concurrent: u64,
-    /// Tokens that may be saved up; 0: four seconds of rate.
+    /// The maximum number of tokens in a burst. 0 selects four seconds' worth.
     pub burst_tokens: u64,
-    /// Requests that may be saved up; 0: one second of rate, and five of one by the minute.
+    /// The maximum number of requests in a burst. 0 selects one second's worth, raised to five requests for a
+    /// per-minute rate that allows that many.
     pub burst_requests: u64,
-    /// Tokens of prompt and answer together.
+    /// The maximum number of input and output tokens combined.
     pub max_context_length: u64,
-    /// The output cap of a request that names none; 0: the model writes as much as it likes.
+    /// The output token limit for requests that do not set one. 0 leaves the output unlimited.
     pub default_max_tokens: u64,
-    /// How prompts are counted before the upstream counts them.
+    /// The tokenizer that estimates input tokens before the upstream counts them.
     pub tokenizer: Tokenizer,
-    /// Which prompts Anthropic is asked to keep in its cache, where the client says nothing about that.
+    /// The policy for Anthropic prompt caching, if the client does not specify any caching.
     pub cache: Cache,
-    /// What its model takes of requests, where the gateway's table says otherwise: lines of that table.
+    /// Overrides for the gateway's table of request features that the model accepts, written as lines of that table.
     pub takes: Vec<String>,
-    /// Headers of clients that go on to it beside those of its dialect: `X-Title`, `Helicone-*`.
+    /// The client headers that are forwarded in addition to the headers of the API format, e.g. `X-Title` or
+    /// `Helicone-*`.
     pub client_headers: Vec<HeaderPattern>,
-    /// The field that carries the output cap when the client used none.
+    /// The field that carries the output token limit if the client did not use one.
     pub max_tokens_field: MaxTokensField,
-    /// The longest time one request may take at the upstream; 0: ten minutes, and a stream as long as events come.
+    /// The maximum duration of an upstream request. 0 selects ten minutes, and lets a stream continue for as long as
+    /// events arrive.
     pub max_request_ms: u64,
-    /// Other models, tried in order when this one fails.
+    /// The fallback models, which are tried in order if this model fails.
     pub fallback: Vec<String>,
-    /// The model for prompts over `max_context_length`; empty: they are refused.
+    /// The model for prompts that exceed `max_context_length`. If it is empty, such prompts are rejected.
     pub larger_model: String,
-    /// What happens without contact to a majority of the nodes.
+    /// The pool's behavior on a node that cannot reach a majority of the cluster.
     pub degraded_mode: PoolMode,
-    /// Replicas of the upstream that come and go.
+    /// The settings for a changing set of upstream replicas.
     pub replicas: Replicas,
-    /// Several upstreams instead of one.
+    /// The pool's targets, if it has several upstreams instead of one.
     pub targets: Vec<Target>,
 }
 
@@ -127,25 +132,25 @@ impl Default for Pool {
     }
 }
 
-/// What an upstream speaks.
+/// The API format of an upstream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Dialect {
-    /// OpenAI's, at any base URL.
+    /// OpenAI's format, at any base URL.
     #[default]
     Openai,
-    /// Anthropic's.
+    /// Anthropic's format.
     Anthropic,
-    /// Gemini's.
+    /// Gemini's format.
     Gemini,
-    /// The built-in upstream that answers by itself.
+    /// The built-in upstream, which generates responses locally.
     Loopback,
-    /// Whoever the marketplace finds.
+    /// A supplier that the marketplace selects.
     Marketplace,
 }
 
 impl Dialect {
-    /// Whose clients speak so, and what the gateway's own upstreams speak.
+    /// Returns the API family of this format. The gateway's built-in upstreams use OpenAI's format.
     pub fn family(self) -> Family {
         match self {
             Self::Openai | Self::Loopback | Self::Marketplace => Family::Openai,
@@ -154,7 +159,7 @@ impl Dialect {
         }
     }
 
-    /// That of a vendor.
+    /// Returns the API format of a provider family.
     pub fn of(family: Family) -> Self {
         match family {
             Family::Openai => Self::Openai,
@@ -163,12 +168,12 @@ impl Dialect {
         }
     }
 
-    /// What is particular to its vendor; none where a target has no address.
+    /// Returns the provider-specific details, or `None` for targets that have no URL.
     pub fn vendor(self) -> Option<&'static Vendor> {
         (!matches!(self, Self::Loopback | Self::Marketplace)).then(|| self.family().vendor())
     }
 
-    /// As the configuration has it.
+    /// Returns the name as used in the configuration.
     pub fn name(self) -> &'static str {
         match self {
             Self::Loopback => "loopback",
@@ -178,60 +183,60 @@ impl Dialect {
     }
 }
 
-/// Which of OpenAI's two APIs an upstream has.
+/// The OpenAI APIs that an upstream supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Api {
-    /// Chat completions, as every compatible server.
+    /// Only Chat Completions, which every compatible server supports.
     #[default]
     Chat,
-    /// Both; each client's requests go to its own, others to chat completions.
+    /// Both APIs. A request for either API is sent to that API, and all other requests are sent to Chat Completions.
     Both,
-    /// Responses only.
+    /// Only the Responses API.
     Responses,
 }
 
-/// Which prompts Anthropic is asked to keep in its cache.
+/// The policy that determines which prompts Anthropic is requested to cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cache {
-    /// Those that are likely to be read again.
+    /// Caches prompts that are likely to be reused.
     #[default]
     Auto,
-    /// None.
+    /// Caches no prompts.
     Off,
-    /// All.
+    /// Caches all prompts.
     Always,
 }
 
-/// The field that carries the output cap.
+/// The request field that carries the output token limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MaxTokensField {
-    /// `max_tokens`, which every server knows.
+    /// The `max_tokens` field, which every server supports.
     #[default]
     MaxTokens,
-    /// `max_completion_tokens`, which OpenAI's reasoning models insist on.
+    /// The `max_completion_tokens` field, which OpenAI's reasoning models require.
     MaxCompletionTokens,
 }
 
-/// What happens to one pool without contact to a majority of the nodes.
+/// A pool's behavior on a node that cannot reach a majority of the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PoolMode {
-    /// As `scheduling.degraded_mode` says.
+    /// Uses `scheduling.degraded_mode`.
     #[default]
     Inherit,
-    /// Requests are refused with 503.
+    /// Rejects requests with 503.
     FailClosed,
-    /// Each node serves its own share of the limits, exactly.
+    /// Each node enforces exactly its own share of the limits.
     FairShare,
-    /// Everything is served, unbounded, with an alarm.
+    /// Serves all requests without limits and raises an alert.
     FailOpen,
 }
 
 impl PoolMode {
-    /// The pool's own mode, or else the one that it takes over.
+    /// Returns the pool's own mode, or `inherited` if the pool has none.
     pub fn or(self, inherited: DegradedMode) -> DegradedMode {
         match self {
             Self::Inherit => inherited,
@@ -242,63 +247,66 @@ impl PoolMode {
     }
 }
 
-/// `[[provider.local."MODEL".targets]]`: one of several upstreams of a pool.
+/// A `[[provider.local."MODEL".targets]]` entry, which configures one of a pool's upstreams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Target {
-    /// Its name in headers and metrics.
+    /// The target's name in headers and metrics.
     pub name: String,
-    /// What it speaks.
+    /// The target's API format.
     pub dialect: Dialect,
-    /// Which of OpenAI's two APIs it has, where it speaks OpenAI's dialect.
+    /// The OpenAI APIs that the target supports, if it uses OpenAI's format.
     pub api: Api,
-    /// Where it is.
+    /// The target's base URL.
     pub base_url: String,
-    /// The key that it wants.
+    /// The provider API key.
     pub api_key: Secret,
-    /// The cloud that it is at, which is shown the machine's identity where there is no `api_key`.
+    /// The cloud that hosts the target. If `api_key` is not set, the gateway authenticates with the machine's identity.
     pub auth: Auth,
-    /// Where it is: a region of its cloud, or any word, as `eu`.
+    /// The target's location: a cloud region or any label, e.g. `eu`.
     pub region: String,
-    /// Its project at Google; empty: that of the identity.
+    /// The Google Cloud project. If it is empty, the project of the machine's identity is used.
     pub project: String,
-    /// The name of its resource at Azure.
+    /// The name of the Azure resource.
     pub resource: String,
-    /// Whom the machine acts as: a service account of Google, the client id of an identity of Azure, or a role of AWS.
+    /// The identity to assume: a Google service account, the client ID of an Azure identity, or an AWS role.
     pub role: String,
-    /// How far its deployment sends requests on.
+    /// The geographic scope within which the deployment can forward requests.
     pub deployment_type: DeploymentType,
-    /// The account that the key belongs to; as for a pool.
+    /// The provider account that owns the key, as in [`Pool::account`].
     pub account: String,
-    /// The model's name there; empty: the name that was asked for.
+    /// The model's name at the target. If it is empty, the requested name is used.
     pub upstream_model: String,
-    /// Its share among the targets.
+    /// The target's load balancing weight.
     pub weight: u32,
-    /// What its model takes of requests; as for a pool.
+    /// Overrides for the request features that the model accepts, as in [`Pool::takes`].
     pub takes: Vec<String>,
-    /// Headers of clients that go on to it beside those of its dialect: `X-Title`, `Helicone-*`.
+    /// The client headers that are forwarded in addition to the headers of the API format, e.g. `X-Title` or
+    /// `Helicone-*`.
     pub client_headers: Vec<HeaderPattern>,
-    /// The field that carries the output cap when the client used none.
+    /// The field that carries the output token limit if the client did not use one.
     pub max_tokens_field: MaxTokensField,
-    /// Tokens each second, beside the limits of the pool; the others are as there.
+    /// The maximum tokens per second. A target's limits apply in addition to the pool's limits and have the same
+    /// meaning.
     pub max_tokens_per_sec: u64,
-    /// Tokens each minute; one of the two.
+    /// The maximum tokens per minute. It cannot be combined with `max_tokens_per_sec`.
     pub max_tokens_per_min: u64,
-    /// Tokens of prompts each minute; as for a pool.
+    /// The maximum input tokens per minute, as for a pool.
     pub max_input_tokens_per_min: u64,
-    /// Tokens of answers each minute; as for a pool.
+    /// The maximum output tokens per minute, as for a pool.
     pub max_output_tokens_per_min: u64,
-    /// How much a token counts that its provider reads out of its cache; as for a pool.
+    /// The percentage at which input tokens from the provider's cache count against limits, as for a pool.
     pub cached_input_percent: CachedInput,
-    /// Requests each second.
+    /// The maximum requests per second.
     pub max_rps: u64,
-    /// Requests each minute; one of the two.
+    /// The maximum requests per minute. It cannot be combined with `max_rps`.
     pub max_rpm: u64,
-    /// Requests in flight.
+    /// The maximum number of concurrent requests.
     pub max_concurrent: u64,
-    /// Tokens that may be saved up; 0: four seconds of rate.
+    /// The maximum number of tokens in a burst. 0 selects four seconds' worth.
     pub burst_tokens: u64,
-    /// Requests that may be saved up; 0: one second of rate, and five of one by the minute.
+    /// The maximum number of requests in a burst. 0 selects one second's worth, raised to five requests for a
+    /// per-minute rate that allows that many.
     pub burst_requests: u64,
 }
 
@@ -337,7 +345,7 @@ impl Default for Target {
 }
 
 impl Target {
-    /// A pool with the same limits, which mean the same.
+    /// Returns a pool with this target's limits, which have the same meaning in both types.
     pub(super) fn rates(&self) -> Pool {
         Pool {
             max_tokens_per_sec: self.max_tokens_per_sec,
@@ -353,20 +361,20 @@ impl Target {
         }
     }
 
-    /// Its own limits as the ledger takes them.
+    /// Returns the target's own limits in the ledger's form.
     pub fn limits(&self) -> PoolLimits {
         self.rates().limits()
     }
 
-    /// The name under which the ledger knows its limits, if it has any.
+    /// Returns the name of the ledger pool for the target's own limits, or `None` if the target has no limits.
     pub fn own_pool(&self, label: &str) -> Option<String> {
         (self.limits() != PoolLimits::default()).then(|| format!("{label}@{}", self.name))
     }
 }
 
 impl Pool {
-    /// The upstreams of the pool: its `targets`, or the one that it is itself, named like the pool. Each has its base URL, whatever of the
-    /// path was written.
+    /// Returns the pool's `targets`, or a single implicit target with the pool's name. Each base URL is normalized,
+    /// regardless of how much of the path was configured.
     pub fn targets(&self, label: &str) -> Vec<Target> {
         let mut targets = self.written_targets(label);
         for target in &mut targets {
@@ -403,12 +411,12 @@ impl Pool {
         }
     }
 
-    /// The longest time that one request may take, but for a stream that goes on.
+    /// Returns the maximum duration of a request, except for a stream that is still producing events.
     pub fn request_max(&self) -> Duration {
         Duration::from_millis(if self.max_request_ms == 0 { 600_000 } else { self.max_request_ms })
     }
 
-    /// The limits as the ledger takes them.
+    /// Returns the pool's limits in the ledger's form.
     pub fn limits(&self) -> PoolLimits {
         let tokens = rate(self.max_tokens_per_sec, self.max_tokens_per_min);
         let requests = rate(self.max_rps, self.max_rpm);
@@ -446,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn bursts_default_to_four_seconds_of_tokens_and_to_what_a_page_asks() {
+    fn bursts_default_to_four_seconds_of_tokens_and_one_page_of_requests() {
         let limits = Pool { max_tokens_per_sec: 1_000, max_rpm: 30, max_concurrent: 7, ..Pool::default() }.limits();
         assert_eq!(limits.tokens, Some(BucketLimit { rate: Rate::per_sec(1_000), burst: 4_000 }));
         assert_eq!(limits.requests, Some(BucketLimit { rate: Rate::per_min(30), burst: 5 }));

@@ -1,34 +1,36 @@
-//! `[quotas]`: in whose time they are counted, and who is told of them and of trouble.
+//! The `[quotas]` section: the time zone of quotas, and the recipients of quota and health alerts.
 
 use super::Secret;
 use serde::{Deserialize, Serialize};
 
-/// `[quotas]`: the calendar of quotas, and who gets alerts about them.
+/// The `[quotas]` section, which configures the quota calendar and alerts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Quotas {
-    /// Days and months begin at midnight here; the same on every node.
+    /// The time zone in which days and months start at midnight. It must be the same on every node.
     pub time_zone: String,
-    /// The webhook that gets an alert for quotas at 80, 90 and 100 percent; empty for none.
+    /// The webhook that receives an alert when a quota reaches 80, 90 and 100 percent. An empty value disables the
+    /// webhook.
     pub alert_url: Secret,
-    /// Signs what the webhook gets.
+    /// The secret that signs webhook payloads.
     pub alert_secret: Secret,
-    /// The form of its alerts.
+    /// The payload format of alerts.
     pub alert_form: AlertForm,
-    /// Is called once a minute while the cluster works, so that its silence tells somebody.
+    /// A URL that is called once a minute while the cluster is working, so that an external monitor can alert on
+    /// missing calls.
     pub heartbeat_url: Secret,
 }
 
-/// The form of alerts.
+/// The payload format of alerts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertForm {
-    /// As Slack takes it where the address is Slack's, else as JSON.
+    /// Uses the Slack format for Slack URLs, and JSON otherwise.
     #[default]
     Auto,
-    /// As JSON, for programs.
+    /// JSON for processing by programs.
     Json,
-    /// As Slack and Mattermost take it, for people.
+    /// Human-readable messages in the format that Slack and Mattermost accept.
     Slack,
 }
 

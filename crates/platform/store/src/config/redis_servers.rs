@@ -1,12 +1,12 @@
-//! Where Redis is: one server, or some of a cluster's, as people and other products write that.
+//! Parses the URL of a Redis server or of some servers of a cluster, in the formats that users and other products use.
 
 use redis::{ClientTlsConfig, ConnectionInfo, IntoConnectionInfo, TlsCertificates};
 use reqwest::Url;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What addresses begin with, whether they say that it is a cluster, and whether it is TLS. Those of a cluster come from the Rust client
-/// `fred` and from `limits` for Python, those of Valkey from its own clients.
+/// The accepted URL schemes, as `(scheme, is_cluster, is_tls)`. The cluster schemes come from the Rust client `fred`
+/// and the Python library `limits`. The Valkey schemes come from Valkey's clients.
 const SCHEMES: [(&str, bool, bool); 8] = [
     ("redis", false, false),
     ("valkey", false, false),
@@ -18,21 +18,21 @@ const SCHEMES: [(&str, bool, bool); 8] = [
     ("rediss+cluster", true, true),
 ];
 
-/// By what further hosts are named behind a question mark: `addr` by go-redis, `node` by `fred`.
+/// The query parameters that specify additional hosts: `addr` in go-redis and `node` in `fred`.
 const HOST_KEYS: [&str; 2] = ["addr", "node"];
 
-/// The servers that an address names.
+/// The servers that a Redis URL specifies.
 pub(crate) struct RedisServers {
-    /// All have the same password.
+    /// The listed servers, which all use the same password.
     pub(crate) known: Vec<ConnectionInfo>,
-    /// Whether the address says that they are a cluster. One server may be part of one, too.
+    /// Whether the URL identifies the servers as a cluster. A single server can also be part of a cluster.
     pub(crate) are_cluster: bool,
-    /// What TLS goes by.
+    /// The TLS files, if TLS is enabled.
     pub(crate) tls: Option<TlsFiles>,
 }
 
-/// Files by which servers are trusted, and by which they trust this node: named as redis-py names them, `ssl_ca_certs`, `ssl_certfile` and
-/// `ssl_keyfile`.
+/// The CA certificate for verifying servers, and this node's client certificate and key. The URL parameters follow
+/// redis-py: `ssl_ca_certs`, `ssl_certfile` and `ssl_keyfile`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TlsFiles {
     authority: Option<PathBuf>,
@@ -40,7 +40,8 @@ pub(crate) struct TlsFiles {
 }
 
 impl TlsFiles {
-    /// Reads those that an address names; others may stand there, but none that would have any certificate trusted.
+    /// Extracts the TLS file paths from a URL. Other parameters are allowed, except for any that would disable
+    /// certificate verification.
     fn named_in(url: &Url) -> Option<Self> {
         let named = |key: &str| url.query_pairs().find(|(name, _)| name == key).map(|(_, value)| value.into_owned());
         if named("ssl_cert_reqs").is_some_and(|checked| checked != "required") {
@@ -55,10 +56,10 @@ impl TlsFiles {
         Some(Self { authority: path("ssl_ca_certs"), own })
     }
 
-    /// What they hold now: they are renewed while the node runs.
+    /// Reads the current content of the files, which can be renewed while the node is running.
     ///
     /// # Errors
-    /// When one cannot be read.
+    /// Returns an error if a file cannot be read.
     pub(crate) fn read(&self) -> io::Result<TlsCertificates> {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", path.display())))
@@ -72,17 +73,20 @@ impl TlsFiles {
 }
 
 impl RedisServers {
-    /// Reads `redis://:PASSWORD@HOST:PORT`, several hosts or whole addresses with commas between them, and the forms of a cluster.
+    /// Parses `redis://:PASSWORD@HOST:PORT`, a comma-separated list of hosts or complete URLs, or one of the cluster
+    /// URL formats.
     pub(crate) fn parse(address: &str) -> Option<Self> {
         let (scheme, _) = address.split_once("://")?;
         let (_, is_cluster, is_tls) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme)?;
         let plain = if is_tls { "rediss" } else { "redis" };
-        let (mut known, mut common, mut tls) = (Vec::new(), None, None);
+        let mut known = Vec::new();
+        let mut common = None;
+        let mut tls = None;
         for one in address.split(&format!(",{scheme}://")) {
             let rest = one.strip_prefix(scheme).and_then(|rest| rest.strip_prefix("://")).unwrap_or(one);
             let (place, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
             let (who, hosts) = place.rsplit_once('@').map_or((None, place), |(who, hosts)| (Some(who), hosts));
-            // What is said once of user and password holds for all.
+            // The user and password of the first URL apply to all servers.
             let who = *common.get_or_insert(who.unwrap_or_default());
             let path = Url::parse(&format!("redis://host{path}")).ok()?;
             if is_tls {
@@ -107,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_named_as_other_products_name_them() {
+    fn server_urls_use_the_formats_of_other_products() {
         for (address, are_cluster, expected) in [
             ("redis://h", false, "h:6379 - 0"),
             ("redis://:a%2Fb@h:1/2", false, "h:1 a/b 2"),
@@ -143,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_has_the_files_that_the_address_names() {
+    fn tls_uses_the_files_in_the_url() {
         let servers =
             RedisServers::parse("rediss://:pw@h:1,i:2/0?ssl_ca_certs=/etc/ca.pem&ssl_certfile=c&ssl_keyfile=k");
         let servers = servers.unwrap();

@@ -1,13 +1,16 @@
-//! Where a target computes. That is not always where it is asked: a cloud may send a request on, by the kind of its deployment.
+//! Determines where a target processes requests. This can differ from the region of its endpoint, because a cloud can
+//! forward requests depending on the deployment type.
 
 use super::cloud::of_host;
 use super::{Auth, Target};
 use serde::{Deserialize, Serialize};
 
-/// Areas, and the regions of Google, Azure and AWS in them; one with `-` at its end stands for all that begin so. `eu` is the European Union:
-/// London and Zurich are not in it, whatever their regions are called.
+/// Geographic areas and the Google, Azure and AWS regions in them. An entry that ends with `-` is a prefix.
 ///
-/// Sources: cloud.google.com/about/locations, learn.microsoft.com/azure/reliability/regions-list, AWS "Regions and Zones".
+/// `eu` is the European Union, which excludes London and Zurich regardless of their region names.
+///
+/// Sources: cloud.google.com/about/locations, learn.microsoft.com/azure/reliability/regions-list, AWS "Regions and
+/// Zones".
 const AREAS: [(&str, &str); 8] = [
     (
         "eu",
@@ -24,25 +27,28 @@ const AREAS: [(&str, &str); 8] = [
     ("in", "asia-south1 asia-south2 centralindia southindia ap-south-1 ap-south-2"),
 ];
 
-/// How the names of Bedrock's inference profiles begin. Source: AWS, "Supported Regions and models for inference profiles".
+/// The name prefixes of Bedrock's inference profiles. Source: AWS, "Supported Regions and models for inference
+/// profiles".
 const PROFILES: [&str; 9] = ["global", "us", "us-gov", "eu", "apac", "jp", "au", "ca", "in"];
 
-/// How far a deployment sends requests on. Source: Microsoft, "Deployment types for Microsoft Foundry Models".
+/// The geographic scope within which a deployment can forward requests. Source: Microsoft, "Deployment types for
+/// Microsoft Foundry Models".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeploymentType {
-    /// As the model's name says at Bedrock; anywhere where nothing says it.
+    /// Infers the scope from the model name on Bedrock. If the scope cannot be inferred, requests can be processed
+    /// anywhere.
     #[default]
     Auto,
-    /// Anywhere.
+    /// Requests can be processed anywhere.
     Global,
-    /// Within the area of its region.
+    /// Requests stay within the area of the deployment's region.
     DataZone,
-    /// Nowhere: it computes in its region.
+    /// Requests stay in the deployment's region.
     Regional,
 }
 
-/// What says where a target computes.
+/// The settings that determine where a target processes requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Location {
     cloud: Auth,
@@ -52,7 +58,8 @@ pub struct Location {
 }
 
 impl Target {
-    /// Where it is. A cloud's host is that cloud's also where it is called with a key.
+    /// Returns the target's location. A cloud's host identifies that cloud even if the target authenticates with an API
+    /// key.
     pub fn location(&self) -> Location {
         let host = self.host();
         let (cloud, region) = of_host(&host).unwrap_or((self.auth, ""));
@@ -68,19 +75,20 @@ impl Location {
         of_host(host).map(|(cloud, _)| cloud)
     }
 
-    /// Where it is asked.
+    /// Returns the region of the target's endpoint.
     pub fn region(&self) -> &str {
         &self.region
     }
 
-    /// The regions and areas that a request for a model, by its name at the target, does not leave, the smallest first; none where it may go
-    /// anywhere, or nobody has said.
+    /// Returns the regions and areas in which a request for this upstream model name stays, smallest first. Returns
+    /// nothing if the request can go anywhere or the location is unknown.
     pub fn computes_in(&self, model: &str) -> impl Iterator<Item = &str> {
-        let (region, area) = (self.region.as_str(), area_of(&self.region));
+        let region = self.region.as_str();
+        let area = area_of(&self.region);
         let within = match self.reach(model) {
             _ if ["", "global"].contains(&region) => [None, None],
             DeploymentType::Auto | DeploymentType::Global => [None, None],
-            // Only these two are data zones of Azure's; a resource elsewhere in Europe belongs to that of the Union.
+            // Azure has only these two data zones. A resource elsewhere in Europe belongs to the EU data zone.
             DeploymentType::DataZone if self.cloud == Auth::Azure => {
                 [area.filter(|area| ["eu", "us"].contains(area)), None]
             }
@@ -90,14 +98,14 @@ impl Location {
         within.into_iter().flatten()
     }
 
-    /// Whether a cloud keeps requests for a model within some part of the world, for which it may take more.
+    /// Returns whether a cloud keeps requests for this model within a geographic area, for which it may charge more.
     pub fn is_regional(&self, model: &str) -> bool {
         let is_kept = matches!(self.reach(model), DeploymentType::DataZone | DeploymentType::Regional);
         let has_profile = self.cloud == Auth::Aws && profile_of(model).is_some_and(|profile| profile != "global");
         self.cloud != Auth::Key && self.region != "global" && (is_kept || has_profile)
     }
 
-    /// Whether it names a cloud, or has a region: then it may have a price of its own.
+    /// Returns whether the target specifies a cloud or a region, in which case it can have its own price.
     pub fn is_known(&self) -> bool {
         self.is_known
     }
@@ -106,7 +114,7 @@ impl Location {
         self.cloud == Auth::Azure
     }
 
-    /// The names that a model here may have in LiteLLM's catalogue of prices, the best first.
+    /// Returns the candidate names of a model at this location in LiteLLM's price catalog, best match first.
     pub(crate) fn names_in_catalogue(&self, model: &str, host: &str) -> Vec<String> {
         let region = &self.region;
         match self.cloud {
@@ -126,7 +134,7 @@ impl Location {
     fn reach(&self, model: &str) -> DeploymentType {
         match (self.cloud, profile_of(model)) {
             (Auth::Key | Auth::Google, _) => DeploymentType::Regional,
-            // The region that is asked is among those that may compute: an `eu.` profile in London is not in the Union.
+            // The endpoint's region can also process requests, so an `eu.` profile in London is not confined to the EU.
             (Auth::Aws, Some(profile)) if area_of(&self.region) == profile.split('-').next() => {
                 DeploymentType::DataZone
             }
@@ -139,7 +147,7 @@ impl Location {
     }
 }
 
-/// The area that a region is in, or that it is.
+/// Returns the area that contains a region. The name of an area maps to itself.
 fn area_of(region: &str) -> Option<&'static str> {
     let is = |known: &str| known == region || known.ends_with('-') && region.starts_with(known);
     AREAS.iter().find(|(area, regions)| *area == region || regions.split_whitespace().any(is)).map(|(area, _)| *area)
@@ -150,12 +158,15 @@ fn profile_of(model: &str) -> Option<&str> {
     name.split_once('.').map(|(first, _)| first).filter(|first| PROFILES.contains(first))
 }
 
-/// Whether a name is `VENDOR.MODEL`: no ARN, which may stand for any profile, and no profile that is newer than this build.
+/// Returns whether a name has the form `VENDOR.MODEL`. This excludes ARNs, which can refer to any profile, and profiles
+/// that are newer than this build.
 fn is_plain_model(model: &str) -> bool {
     let mut parts = model.split('.');
     let is_vendor = |part: &str| part.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    let (vendor, name, more) = (parts.next(), parts.next(), parts.next());
-    // A point within a model's name has a digit behind it: `zai.glm-4.7`.
+    let vendor = parts.next();
+    let name = parts.next();
+    let more = parts.next();
+    // A dot within a model name is followed by a digit, e.g. `zai.glm-4.7`.
     vendor.is_some_and(is_vendor)
         && name.is_some()
         && more.is_none_or(|more| more.starts_with(|c: char| c.is_ascii_digit()))
@@ -167,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_counts_only_where_its_deployment_computes() {
+    fn a_targets_region_is_where_its_deployment_processes_requests() {
         let own_profile = "arn:aws:bedrock:eu-west-1:123456789012:application-inference-profile/abc";
         let of_system = "arn:aws:bedrock:eu-west-1:123456789012:inference-profile/global.anthropic.claude-opus-5";
         for (cloud, region, deployment, model, expected) in [
@@ -201,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clouds_host_beats_the_word_of_a_target_with_a_key() {
+    fn a_cloud_host_overrides_the_declared_region_of_a_target_with_a_key() {
         for (base_url, model) in [
             ("https://a.openai.azure.com/openai/v1", "m"),
             ("https://bedrock-runtime.eu-west-1.amazonaws.com/anthropic/v1", "global.anthropic.claude-opus-5"),

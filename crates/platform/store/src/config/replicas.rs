@@ -1,4 +1,4 @@
-//! The replicas of a model that runs on one's own machines: how they are found, and what one of them takes.
+//! The discovery and capacity settings for the replicas of a self-hosted model.
 
 use super::{Auth, Dialect, Pool};
 use ledger::entry::ReplicaTerms;
@@ -6,35 +6,36 @@ use ledger::state::REPLICAS_MAX;
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
-/// `[provider.local."MODEL".replicas]`. Each replica is called as `base_url` says, at its own host and port.
+/// The `[provider.local."MODEL".replicas]` section. Each replica is called at `base_url`, with its own host and port
+/// substituted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Replicas {
-    /// How they are found.
+    /// The method for discovering replicas.
     pub find: FindReplicas,
-    /// Those of a list, as `HOST:PORT`.
+    /// The static list of replicas, as `HOST:PORT`.
     pub addresses: Vec<String>,
-    /// What prints them.
+    /// The command that prints the addresses of the replicas.
     pub command: String,
-    /// Their Service in Kubernetes, as `NAMESPACE/NAME`.
+    /// The Kubernetes Service of the replicas, as `NAMESPACE/NAME`.
     pub service: String,
-    /// Where the API of Kubernetes is.
+    /// The URL of the Kubernetes API.
     pub kubernetes_url: String,
-    /// The folder with `token` and `ca.crt` for it.
+    /// The directory that contains `token` and `ca.crt` for the Kubernetes API.
     pub kubernetes_dir: String,
-    /// How often they are looked for.
+    /// The interval between discovery runs.
     pub find_every_ms: u64,
-    /// Requests that one runs at once; 0: as its engine says.
+    /// The number of concurrent requests per replica. 0 uses the value that the inference engine reports.
     pub slots: u32,
-    /// The KV memory of one, in tokens; 0: as its engine says.
+    /// The KV cache size of each replica, in tokens. 0 uses the value that the inference engine reports.
     pub kv_tokens: u32,
-    /// How much of that is given out.
+    /// The percentage of the KV cache that can be allocated to requests.
     pub kv_percent: u8,
-    /// How fast one reads a prompt that it has not cached.
+    /// The rate at which a replica processes uncached input tokens.
     pub prompt_tokens_per_sec: u64,
-    /// How long a request should wait at the most.
+    /// The target for the maximum time that a request waits.
     pub wait_aim_ms: u64,
-    /// For how long a replica stays wanted after it was needed.
+    /// The time for which a replica still counts as wanted after it was last needed.
     pub keep_ms: u64,
 }
 
@@ -58,25 +59,25 @@ impl Default for Replicas {
     }
 }
 
-/// How replicas are found.
+/// The method for discovering replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FindReplicas {
-    /// The model has none.
+    /// The model has no replicas.
     #[default]
     Off,
-    /// They are written in `addresses`.
+    /// The replicas are listed in `addresses`.
     List,
-    /// Every address of the host of `base_url` is one.
+    /// Each DNS address of the host in `base_url` is a replica.
     Dns,
-    /// The endpoints of a Service.
+    /// Each endpoint of a Kubernetes Service is a replica.
     Kubernetes,
-    /// A command prints them.
+    /// A command prints the addresses of the replicas.
     Command,
 }
 
 impl Replicas {
-    /// What the ledger needs of this.
+    /// Returns the settings that the ledger needs.
     pub fn terms(&self) -> ReplicaTerms {
         ReplicaTerms {
             kv_percent: self.kv_percent,
@@ -85,14 +86,15 @@ impl Replicas {
         }
     }
 
-    /// The namespace and the name of the Service.
+    /// Returns the namespace and the name of the Service.
     pub fn service(&self) -> Option<(&str, &str)> {
         let is_name =
             |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         self.service.split_once('/').filter(|(namespace, name)| is_name(namespace) && is_name(name))
     }
 
-    /// The key that has the node run or read something, and says other than the node's file does. No route may set such a one.
+    /// Returns the first setting that makes the node run a command or read a file and that differs from the
+    /// configuration file. Such settings must not be changed through the API.
     pub(super) fn beyond(&self, in_file: &Self) -> Option<&'static str> {
         [
             ("command", &self.command, &in_file.command),
@@ -104,12 +106,13 @@ impl Replicas {
     }
 }
 
-/// A replica's address as `HOST:PORT`, however it is written: with this port where it names none, and of a URL its host and port.
+/// Normalizes a replica's address to `HOST:PORT`. Uses `port` if the address has none, and takes only the host and port
+/// of a URL.
 pub fn replica_address(written: &str, port: u16) -> Option<String> {
     let written = written.trim();
     let rest = written.split_once("://").map_or(written, |(_, rest)| rest);
     let rest = if rest.parse::<std::net::Ipv6Addr>().is_ok() { format!("[{rest}]") } else { rest.to_owned() };
-    // Under a scheme without a usual port every port stays as it is written.
+    // Use a scheme without a default port, so that the parser preserves every explicit port.
     let url = Url::parse(&format!("replica://{rest}"))
         .ok()
         .filter(|url| url.username().is_empty() && url.password().is_none())?;
@@ -120,21 +123,23 @@ pub fn replica_address(written: &str, port: u16) -> Option<String> {
     Some(format!("{}:{}", host.to_ascii_lowercase(), url.port().unwrap_or(port)))
 }
 
-/// Tells what is wrong with the replicas of a pool.
+/// Validates a pool's replica settings and reports each problem to `problem`.
 pub(super) fn check(pool: &Pool, problem: &mut impl FnMut(&str, String)) {
     let replicas = &pool.replicas;
     let mut problem = |key: &str, message: &str| problem(&format!("replicas.{key}"), message.to_owned());
     match replicas.find {
         FindReplicas::Off if *replicas == Replicas::default() => return,
-        FindReplicas::Off => problem("find", "must say how replicas are found: list, dns, kubernetes or command"),
+        FindReplicas::Off => {
+            problem("find", "must specify how replicas are discovered: list, dns, kubernetes or command")
+        }
         FindReplicas::List if replicas.addresses.is_empty() => {
-            problem("addresses", "must name the replicas, each as HOST:PORT")
+            problem("addresses", "must list the replicas as HOST:PORT")
         }
         FindReplicas::Command if replicas.command.trim().is_empty() => {
-            problem("command", "must be a command that prints the replicas, each as HOST:PORT");
+            problem("command", "must be a command that prints each replica as HOST:PORT");
         }
         FindReplicas::Kubernetes if replicas.service().is_none() => {
-            problem("service", "must be NAMESPACE/NAME of a Service")
+            problem("service", "must be a Kubernetes Service in the format NAMESPACE/NAME")
         }
         _ => {}
     }
@@ -142,19 +147,19 @@ pub(super) fn check(pool: &Pool, problem: &mut impl FnMut(&str, String)) {
         || pool.auth != Auth::Key
         || matches!(pool.dialect, Dialect::Loopback | Dialect::Marketplace)
     {
-        problem("find", "is for a model with one `base_url` of your own, without `targets` and `auth`");
+        problem("find", "requires a self-hosted model with a single `base_url` and no `targets` or `auth`");
     }
     for address in replicas.addresses.iter().filter(|address| replica_address(address, 1).is_none()) {
-        problem("addresses", &format!("`{}` is no HOST:PORT", crate::redact::url(address)));
+        problem("addresses", &format!("`{}` must have the format HOST:PORT", crate::redact::url(address)));
     }
     if replicas.addresses.len() > REPLICAS_MAX {
-        problem("addresses", &format!("must name at most {REPLICAS_MAX}"));
+        problem("addresses", &format!("can list at most {REPLICAS_MAX} replicas"));
     }
     if !Url::parse(&replicas.kubernetes_url).is_ok_and(|url| ["http", "https"].contains(&url.scheme())) {
-        problem("kubernetes_url", "must be an http:// or https:// address");
+        problem("kubernetes_url", "must be an http:// or https:// URL");
     }
     if !(10..=100).contains(&replicas.kv_percent) {
-        problem("kv_percent", "must be 10 to 100");
+        problem("kv_percent", "must be between 10 and 100");
     }
     if replicas.find_every_ms < 100 {
         problem("find_every_ms", "must be at least 100");
@@ -163,7 +168,7 @@ pub(super) fn check(pool: &Pool, problem: &mut impl FnMut(&str, String)) {
         [("prompt_tokens_per_sec", replicas.prompt_tokens_per_sec), ("wait_aim_ms", replicas.wait_aim_ms)]
     {
         if value == 0 {
-            problem(key, "must be above 0");
+            problem(key, "must be greater than 0");
         }
     }
 }
@@ -173,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_read_as_people_write_it() {
+    fn an_address_is_parsed_as_users_write_it() {
         for (written, read) in [
             ("10.0.0.7:80", Some("10.0.0.7:80")),
             (" GPU-1\r", Some("gpu-1:8000")),
@@ -190,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_way_of_finding_lacks_is_named() {
+    fn missing_discovery_settings_are_reported() {
         for (replicas, key) in [
             (Replicas { slots: 4, ..Replicas::default() }, "replicas.find"),
             (Replicas { find: FindReplicas::List, ..Replicas::default() }, "replicas.addresses"),

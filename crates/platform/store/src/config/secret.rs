@@ -1,65 +1,67 @@
-//! Secrets in configuration: where they stand, never what they are, is shown.
+//! Secrets in the configuration. Only their source is ever displayed, never their value.
 
 use super::{address, secret_cache, secret_command};
 use jobs::blocking;
 use serde::{Deserialize, Serialize, Serializer};
 use std::fmt;
 
-/// A secret, or where to find it: `env:NAME`, `file:PATH`, `command:PROGRAM ARGUMENTS`, or the secret itself. Empty means none.
+/// A secret or its source: `env:NAME`, `file:PATH`, `command:PROGRAM ARGUMENTS`, or the literal secret. An empty value
+/// means no secret.
 ///
-/// Never shown: `Debug`, `Display` and `Serialize` give the source of an `env:` or `file:` secret and the program of a command, and hide any other.
+/// The value is never displayed. `Debug`, `Display` and `Serialize` show the source of an `env:` or `file:` secret and
+/// the program of a command, and redact anything else.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub struct Secret(String);
 
-/// Why a secret cannot be had. Holds no secret.
+/// The reason why a secret could not be read. The error never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
-    /// The variable is absent or not text.
+    /// The environment variable is not set or is not valid Unicode.
     #[error("environment variable `{0}` is not set")]
     Variable(String),
-    /// The variable holds nothing.
+    /// The environment variable is empty.
     #[error("environment variable `{0}` is empty")]
     EmptyVariable(String),
     /// The file cannot be read.
-    #[error("secret file `{path}` cannot be read: {cause}")]
+    #[error("failed to read secret file `{path}`: {cause}")]
     File {
-        /// The file.
+        /// The path of the file.
         path: String,
-        /// What the system said.
+        /// The operating system's error message.
         cause: String,
     },
-    /// The file holds nothing.
+    /// The file is empty.
     #[error("secret file `{0}` is empty")]
     EmptyFile(String),
-    /// It names a variable as other gateways and shells do.
-    #[error("is written `{0}` here")]
+    /// The value refers to a variable in the syntax of other gateways or shells.
+    #[error("uses an unsupported syntax; write `{0}` instead")]
     Foreign(String),
-    /// The command gives none.
-    #[error("`{program}` gives no secret: {cause}")]
+    /// The command did not produce a secret.
+    #[error("failed to get the secret from `{program}`: {cause}")]
     Command {
         /// The command without its arguments, which may be secret themselves.
         program: String,
-        /// What became of it.
+        /// The reason for the failure.
         cause: String,
     },
 }
 
-/// How a command begins.
+/// The prefix of a command source.
 const COMMAND: &str = "command:";
 
 impl Secret {
-    /// Takes the text of a configuration value.
+    /// Creates a secret from the text of a configuration value.
     pub fn new(source: impl Into<String>) -> Self {
         Self(source.into())
     }
 
-    /// Whether none is configured.
+    /// Returns whether no secret is configured.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The name of one in `[secrets]`, where it is such a name: `secret:NAME`.
+    /// Returns the name of the `[secrets]` entry, if the value is a `secret:NAME` reference.
     pub(super) fn name(&self) -> Option<&str> {
         self.0.strip_prefix("secret:")
     }
@@ -68,20 +70,22 @@ impl Secret {
         self.0 == text
     }
 
-    /// Whether it names a variable, a file or a command of this machine.
+    /// Returns whether a value refers to an environment variable, a file or a command on this machine.
     pub fn is_of_machine(text: &str) -> bool {
         ["env:", "file:", COMMAND].iter().any(|source| text.starts_with(source))
     }
 
-    /// Lets the command of a text run, if it has one; for what the node's own configuration says, and nothing that comes over HTTP.
+    /// Allows the command in this value to run, if the value has one. Call this only for the node's own configuration,
+    /// never for values received over HTTP.
     pub fn name_command(text: &str) {
         text.strip_prefix(COMMAND).into_iter().for_each(secret_command::name);
     }
 
-    /// Returns the secret without blocking. Concurrent callers share one read of a file or run of a command, and its result is cached briefly.
+    /// Returns the secret without blocking. Concurrent callers share one read of a file or run of a command, and its
+    /// result is cached briefly.
     ///
     /// # Errors
-    /// As [`Secret::reveal`].
+    /// Returns the same errors as [`Secret::reveal`].
     pub async fn fetch(&self) -> Result<String, SecretError> {
         let can_block = self.0.starts_with("file:") || self.0.starts_with(COMMAND);
         if can_block { secret_cache::fetch(&self.0).await } else { self.reveal() }
@@ -89,13 +93,14 @@ impl Secret {
 
     /// Returns the secret from its `env:`, `file:` or `command:` source, without trailing line breaks.
     ///
-    /// This blocks the caller for as long as the file or command takes. Use it only to load and validate the configuration, and
-    /// [`Secret::fetch`] while serving requests.
+    /// This blocks the caller for as long as the file or command takes. Use it only to load and validate the
+    /// configuration, and [`Secret::fetch`] while serving requests.
     ///
     /// # Errors
-    /// When the variable, the file or the command gives nothing, or a variable is named in another way.
+    /// Returns an error if the variable, file or command yields no value, or if a variable is referenced in an
+    /// unsupported syntax.
     pub fn reveal(&self) -> Result<String, SecretError> {
-        // A key may begin with `$`, and with none of these.
+        // A literal key can start with `$`, but never with one of these prefixes.
         let is_foreign = self.0.starts_with("os.environ/") || self.0.starts_with("${");
         if let Some(right) = self.likely_meant().filter(|_| is_foreign) {
             return Err(SecretError::Foreign(right));
@@ -112,7 +117,7 @@ impl Secret {
         if let Some(path) = self.0.strip_prefix("file:") {
             let text = blocking::in_place(|| std::fs::read_to_string(path))
                 .map_err(|cause| SecretError::File { path: path.to_owned(), cause: cause.to_string() })?;
-            // Some editors begin a file with a mark of its encoding.
+            // Some editors start a file with a byte order mark.
             let secret = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
             return if secret.is_empty() {
                 Err(SecretError::EmptyFile(path.to_owned()))
@@ -123,22 +128,24 @@ impl Secret {
         if let Some(command) = self.0.strip_prefix(COMMAND) {
             let printed = blocking::in_place(|| secret_command::printed(command))
                 .map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
-            let printed =
-                printed.and_then(|secret| if secret.is_empty() { Err("it prints nothing".into()) } else { Ok(secret) });
+            let printed = printed.and_then(|secret| {
+                if secret.is_empty() { Err("the command printed nothing".into()) } else { Ok(secret) }
+            });
             return printed.map_err(|cause| SecretError::Command { program: self.shown().to_owned(), cause });
         }
         Ok(self.0.clone())
     }
 
-    /// Fetches the address of a database or the like, whose password may have any letter.
+    /// Returns the secret as the URL of a database or a similar service, percent-encoding its password if necessary.
     ///
     /// # Errors
-    /// As [`Secret::reveal`].
+    /// Returns the same errors as [`Secret::reveal`].
     pub fn reveal_address(&self) -> Result<String, SecretError> {
         self.reveal().map(|address| address::with_password(&address))
     }
 
-    /// How a variable is named here, where it is named as other gateways and shells do: `os.environ/NAME`, `${NAME}`, `$NAME`.
+    /// Returns the `env:NAME` equivalent of a variable reference in the syntax of other gateways or shells:
+    /// `os.environ/NAME`, `${NAME}` or `$NAME`.
     pub(super) fn likely_meant(&self) -> Option<String> {
         let braced = self.0.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
         let name = self.0.strip_prefix("os.environ/").or(braced).or_else(|| self.0.strip_prefix('$'))?;
@@ -199,29 +206,38 @@ mod tests {
     }
 
     #[test]
-    fn a_command_gives_what_it_prints_and_hides_its_arguments() {
+    fn a_command_secret_is_its_output_and_its_arguments_are_hidden() {
         for command in ["command:printf '%s\\n' sk-hunter2", "command:true sk-hunter2", "command:false sk-hunter2"] {
             Secret::name_command(command);
         }
         let secret = Secret::new("command:printf '%s\\n' sk-hunter2");
         assert_eq!((secret.reveal().unwrap().as_str(), secret.to_string().as_str()), ("sk-hunter2", "command:printf"));
         let error = |command: &str| Secret::new(command).reveal().unwrap_err().to_string();
-        assert_eq!(error("command:true sk-hunter2"), "`command:true` gives no secret: it prints nothing");
-        assert_eq!(error("command:false sk-hunter2"), "`command:false` gives no secret: it ended with exit status: 1");
+        assert_eq!(
+            error("command:true sk-hunter2"),
+            "failed to get the secret from `command:true`: the command printed nothing"
+        );
+        assert_eq!(
+            error("command:false sk-hunter2"),
+            "failed to get the secret from `command:false`: the command failed with exit status: 1"
+        );
     }
 
     #[test]
-    fn a_variable_that_is_named_as_elsewhere_is_known() {
+    fn variable_references_in_other_products_syntax_are_recognized() {
         let meant = ["os.environ/OPENAI_API_KEY", "${OPENAI_API_KEY}", "$OPENAI_API_KEY", "sk-$1", "env:A", "$"]
             .map(|text| Secret::new(text).likely_meant());
         assert_eq!(meant.iter().flatten().count(), 3);
         assert_eq!(meant[0].as_deref(), Some("env:OPENAI_API_KEY"));
-        assert_eq!(Secret::new("${A}").reveal().unwrap_err().to_string(), "is written `env:A` here");
+        assert_eq!(
+            Secret::new("${A}").reveal().unwrap_err().to_string(),
+            "uses an unsupported syntax; write `env:A` instead"
+        );
         assert_eq!(Secret::new("$A").reveal().unwrap(), "$A", "a key may begin so");
     }
 
     #[test]
-    fn an_absent_variable_is_named() {
+    fn a_missing_variable_is_reported() {
         let error = Secret::new("env:TOKLIGENCE_SURELY_ABSENT").reveal().unwrap_err();
         assert_eq!(error.to_string(), "environment variable `TOKLIGENCE_SURELY_ABSENT` is not set");
     }

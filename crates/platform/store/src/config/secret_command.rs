@@ -1,5 +1,6 @@
-//! Secrets that a command prints: a client of Vault, or of a cloud's secret store. Only what the node's own configuration names is run: secrets
-//! come over HTTP, too.
+//! Reads secrets from the output of a command, such as a client for Vault or a cloud secret store.
+//!
+//! Only commands from the node's own configuration are run, because secret values can also arrive over HTTP.
 
 use base::clock::boot;
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ type Slot = Mutex<Option<(Duration, Result<String, String>)>>;
 /// Commands that the configuration names. Each has its own lock, so that a slow one does not delay the others.
 static NAMED: Mutex<BTreeMap<String, Arc<Slot>>> = Mutex::new(BTreeMap::new());
 
-/// Lets a command run from now on.
+/// Adds a command to the set of commands that are allowed to run.
 pub(super) fn name(command: &str) {
     NAMED.lock().unwrap_or_else(PoisonError::into_inner).entry(command.to_owned()).or_default();
 }
@@ -32,7 +33,7 @@ pub(super) fn name(command: &str) {
 /// Returns the standard output of a command, blocking while it runs. Its standard error goes to the node's log.
 pub(super) fn printed(command: &str) -> Result<String, String> {
     let slot = NAMED.lock().unwrap_or_else(PoisonError::into_inner).get(command).cloned();
-    let slot = slot.ok_or("this node's own configuration does not name it")?;
+    let slot = slot.ok_or("the command is not listed in this node's configuration")?;
     let mut latest = slot.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, result)) = latest.as_ref().filter(|(expires, _)| boot() < *expires) {
         return result.clone();
@@ -45,11 +46,11 @@ pub(super) fn printed(command: &str) -> Result<String, String> {
 
 fn run(command: &str) -> Result<String, String> {
     let deadline = boot() + TIMEOUT;
-    let timed_out = || format!("it did not end within {} s", TIMEOUT.as_secs());
+    let timed_out = || format!("the command timed out after {} s", TIMEOUT.as_secs());
     let mut shell = Command::new("sh");
     let child = shell.args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
     let mut child = child.map_err(|cause| cause.to_string())?;
-    let mut pipe = child.stdout.take().ok_or("it has no output")?;
+    let mut pipe = child.stdout.take().ok_or("failed to open the command's output")?;
     let (sender, output) = mpsc::channel();
     thread::spawn(move || {
         let mut text = String::new();
@@ -67,11 +68,11 @@ fn run(command: &str) -> Result<String, String> {
         thread::sleep(POLL_EVERY);
     };
     if !status.success() {
-        return Err(format!("it ended with {status}"));
+        return Err(format!("the command failed with {status}"));
     }
     // A background process that the command started can keep the pipe open.
     let text = output.recv_timeout(deadline.saturating_sub(boot())).map_err(|_| timed_out())?;
-    text.map_err(|cause| format!("its output is no text: {cause}"))
+    text.map_err(|cause| format!("failed to read the command's output as text: {cause}"))
 }
 
 #[cfg(test)]
@@ -79,11 +80,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_runs_once_for_all_that_name_it() {
+    fn a_command_runs_once_for_all_secrets_that_use_it() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("runs");
         let command = format!("echo x >> '{}'; echo key-of-vault", file.display());
-        assert_eq!(printed(&command).unwrap_err(), "this node's own configuration does not name it");
+        assert_eq!(printed(&command).unwrap_err(), "the command is not listed in this node's configuration");
         assert!(!file.exists(), "nothing is run that nobody named");
         name(&command);
         name("exit 3");
@@ -91,6 +92,6 @@ mod tests {
             assert_eq!(printed(&command).unwrap(), "key-of-vault\n");
         }
         assert_eq!(std::fs::read_to_string(file).unwrap(), "x\n");
-        assert_eq!(printed("exit 3").unwrap_err(), "it ended with exit status: 3");
+        assert_eq!(printed("exit 3").unwrap_err(), "the command failed with exit status: 3");
     }
 }

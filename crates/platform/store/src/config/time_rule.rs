@@ -1,4 +1,4 @@
-//! One rule by time, as people write it. What its settings mean is in `time_rules.rs`.
+//! The configuration format of a schedule rule. Its settings are interpreted in `time_rules.rs`.
 
 use super::{Pool, check};
 use ledger::model::PoolLimits;
@@ -6,29 +6,29 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// `[time_rules.NAME]`: what holds at certain hours.
+/// A `[time_rules.NAME]` section, which applies settings during certain hours.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TimeRule {
-    /// The weekdays on which it begins, as `mon` or `mon-fri`; none: every day.
+    /// The weekdays on which the rule starts, e.g. `mon` or `mon-fri`. An empty list means every day.
     pub days: Vec<String>,
-    /// When it begins, as `22:00`.
+    /// The time at which the rule starts, e.g. `22:00`.
     pub from: String,
-    /// When it ends; on the next day where that is not later.
+    /// The time at which the rule ends. If it is not later than `from`, the rule ends on the next day.
     pub to: String,
-    /// The time zone of these hours; empty: that of quotas.
+    /// The time zone of these times. If it is empty, the time zone of quotas is used.
     pub time_zone: String,
-    /// What it sets: each with `of`, and values by their names.
+    /// The settings that the rule applies. Each entry has an `of` field and named values.
     pub set: Vec<TimedSetting>,
 }
 
-/// What a rule sets of one thing: `of` names it, any other member is a value.
+/// The values that a rule sets on one object. `of` identifies the object, and every other field is a value.
 pub type TimedSetting = BTreeMap<String, Value>;
 
-/// Limits of a pool, by the names that they have in its own table.
+/// Builds a pool's limits from values that are named as in the pool's configuration table.
 ///
 /// # Errors
-/// The name of what is wrong, and why.
+/// Returns the name of the invalid setting and a message if the values are inconsistent.
 pub(crate) fn pool_limits(values: &BTreeMap<&str, u64>) -> Result<PoolLimits, (String, String)> {
     let of = |name: &str| values.get(name).copied().unwrap_or(0);
     let pool = Pool {

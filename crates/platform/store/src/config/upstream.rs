@@ -1,43 +1,47 @@
-//! How upstreams are called, over all pools.
+//! The settings for upstream requests, which apply to all pools.
 
 use super::Secret;
 use serde::{Deserialize, Serialize};
 
-/// `[upstream]`: how upstreams are called.
+/// The `[upstream]` section, which configures upstream requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Upstream {
-    /// The proxy through which providers behind TLS are called: a URL, `none`, or empty for that of the environment.
+    /// The proxy for TLS connections to providers: a URL, `none`, or an empty value to use the proxy from the
+    /// environment.
     pub proxy: Secret,
-    /// What tokens of Azure are asked for.
+    /// The scope that is requested for Azure tokens.
     pub azure_scope: String,
-    /// How long a connection may take to open.
+    /// The timeout for opening a connection.
     pub connect_timeout_ms: u64,
-    /// How long an upstream may take until its first byte.
+    /// The timeout for the first byte of an upstream response.
     pub first_byte_timeout_ms: u64,
-    /// How long a stream may stay silent.
+    /// The maximum time that a stream can be idle.
     pub idle_timeout_ms: u64,
-    /// After how much silence the client of a stream gets a ping, so that it does not give up.
+    /// The idle time after which a streaming client receives a ping, so that the client does not time out.
     pub ping_interval_ms: u64,
-    /// Further calls, to other targets of a pool, after a failure before the first byte.
+    /// The maximum number of retries on other targets of a pool after a failure before the first byte.
     pub retries_max: u32,
-    /// Of those, calls to a target that has failed already, once no other is left.
+    /// The maximum number of retries that can go to a target that has already failed, once no other target remains.
+    /// They count toward `retries_max`.
     pub same_target_retries_max: u32,
-    /// The longest wait before the first retry of the same target; it doubles with each. The wait is a random part of it.
+    /// The maximum delay before the first retry on the same target. It doubles with each retry, and the actual delay is
+    /// a random fraction of it.
     pub retry_backoff_ms: u64,
-    /// The most that it grows to.
+    /// The upper bound of the retry backoff.
     pub retry_backoff_ms_max: u64,
-    /// Retries over time, in percent of a pool's requests.
+    /// The retry budget over time, as a percentage of a pool's requests.
     pub retry_budget_percent: u32,
-    /// The largest answer that is not streamed.
+    /// The maximum size of a non-streaming response.
     pub max_response_bytes: usize,
-    /// The largest single event of a stream.
+    /// The maximum size of a single stream event.
     pub max_event_bytes: usize,
-    /// How long a permit stays taken after a call was broken off, unless the upstream confirms the close earlier.
+    /// The time for which a permit stays held after a request is canceled, unless the upstream confirms the close
+    /// earlier.
     pub cancel_grace_ms: u64,
-    /// Idle connections kept per host.
+    /// The maximum number of idle connections per host.
     pub pool_idle_connections: usize,
-    /// How long an idle connection is kept.
+    /// The time for which an idle connection is kept.
     pub pool_idle_timeout_ms: u64,
 }
 
@@ -47,7 +51,8 @@ impl Default for Upstream {
             proxy: Secret::default(),
             azure_scope: "https://ai.azure.com/.default".to_owned(),
             connect_timeout_ms: 5_000,
-            // OpenAI's and Anthropic's SDKs wait 600 s for an answer: what comes before that reaches somebody.
+            // OpenAI's and Anthropic's SDKs wait 600 s for a response, so anything sent before then still reaches the
+            // client.
             first_byte_timeout_ms: 590_000,
             idle_timeout_ms: 300_000,
             ping_interval_ms: 15_000,

@@ -1,22 +1,23 @@
-//! `[usage]`: how what was used is written down, and for how long it is kept.
+//! The `[usage]` section, which controls how usage is recorded and how long it is kept.
 
 use serde::{Deserialize, Serialize};
 
-/// `[usage]`: the journal of what was used.
+/// The `[usage]` section, which configures the usage journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Usage {
-    /// The longest time between writing a record and syncing it to disk.
+    /// The maximum time between writing a record and syncing it to disk.
     pub sync_interval_ms: u64,
-    /// How many days usage rows are kept in the database; 0: for ever.
+    /// The number of days for which usage records are kept in the database. 0 keeps them permanently.
     pub retention_days: u64,
-    /// How many days sums of them are kept, by which reports are made; 0: for ever.
+    /// The number of days for which the usage totals behind reports are kept. 0 keeps them permanently.
     pub sums_retention_days: u64,
-    /// How much of the journal is kept though it is shipped, for a database that comes back older.
+    /// The amount of the journal that is kept after it has been shipped, in case the database is restored to an older
+    /// state.
     pub journal_keep_mb: u64,
-    /// How many days it is kept what was decided of each request; 0: it is not written down.
+    /// The number of days for which the decision record of each request is kept. 0 disables decision records.
     pub decisions_days: u64,
-    /// What that may take in the database; beyond it the oldest go.
+    /// The maximum size of the decision records in the database. Beyond this size, the oldest records are deleted.
     pub decisions_max_mb: u64,
 }
 

@@ -1,15 +1,18 @@
-//! Models whose names say where they are: they need neither an address nor a key in the file.
+//! Infers a model's provider from its name, so that the configuration file needs neither a URL nor a key for the model.
 
 use super::{Auth, Dialect, Local, Pool, Secret};
 use dialects::Family;
 
 impl Local {
-    /// Gives each pool without an address that of its vendor, where its name or its dialect says whose model it is, with the key that the
-    /// vendor's own SDK would take. `says_dialect` tells of a pool whether somebody wrote what it speaks.
+    /// Sets the provider's URL on each pool without a URL, if the pool's name or API format identifies the provider.
+    ///
+    /// The key is taken from the environment variable that the provider's SDK would use. `says_dialect` returns whether
+    /// a pool's API format was set explicitly.
     pub fn find_vendors(&mut self, says_dialect: impl Fn(&str) -> bool, has_variable: impl Fn(&str) -> bool) {
         for (label, pool) in &mut self.pools {
             let Some(family) = vendor_of(label, pool, says_dialect(label)) else { continue };
-            let (vendor, (host, version)) = (family.vendor(), family.vendor().host);
+            let vendor = family.vendor();
+            let (host, version) = family.vendor().host;
             pool.dialect = Dialect::of(family);
             pool.base_url = format!("https://{host}{version}");
             if pool.api_key.is_empty() && has_variable(vendor.key_variable) {
@@ -26,7 +29,7 @@ fn vendor_of(label: &str, pool: &Pool, says_dialect: bool) -> Option<Family> {
     let by_name = Family::of_model(if pool.upstream_model.is_empty() { label } else { &pool.upstream_model });
     match pool.dialect {
         Dialect::Loopback | Dialect::Marketplace => None,
-        // Many speak it, so that only a name of OpenAI's says whose a model is.
+        // Many providers use OpenAI's format, so only an OpenAI model name identifies the provider.
         Dialect::Openai if says_dialect => by_name.filter(|family| *family == Family::Openai),
         Dialect::Openai => by_name,
         own => Some(own.family()),
@@ -38,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_model_without_an_address_is_at_its_vendor_where_its_name_says_whose_it_is() {
+    fn a_model_without_a_url_uses_the_vendor_its_name_implies() {
         let openai = "https://api.openai.com/v1";
         for (label, dialect, is_said, expected) in [
             ("gpt-4.1", Dialect::Openai, false, openai),
@@ -47,7 +50,7 @@ mod tests {
             ("claude-sonnet-4-5", Dialect::Openai, false, "https://api.anthropic.com/v1"),
             ("fast", Dialect::Anthropic, true, "https://api.anthropic.com/v1"),
             ("gemini-2.5-pro", Dialect::Openai, false, "https://generativelanguage.googleapis.com/v1beta"),
-            // Whose address is missing there, nobody can know.
+            // The provider cannot be inferred in these cases.
             ("claude-sonnet-4-5", Dialect::Openai, true, ""),
             ("gpt-oss-120b", Dialect::Openai, false, ""),
             ("llama-3", Dialect::Openai, false, ""),

@@ -1,4 +1,5 @@
-//! Finds what is no error and hardly meant: a node serves with it, and not as its operator thinks.
+//! Finds settings that are valid but probably unintended. A node can run with them, but does not behave as its operator
+//! expects.
 
 use super::check::{quoted, serves};
 use super::{Config, DeploymentType, Problem, Target};
@@ -7,7 +8,8 @@ use crate::{nearest, redact};
 pub(super) fn config(config: &Config) -> Vec<Problem> {
     let mut found = Vec::new();
     if !config.scheduling.priority_enabled {
-        let message = "priorities are off: requests are served as they come, fair between keys";
+        let message =
+            "priorities are disabled, so requests are served in arrival order, with fair sharing between keys";
         found.push(Problem::new("scheduling.priority_enabled", message));
     }
     let pools = &config.provider.local.pools;
@@ -18,7 +20,9 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
             if let Some(variable) = lacks_key(&target) {
                 let table = if has_targets { format!("{table}.targets[{at}]") } else { table.clone() };
                 let base = redact::url(&target.base_url);
-                let message = format!("`{base}` refuses calls without a key: set it, or {variable}");
+                let message = format!(
+                    "`{base}` requires a provider API key; set this key or the {variable} environment variable"
+                );
                 found.push(Problem::new(format!("{table}.api_key"), message));
             }
             if target.location().is_of_azure()
@@ -26,7 +30,8 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
                 && target.deployment_type == DeploymentType::Auto
             {
                 let table = if has_targets { format!("{table}.targets[{at}]") } else { table.clone() };
-                let message = "counts for no team's regions until `deployment_type` says `data_zone` or `regional`: Global Standard computes anywhere";
+                let message = "does not satisfy team region restrictions unless `deployment_type` is `data_zone` or `regional`, \
+                     because Global Standard deployments can process requests in any region";
                 found.push(Problem::new(format!("{table}.region"), message));
             }
             if !lacks_version(&target) {
@@ -35,38 +40,39 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
             let key = if has_targets { format!("{table}.targets[{at}].base_url") } else { format!("{table}.base_url") };
             let base = redact::url(target.base_url.trim_end_matches('/'));
             let message =
-                format!("`{base}` has no version; if the model answers 404, write `{base}/v1`, as most servers want");
+                format!("`{base}` has no API version in its path; if requests fail with 404, use `{base}/v1`");
             found.push(Problem::new(key, message));
         }
     }
     let upstream = pools.iter().flat_map(|(label, pool)| pool.targets(label)).map(|target| target.upstream_model);
     let upstream: Vec<String> = upstream.filter(|name| !name.is_empty()).collect();
     let names = || pools.keys().chain(config.aliases.keys()).map(String::as_str);
-    let hint =
-        |name: &str| nearest(name, names()).map(|near| format!("; the nearest one is `{near}`")).unwrap_or_default();
+    let hint = |name: &str| nearest(name, names()).map(|near| format!("; did you mean `{near}`?")).unwrap_or_default();
     let has_target = |name: &str| pools.values().flat_map(|pool| &pool.targets).any(|target| target.name == name);
     let is_of_target =
         |name: &str| name.rsplit_once('@').is_some_and(|(model, at)| serves(config, model) && has_target(at));
     for model in
         config.prices.keys().filter(|model| !serves(config, model) && !upstream.contains(model) && !is_of_target(model))
     {
-        let message = format!("is the price of a model that no pool serves{}", hint(model));
+        let message = format!("sets a price for a model that is not configured{}", hint(model));
         found.push(Problem::new(format!("prices.{}", quoted(model)), message));
     }
     for (alias, model) in config.aliases.iter().filter(|(_, model)| !serves(config, model)) {
-        let message = format!("no pool serves `{model}`{}", hint(model));
+        let message = format!("refers to model \"{model}\", which is not configured{}", hint(model));
         found.push(Problem::new(format!("aliases.{}", quoted(alias)), message));
     }
     found
 }
 
-/// Where a key would be looked for, if a target is at a vendor and has none.
+/// Returns the provider's API key environment variable if a target uses the provider's own host and has no key.
 fn lacks_key(target: &Target) -> Option<&'static str> {
-    let (url, vendor) = (reqwest::Url::parse(&target.base_url).ok()?, target.dialect.vendor()?);
+    let url = reqwest::Url::parse(&target.base_url).ok()?;
+    let vendor = target.dialect.vendor()?;
     (url.host_str() == Some(vendor.host.0) && target.api_key.is_empty()).then_some(vendor.key_variable)
 }
 
-/// Whether an address likely ends too early: at the host, or where Anthropic's own SDK adds the version.
+/// Returns whether a base URL probably lacks the API version. Such a URL ends at the host, or at the point where
+/// Anthropic's SDK would append the version.
 fn lacks_version(target: &Target) -> bool {
     let Ok(url) = reqwest::Url::parse(&target.base_url) else { return false };
     let last = url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
@@ -84,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_hardly_meant_is_told() {
+    fn probably_unintended_settings_are_reported() {
         let mut config = Config::default();
         let pool = |base_url: &str| Pool { base_url: base_url.into(), ..Pool::default() };
         let claude = Pool { dialect: Dialect::Anthropic, ..pool("https://a.example/anthropic") };
@@ -101,12 +107,12 @@ mod tests {
         config.scheduling.priority_enabled = false;
         let found: Vec<_> = super::config(&config).iter().map(Problem::to_string).collect();
         let expected = [
-            "scheduling.priority_enabled: priorities are off: requests are served as they come, fair between keys",
-            "provider.local.claude.base_url: `https://a.example/anthropic` has no version; if the model answers 404, write `https://a.example/anthropic/v1`, as most servers want",
-            "provider.local.gpt-4.base_url: `http://a:1` has no version; if the model answers 404, write `http://a:1/v1`, as most servers want",
-            "provider.local.\"o*\".api_key: `https://api.openai.com/v1` refuses calls without a key: set it, or OPENAI_API_KEY",
-            "prices.gtp-4: is the price of a model that no pool serves; the nearest one is `gpt-4`",
-            "aliases.slow: no pool serves `gpt-44`; the nearest one is `gpt-4`",
+            "scheduling.priority_enabled: priorities are disabled, so requests are served in arrival order, with fair sharing between keys",
+            "provider.local.claude.base_url: `https://a.example/anthropic` has no API version in its path; if requests fail with 404, use `https://a.example/anthropic/v1`",
+            "provider.local.gpt-4.base_url: `http://a:1` has no API version in its path; if requests fail with 404, use `http://a:1/v1`",
+            "provider.local.\"o*\".api_key: `https://api.openai.com/v1` requires a provider API key; set this key or the OPENAI_API_KEY environment variable",
+            "prices.gtp-4: sets a price for a model that is not configured; did you mean `gpt-4`?",
+            "aliases.slow: refers to model \"gpt-44\", which is not configured; did you mean `gpt-4`?",
         ];
         assert_eq!(found, expected);
     }

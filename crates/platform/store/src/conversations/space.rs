@@ -1,7 +1,8 @@
-//! What the responses of each key take of the database, as far as this node knows: what the database said last, and what was kept and
-//! removed here since.
+//! Tracks the space that each key's responses use: the last totals read from the database, plus this node's changes
+//! since then.
 //!
-//! The database has a row for each key and hour. Nodes add to it now and then, so that responses do not wait for each other on it.
+//! The database has one row per key and hour. Nodes update the rows periodically, so that responses do not contend for
+//! them.
 
 use crate::db::Database;
 use crate::db::sql::{Query, sql};
@@ -11,17 +12,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(super) const HOUR_US: u64 = 3_600_000_000;
 
-/// A key's id.
+/// The ID of an API key.
 pub(super) type Owner = [u8; 16];
 
-/// Bytes that came or went, by key and hour.
+/// The bytes added or removed, by key and hour.
 type Changes = BTreeMap<(Owner, u64), i64>;
 
-/// What is known.
+/// This node's view of the space used by stored responses.
 #[derive(Debug, Default)]
 pub(super) struct Space {
     known: Mutex<StoredSizes>,
-    /// Held by who writes to the database and reads it.
+    /// A lock that is held while the sizes are written to the database and read back.
     settling: tokio::sync::Mutex<()>,
 }
 
@@ -30,7 +31,7 @@ struct StoredSizes {
     is_read: bool,
     held: HashMap<Owner, u64>,
     total: u64,
-    /// What the database does not have yet.
+    /// The changes that have not been written to the database yet.
     unwritten: Changes,
 }
 
@@ -39,18 +40,19 @@ impl Space {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What a key has to give up for a new response; none when that is too large even then.
+    /// Returns the bytes that a key must free for a new response, or `None` if the response cannot fit.
     pub(super) fn to_free(&self, owner: Owner, size: u64, most: u64) -> Option<u64> {
         let known = self.known();
         to_free(known.held.get(&owner).copied().unwrap_or(0), known.total, size, most)
     }
 
-    /// What all together have to give up, so that there is room for newcomers.
+    /// Returns the bytes that must be freed across all keys to preserve the reserve for new keys.
     pub(super) fn excess(&self, size: u64, most: u64) -> u64 {
         (self.known().total + size).saturating_sub(most - reserve(most))
     }
 
-    /// Counts what came, or went, and was made then; says whether it is the first that the database does not have yet.
+    /// Records a size change for a response created at `made_wall_us`. Returns whether this is the first unwritten
+    /// change.
     pub(super) fn count(&self, owner: Owner, made_wall_us: u64, bytes: i64) -> bool {
         let mut known = self.known();
         let is_first = known.unwritten.is_empty();
@@ -59,7 +61,7 @@ impl Space {
         is_first
     }
 
-    /// Asks the database once.
+    /// Loads the sizes from the database, unless they are already loaded.
     pub(super) async fn learn(&self, database: &Database) -> Result<(), sqlx::Error> {
         if self.known().is_read {
             return Ok(());
@@ -68,7 +70,7 @@ impl Space {
         if self.known().is_read { Ok(()) } else { self.write_and_read(database).await }
     }
 
-    /// Tells the database what came and went here, and learns what all nodes know.
+    /// Writes this node's changes to the database and reads the totals of all nodes.
     pub(super) async fn settle(&self, database: &Database) -> Result<(), sqlx::Error> {
         let _only_one = self.settling.lock().await;
         self.write_and_read(database).await
@@ -90,7 +92,7 @@ impl Space {
         let mut known = self.known();
         let unwritten = std::mem::take(&mut known.unwritten);
         *known = StoredSizes { is_read: true, total: held.values().sum(), held, unwritten: Changes::new() };
-        // What came and went meanwhile.
+        // Reapply the changes that were made during the database operations.
         unwritten.iter().for_each(|((owner, _), bytes)| known.change(*owner, *bytes));
         known.unwritten = unwritten;
         Ok(())
@@ -125,7 +127,7 @@ fn size_update(bytes: i64) -> Query {
         sql("INSERT INTO responses_held (key_id, hour, bytes) VALUES ($1, $2, $3) \
              ON CONFLICT (key_id, hour) DO UPDATE SET bytes = responses_held.bytes + excluded.bytes")
     } else {
-        // Responses of earlier builds were never counted.
+        // Responses stored by earlier releases were never counted, so the total is clamped at zero.
         sql("UPDATE responses_held SET bytes = CASE WHEN bytes > $3 THEN bytes - $3 ELSE 0 END \
              WHERE key_id = $1 AND hour = $2")
     }

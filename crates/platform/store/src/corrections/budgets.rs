@@ -1,4 +1,4 @@
-//! In which budgets, and in which of their windows, a call has counted.
+//! Determines the budgets and windows against which a request was counted.
 
 use super::plan::Call;
 use crate::identity::{Identity, KeyRef, ModelQuotas, OwnerRef, StoreError};
@@ -11,11 +11,11 @@ pub(super) const KINDS: [ScopeKind; 3] = [ScopeKind::Key, ScopeKind::User, Scope
 /// One window of one budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BudgetWindow {
-    /// The key, user or team.
+    /// The key, user or team that owns the budget.
     pub owner: Scope,
-    /// The same, or its scope of some models.
+    /// The scope of the budget: either the owner, or the owner's scope for a group of models.
     pub scope: Scope,
-    /// Which budget.
+    /// The type of budget.
     pub kind: QuotaKind,
     /// The number of the window.
     pub window: u64,
@@ -23,7 +23,7 @@ pub struct BudgetWindow {
 
 type Known = Option<(TenantLimits, Vec<ModelQuotas>)>;
 
-/// The limits of keys, users and teams, each read once.
+/// A cache of the limits of keys, users and teams, each read from the database once.
 #[derive(Debug)]
 pub struct Budgets<'a> {
     identity: &'a Identity,
@@ -31,12 +31,12 @@ pub struct Budgets<'a> {
 }
 
 impl<'a> Budgets<'a> {
-    /// None is read yet.
+    /// Creates an empty cache.
     pub fn new(identity: &'a Identity) -> Self {
         Self { identity, known: HashMap::new() }
     }
 
-    /// What the ledger holds a budget's tenant to; none where that is gone.
+    /// Returns the limits that the ledger enforces for a budget's tenant, or `None` if the tenant no longer exists.
     ///
     /// # Errors
     /// See [`StoreError`].
@@ -45,7 +45,8 @@ impl<'a> Budgets<'a> {
         Ok(groups.iter().map(|group| group.tenant(own)).chain([*own]).find(|limits| limits.scope == of.scope))
     }
 
-    /// The windows that are open `now`, of a call whose model has these names.
+    /// Returns the budget windows that a request counted against and that are still open at `now`. `names` are the
+    /// names of the request's model.
     pub(super) async fn windows_of(
         &mut self,
         call: &Call,

@@ -1,4 +1,4 @@
-//! What a call costs by another price. No IO lives here.
+//! Computes the cost of a request under a different price. This module performs no I/O.
 
 use crate::identity::StoredPrice;
 use crate::prices::Price;
@@ -7,7 +7,7 @@ use ledger::model::Counted;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// All prices that were ever set, and those of the configuration, which hold where no other does.
+/// Every price that was ever stored, and the configured prices, which apply when no stored price does.
 #[derive(Clone, Debug, Default)]
 pub struct PriceHistory {
     stored: BTreeMap<String, BTreeMap<u64, Price>>,
@@ -15,7 +15,7 @@ pub struct PriceHistory {
 }
 
 impl PriceHistory {
-    /// Of these.
+    /// Creates a history from stored and configured prices.
     pub fn new(stored: &[StoredPrice], configured: BTreeMap<String, Price>) -> Self {
         stored.iter().fold(Self { stored: BTreeMap::new(), configured }, Self::with)
     }
@@ -30,7 +30,7 @@ impl PriceHistory {
         self
     }
 
-    /// The first of these names that had a price at a moment, and that price.
+    /// Returns the first of `names` that had a price at the time `at`, with that price.
     pub fn of<'n>(&self, names: &[&'n str], at: u64) -> Option<(&'n str, &Price)> {
         names.iter().find_map(|name| {
             let stored = self.stored.get(*name).and_then(|prices| prices.range(..=at).next_back());
@@ -38,60 +38,60 @@ impl PriceHistory {
         })
     }
 
-    /// When the next price of a model begins.
+    /// Returns the time at which the model's next price after `at` takes effect.
     pub fn next_after(&self, model: &str, at: u64) -> Option<u64> {
         self.stored.get(model)?.range(at + 1..).next().map(|(from, _)| *from)
     }
 }
 
-/// A usage row, as far as its price matters.
+/// The fields of a usage record that are relevant to pricing.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub(super) place: UsagePlace,
-    /// Its key, user and team.
+    /// The IDs of the request's key, user and team.
     pub(super) owners: [Option<[u8; 16]>; 3],
     pub(super) pool: String,
     pub(super) model: String,
     pub(super) provider: String,
     pub(super) tag: Option<String>,
-    /// Of its prompt, and of its answer.
+    /// The input and output token counts.
     pub(super) tokens: [u64; 2],
     pub(super) billed: Option<Billed>,
     pub(super) is_unpriced: bool,
-    /// With all corrections so far.
+    /// The cost, including all corrections so far.
     pub(super) cost_nano_usd: i64,
     pub(super) counted: Counted,
 }
 
-/// What it costs now.
+/// The new cost of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cost {
     pub(super) nano_usd: i64,
-    /// Its row does not say all that a price goes by.
+    /// Whether the cost is an estimate, because the record lacks some billing details.
     pub(super) is_estimated: bool,
-    /// It lacked a price, and has one now.
+    /// Whether the request was unpriced before and now has a price.
     pub(super) is_mended: bool,
 }
 
-/// A call with another cost.
+/// A request and its new cost.
 #[derive(Debug)]
 pub(super) struct Repriced<'a> {
     pub(super) call: &'a Call,
     pub(super) cost: Cost,
-    /// Where its month is closed: that month, and the one that has the difference.
+    /// If the request's month is closed, that month and the month in which the difference is recorded.
     pub(super) carried: Option<(String, String)>,
 }
 
-/// What becomes of the calls of one month.
+/// The effect of a correction on the requests of one month.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct MonthChange {
-    /// Calls with another cost.
+    /// The number of repriced requests.
     pub calls: u64,
-    /// Those of them whose rows do not say all that a price goes by.
+    /// The number of repriced requests whose records lack some billing details.
     pub estimated: u64,
-    /// What they cost before.
+    /// The cost of the requests before the correction.
     pub before_nano_usd: i64,
-    /// What they cost after.
+    /// The cost of the requests after the correction.
     pub after_nano_usd: i64,
 }
 
@@ -104,7 +104,8 @@ impl MonthChange {
     }
 }
 
-/// What a call costs by a new price, that was charged by an old one; none where it stays as it is.
+/// Returns the cost under the `new` price of a request that was charged at the `old` price, or `None` if nothing
+/// changes.
 pub(super) fn cost(call: &Call, new: &Price, old: Option<&Price>) -> Option<Cost> {
     let [prompt, completion] = call.tokens;
     let was = u64::try_from(call.cost_nano_usd).ok().filter(|was| *was <= COST_MAX)?;
@@ -112,12 +113,12 @@ pub(super) fn cost(call: &Call, new: &Price, old: Option<&Price>) -> Option<Cost
     let (usage, terms) = billed.usage(prompt, completion)?;
     let by = |price: &Price| u128::from(price.bill(&usage, terms).nano_usd);
     let nano_usd = match (&call.billed, old.map_or(0, by)) {
-        // Calls of other models keep their cost.
+        // Sub-requests to other models keep their cost.
         (Some(_), _) => by(new) + u128::from(billed.sub_call_nano_usd()),
         (None, 0) if was == 0 => by(new),
-        // Nothing here explains what it was charged.
+        // The old price cannot explain the amount that was charged.
         (None, 0) => return None,
-        // What a cache saved, or a guess added, stays the same part of it.
+        // Scale the cost, so that cache savings and estimated additions keep their proportion.
         (None, plain) => (by(new) * u128::from(was)).div_ceil(plain),
     };
     let nano_usd = i64::try_from(nano_usd.min(COST_MAX.into())).ok()?;

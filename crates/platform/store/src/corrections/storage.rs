@@ -1,38 +1,40 @@
-//! Corrections in SQL: the calls that they are about, what they change in rows and sums, and what the ledger is still to get.
+//! SQL storage for corrections: reads the affected requests, updates usage records and totals, and queues budget
+//! changes for the ledger.
 
 use super::Changes;
 use super::budgets::{BudgetWindow, KINDS};
 use super::plan::{Call, MonthChange, Repriced};
 use crate::db::sql::{Query, Row, Value, sql, sql_of, unreadable};
 use crate::db::{Change, Database};
+use crate::format;
 use crate::identity::{KeyHash, StoredPrice, parse_quota, quota_name};
 use crate::prices::Price;
 use crate::usage::{Billed, CORRECTION, CORRECTION_OF, Closed, UsagePlace, lock_books};
-use crate::written;
 use base::clock::wall_us;
 use ledger::model::{Counted, Scope, Windows};
 use std::collections::BTreeMap;
 
-/// Calls of one transaction, and changes of budgets of one entry of the log.
+/// The number of requests per transaction, and of budget changes per log entry.
 const PAGE: u64 = 256;
-/// So long after it was made, a correction looks at the last day again: for calls that still ran, and for nodes that were away.
+/// The delays after its creation at which a correction rescans the last day. The rescans find requests that were still
+/// running and records from nodes that were unavailable.
 const AGAIN_US: [u64; 3] = [10_000_000, 1_800_000_000, DAY_US];
 const DAY_US: u64 = 86_400_000_000;
 
-/// A price from a past day, and how far it has come.
+/// A backdated price and the progress of applying it.
 #[derive(Clone, Debug)]
 pub struct Correction {
-    /// When it was made.
+    /// The time at which the correction was created, which is also its ID.
     pub id: u64,
-    /// By whom.
+    /// The actor who created the correction.
     pub actor: String,
-    /// Whose price it is.
+    /// The model whose price is corrected.
     pub model: String,
-    /// From when on.
+    /// The time from which the price applies.
     pub valid_from: u64,
-    /// How often it has gone over the calls.
+    /// The number of completed passes through the requests.
     pub passes: u64,
-    /// The last call that it has seen.
+    /// The position of the last request that was processed.
     pub place: UsagePlace,
     pub(super) prices_before: BTreeMap<u64, Price>,
 }
@@ -51,15 +53,16 @@ impl Correction {
         }
     }
 
-    /// Its model, and that name without the target of `MODEL@TARGET`. Models of Vertex AI have an `@` of their own.
+    /// Returns the model name, and the name without the target of `MODEL@TARGET`. Both are needed because Vertex AI
+    /// model names can contain an `@`.
     pub(super) fn names(&self) -> [&str; 2] {
         [&self.model, self.model.rsplit_once('@').map_or(&self.model, |(model, _)| model)]
     }
 
-    /// The oldest one that has work to do at a moment.
+    /// Returns the oldest correction that is due at the time `at`.
     ///
     /// # Errors
-    /// When the database does not answer.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn due(database: &Database, at: u64) -> Result<Option<Self>, sqlx::Error> {
         let query = sql("SELECT * FROM price_corrections WHERE due_at <= $1 ORDER BY id LIMIT 1").bind(at);
         database.first(query).await?.as_ref().map(Self::read).transpose()
@@ -74,15 +77,15 @@ impl Correction {
             passes: row.whole("passes")?,
             place: UsagePlace { started_at: row.whole("place_at")?, request_id: row.text("place_id")? },
             prices_before: serde_json::from_str(&row.text("prices_before")?)
-                .map_err(|_| unreadable("prices_before", "is no list of prices"))?,
+                .map_err(|_| unreadable("prices_before", "is not a valid list of prices"))?,
         })
     }
 }
 
-/// The last 500 corrections with the months that they changed, the latest first.
+/// Returns the latest 500 corrections, newest first, with the months that they changed.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn list(database: &Database) -> Result<Vec<(Correction, Changes)>, sqlx::Error> {
     let rows = database.all(sql("SELECT * FROM price_corrections ORDER BY id DESC LIMIT 500")).await?;
     let mut all = rows
@@ -104,12 +107,13 @@ pub async fn list(database: &Database) -> Result<Vec<(Correction, Changes)>, sql
     Ok(all)
 }
 
-/// Every name that a model was asked by.
+/// Returns every model name that has been requested.
 pub(super) async fn models(database: &Database) -> Result<Vec<String>, sqlx::Error> {
     database.all(sql("SELECT DISTINCT model FROM usage_groups")).await?.iter().map(|row| row.text("model")).collect()
 }
 
-/// The next calls that a correction may be about, and that neither it nor a later one has changed.
+/// Returns the next page of requests that a correction may affect, excluding requests that this or a later correction
+/// has changed.
 pub(super) async fn page(
     database: &Database,
     of: &Correction,
@@ -159,8 +163,10 @@ pub(super) async fn end_pass(database: &Database, of: &Correction) -> Result<(),
         .map(drop)
 }
 
-/// Writes what was decided of one page, and that the correction has come to `next`. False, with nothing written, where a month was closed
-/// meanwhile, or another node has changed one of these calls.
+/// Writes the changes for one page and advances the correction to `next`.
+///
+/// Returns `false` and writes nothing if a month was closed in the meantime, or if another node changed one of the
+/// requests.
 pub(super) async fn write(
     database: &Database,
     of: &Correction,
@@ -173,7 +179,7 @@ pub(super) async fn write(
     if lock_books(&mut change).await? != *closed || !mark(&mut change, of, repriced).await? {
         return Ok(false);
     }
-    // By the id of a row: what is added to its cost, and what is taken from the counts of calls and of incomplete ones.
+    // For each record ID: the cost to add, and the amounts to subtract from the request count and the incomplete count.
     let mut added: BTreeMap<String, [i64; 3]> = BTreeMap::new();
     for Repriced { call, cost, carried } in repriced {
         let delta = cost.nano_usd - call.cost_nano_usd;
@@ -182,7 +188,7 @@ pub(super) async fn write(
             continue;
         };
         let (id, insert) = line(of, call, months);
-        // The database counts a new row as a call, which this is not.
+        // The database counts every new record as a request, so the count must be undone for a correction record.
         let is_new = !added.contains_key(&id) && change.run(insert).await? > 0;
         added.entry(id).or_insert([0, is_new.into(), 0])[0] += delta;
     }
@@ -204,7 +210,7 @@ pub(super) async fn write(
     change.commit().await.map(|()| true)
 }
 
-/// `WITH d (..) AS (VALUES ..)` for so many rows, whose parameters begin with `$2`.
+/// Builds `WITH d (..) AS (VALUES ..)` for `rows` rows, with parameters starting at `$2`.
 fn given(columns: &str, rows: usize) -> String {
     let width = columns.split(", ").count();
     let row =
@@ -212,12 +218,12 @@ fn given(columns: &str, rows: usize) -> String {
     format!("WITH d ({columns}) AS (VALUES ({}))", (0..rows).map(row).collect::<Vec<_>>().join("), ("))
 }
 
-/// Notes in calls that they are corrected; says whether each still cost what was read of it.
+/// Marks requests as corrected. Returns whether each request still had the cost that was read earlier.
 async fn mark(change: &mut Change, of: &Correction, repriced: &[Repriced<'_>]) -> Result<bool, sqlx::Error> {
     if repriced.is_empty() {
         return Ok(true);
     }
-    // With `= d.was` SQLite would make an index of that column, and hold every row of the table against it.
+    // With `= d.was`, SQLite would index that column and check every row of the table against the index.
     let update = sql_of(format!(
         "{} UPDATE usage_entries SET corrected_by = $1, carried_nano_usd = nullif(coalesce(carried_nano_usd, 0) + d.carried, 0) FROM d \
          WHERE request_id = d.id AND coalesce(cost_nano_usd, 0) + coalesce(carried_nano_usd, 0) - d.was = 0 AND coalesce(corrected_by, 0) < $1",
@@ -230,7 +236,8 @@ async fn mark(change: &mut Change, of: &Correction, repriced: &[Repriced<'_>]) -
     Ok(change.run(update.bind(of.id).bind_all(values)).await? == repriced.len() as u64)
 }
 
-/// The row of the open month that has the correction of all calls like this one: its id, and what makes it, without a cost yet.
+/// Returns the ID and insert statement of the record in the open month that carries the correction for all similar
+/// requests. The record starts with no cost.
 fn line(of: &Correction, call: &Call, months: &(String, String)) -> (String, Query) {
     let alike = serde_json::json!([of.id, call.owners, call.model, call.provider, call.tag, months]);
     let id = format!("{CORRECTION}{}", hex::encode(&KeyHash::of(&alike.to_string()).0[..16]));
@@ -245,7 +252,7 @@ fn line(of: &Correction, call: &Call, months: &(String, String)) -> (String, Que
     (id, insert.bind(call.provider.as_str()).bind(call.tag.as_deref()).bind(wall_us()))
 }
 
-/// Adds to rows, and to each sum that has them.
+/// Applies the deltas to the usage records and to every total that includes them.
 async fn add(change: &mut Change, added: &BTreeMap<String, [i64; 3]>) -> Result<(), sqlx::Error> {
     const GROUP: &str = "(SELECT g.id FROM usage_groups AS g WHERE g.key_id = e.key_id AND g.model = e.model AND g.provider = e.provider \
                          AND g.tag = coalesce(e.tag, '') AND g.user_id = coalesce(e.user_id, $1) AND g.team_id = coalesce(e.team_id, $1))";
@@ -278,7 +285,7 @@ async fn add(change: &mut Change, added: &BTreeMap<String, [i64; 3]>) -> Result<
         let values = added
             .iter()
             .flat_map(|(id, numbers)| [Value::from(id.as_str())].into_iter().chain(numbers.map(Value::from)));
-        // Sums have an empty id for none.
+        // The totals tables represent a missing ID as an empty ID.
         change.run(sql_of(text).bind([0u8; 0]).bind_all(values)).await?;
     }
     Ok(())
@@ -288,7 +295,7 @@ fn for_ledger(of: &BudgetWindow, delta: i64) -> Query {
     let insert = sql("INSERT INTO budget_corrections AS b VALUES ($1, $2, $3, $4, $5, $6) \
                       ON CONFLICT (scope_id, quota, window_number) DO UPDATE SET delta = b.delta + $6");
     insert
-        .bind(written::kind(of.scope.kind))
+        .bind(format::kind(of.scope.kind))
         .bind(of.scope.id)
         .bind(of.owner.id)
         .bind(quota_name(of.kind))
@@ -296,10 +303,11 @@ fn for_ledger(of: &BudgetWindow, delta: i64) -> Query {
         .bind(delta)
 }
 
-/// Takes out some of what the ledger is to get. It is taken before it is sent, so that nothing counts twice.
+/// Removes and returns some of the budget changes queued for the ledger. They are removed before they are sent, so that
+/// no change counts twice.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindow, i64)>, sqlx::Error> {
     if database.first(sql("SELECT delta FROM budget_corrections LIMIT 1")).await?.is_none() {
         return Ok(Vec::new());
@@ -311,12 +319,12 @@ pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindo
         let name = row.text("scope_kind")?;
         let of = KINDS
             .into_iter()
-            .find(|kind| written::kind(*kind) == name)
-            .ok_or_else(|| unreadable("scope_kind", "is unknown"))?;
+            .find(|kind| format::kind(*kind) == name)
+            .ok_or_else(|| unreadable("scope_kind", "has an unknown value"))?;
         let window = BudgetWindow {
             owner: Scope { kind: of, id: row.bytes("owner_id")? },
             scope: Scope { kind: of, id: row.bytes("scope_id")? },
-            kind: parse_quota("quota", &row.text("quota")?).map_err(|_| unreadable("quota", "is unknown"))?,
+            kind: parse_quota("quota", &row.text("quota")?).map_err(|_| unreadable("quota", "has an unknown value"))?,
             window: row.whole("window_number")?,
         };
         Ok((window, row.signed("delta")?))
@@ -324,10 +332,10 @@ pub async fn take_budget_changes(database: &Database) -> Result<Vec<(BudgetWindo
     database.all(take.bind(PAGE)).await?.iter().map(read).collect()
 }
 
-/// Puts back what the ledger surely did not get.
+/// Requeues budget changes that the ledger definitely did not receive.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn return_budget_changes(database: &Database, all: &[(BudgetWindow, i64)]) -> Result<(), sqlx::Error> {
     let mut change = database.begin().await?;
     for (window, delta) in all {

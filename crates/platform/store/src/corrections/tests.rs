@@ -1,4 +1,4 @@
-//! Corrections in both databases, against sums that are made by hand.
+//! Tests corrections on both databases against totals computed by hand.
 
 use super::*;
 use crate::db::Database;
@@ -13,13 +13,15 @@ use crate::usage::{
 const CALLS: u64 = 900;
 const STEP_US: u64 = 9_000_000_000;
 
-/// So many nano-USD a token, and a tenth of that from a cache.
+/// Returns a price of `each` nano-USD per token, and a tenth of that per cached token.
 fn price(each: u64) -> Price {
     Price::new([each * 1_000, each * 1_000, each * 100, 0, 0], [].into())
 }
 
-/// Of 100 tokens at 10 each. In turn: plain; 50 from a cache, by an alias; the same by a build that did not say so; of another model without a
-/// price; sold.
+/// Returns a request of 100 tokens at 10 nano-USD each.
+///
+/// The requests cycle through five cases: plain, 50 cached tokens through an alias, 50 cached tokens from a release
+/// that recorded no billing details, another model without a price, and a marketplace sale.
 fn call(number: u64, at: u64) -> (Intent, Settled) {
     let (model, billed, cost) = [
         ("m", Some(""), 1_000),
@@ -32,7 +34,8 @@ fn call(number: u64, at: u64) -> (Intent, Settled) {
         Intent { model: model.into(), pool: "*".into(), started_wall_us: at, counted: Default::default(), ..intent(0) };
     of.call.request.0[..8].copy_from_slice(&number.to_be_bytes());
     (of.team, of.session) = (number.is_multiple_of(2).then_some([1; 16]), number.is_multiple_of(7).then_some([2; 16]));
-    let (billed, incomplete) = (billed.and_then(Billed::parse), (cost == 0).then_some(Incomplete::Unpriced));
+    let billed = billed.and_then(Billed::parse);
+    let incomplete = (cost == 0).then_some(Incomplete::Unpriced);
     (of, Settled { prompt_tokens: 90, completion_tokens: 10, cost_nano_usd: cost, billed, incomplete, ..settled(100) })
 }
 
@@ -40,7 +43,7 @@ async fn rows(database: &Database, period: Period) -> Vec<UsageRow> {
     usage_page(database, &UsageQuery { period, after: None, limit: 1_000 }).await.unwrap()
 }
 
-/// What a period cost, in which all reports agree with its rows.
+/// Returns the cost of a period, and asserts that all reports agree with the usage records.
 async fn total(database: &Database, period: Period, calendar: &Calendar) -> i64 {
     let rows = rows(database, period).await;
     let count = |is: fn(&UsageRow) -> bool| rows.iter().filter(|row| is(row)).count() as u64;
@@ -69,7 +72,7 @@ async fn total(database: &Database, period: Period, calendar: &Calendar) -> i64 
     cost
 }
 
-/// Sets a price for all time and has all passes made; they change what the preview said.
+/// Sets a price for all time, runs all passes, and asserts that the changes match the preview.
 async fn correct(identity: &Identity, calendar: &Calendar, model: &str, each: u64) {
     let other_names = |model: &str| Names::unknown(&model.replace("alias", "m"));
     let corrector = async || {
@@ -80,20 +83,23 @@ async fn correct(identity: &Identity, calendar: &Calendar, model: &str, each: u6
     let preview = corrector().await.preview(&new).await.unwrap();
     identity.replace_price(&new, None, true, &Actor::root()).await.unwrap();
     while let Some(due) = Correction::due(identity.database(), u64::MAX).await.unwrap() {
-        // As two leaders would.
-        let (one, other) = (corrector().await, corrector().await);
+        // Run the correction twice concurrently, as two leaders would.
+        let one = corrector().await;
+        let other = corrector().await;
         tokio::try_join!(one.run(due.clone()), other.run(due)).unwrap();
     }
     assert_eq!(list(identity.database()).await.unwrap()[0].1.months, preview.months);
 }
 
 #[tokio::test]
-async fn a_past_price_corrects_rows_and_sums_and_leaves_closed_months_alone() {
-    let (dir, server) = (tempfile::tempdir().unwrap(), support::PostgresServer::start().unwrap());
+async fn a_backdated_price_corrects_records_and_totals_except_in_closed_months() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = support::PostgresServer::start().unwrap();
     let calendar = Calendar::of("Europe/Berlin").unwrap();
     for url in [format!("sqlite:{}/books.db", dir.path().display()), server.create("books").unwrap()] {
         let identity = Identity::open(&url).await.unwrap();
-        let (database, now) = (identity.database(), wall_us());
+        let database = identity.database();
+        let now = wall_us();
         write_rows(database, &(0..CALLS).map(|number| call(number, now - number * STEP_US)).collect::<Vec<_>>()).await;
         let of_five = async || total(database, Period::default(), &calendar).await * 5 / CALLS.cast_signed();
         assert_eq!(of_five().await, 2_107);
@@ -133,23 +139,27 @@ async fn a_past_price_corrects_rows_and_sums_and_leaves_closed_months_alone() {
 
 #[tokio::test]
 async fn no_page_of_a_correction_reads_all_rows() {
-    let (dir, server) = (tempfile::tempdir().unwrap(), support::PostgresServer::start().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let server = support::PostgresServer::start().unwrap();
     let postgres = format!("{}?options[enable_seqscan]=off", server.create("books").unwrap());
     for url in [format!("sqlite:{}/books.db", dir.path().display()), postgres] {
-        let (identity, now) = (Identity::open(&url).await.unwrap(), wall_us());
-        // Every call is corrected: how a page is run depends on how many it has.
+        let identity = Identity::open(&url).await.unwrap();
+        let now = wall_us();
+        // Make the correction affect every request, because the query plan depends on the page size.
         let calls: Vec<_> = (0..300).map(|number| call(number * 5, now - number * STEP_US)).collect();
         write_rows(identity.database(), &calls).await;
         correct(&identity, &Calendar::of("UTC").unwrap(), "m", 40).await;
-        crate::db::plans::none_scans(identity.database()).await;
+        crate::db::query_plans::none_scans(identity.database()).await;
     }
 }
 
 #[tokio::test]
-async fn the_price_of_a_target_corrects_its_calls_and_that_of_the_model_leaves_them_alone() {
+async fn a_target_price_corrects_its_requests_and_a_model_price_skips_them() {
     let dir = tempfile::tempdir().unwrap();
     let identity = Identity::open(&format!("sqlite:{}/books.db", dir.path().display())).await.unwrap();
-    let (database, calendar, now) = (identity.database(), Calendar::utc(), wall_us());
+    let database = identity.database();
+    let calendar = Calendar::utc();
+    let now = wall_us();
     let calls = [(0, "m", "frankfurt"), (5, "alias", "frankfurt"), (10, "m", "ohio")].map(|(number, model, target)| {
         let (of, settled) = call(number, now - STEP_US + number);
         (Intent { model: model.into(), target: target.into(), ..of }, settled)

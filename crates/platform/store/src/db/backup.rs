@@ -1,16 +1,19 @@
-//! The rows that a cluster cannot come back without, as text: people, teams, keys and their limits, prices. Usage, the audit and conversations are
-//! what the database's own backups are for.
+//! Text backup and restore of the rows that a cluster needs to recover: users, teams, keys, limits and prices.
 //!
-//! A line of JSON names a table and its columns, and a line for each row has its values; bytes are hexadecimal.
+//! Usage, the audit log and conversations are left to the database's own backups.
+//!
+//! Each table starts with a JSON line that lists its name and columns, followed by one line of values per row. Bytes
+//! are encoded as hexadecimal.
 
-use super::change::Change;
 use super::database::{Database, Lane};
 use super::sql::{Row, Value, sql, sql_of};
 use super::tables::{self, Column, Kind, VALUES_MAX, insert};
+use super::transaction::Change;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// In an order in which each may name rows of those before, with the column that orders its rows. That of the outbox is the database's own.
+/// The tables to back up, each with its sort column. A table only references tables before it. The database generates
+/// the sort column of the outbox.
 const TABLES: [(&str, &str); 13] = [
     ("teams", "id"),
     ("users", "id"),
@@ -28,40 +31,42 @@ const TABLES: [(&str, &str); 13] = [
 ];
 const GIVEN_BY_DATABASE: (&str, &str) = ("outbox", "id");
 
-/// What a line is when it is no row.
+/// The header line that precedes the rows of a table.
 #[derive(Debug, Serialize, Deserialize)]
 struct Head {
     table: String,
     columns: Vec<String>,
 }
 
-/// Why a database did not take rows.
+/// An error that prevents rows from being restored into a database.
 #[derive(Debug, thiserror::Error)]
 pub enum NotFilled {
-    /// It has some of its own.
-    #[error("the database has {0} already")]
+    /// The database already contains rows.
+    #[error("the database already contains {0}")]
     HasRows(&'static str),
-    /// They are of a build that keeps more.
-    #[error("the backup was written by a newer build: this one knows no column `{column}` of {table}")]
+    /// The backup comes from a release with tables or columns that this release lacks.
+    #[error(
+        "the backup was created by a newer release; this release does not support the column `{column}` of {table}"
+    )]
     Newer {
-        /// The table.
+        /// The name of the table.
         table: String,
-        /// What it lacks here.
+        /// The column that is missing from this database.
         column: String,
     },
-    /// What came is no such text.
-    #[error("line {0} of the backup's rows is broken")]
+    /// A line of the backup is malformed.
+    #[error("line {0} of the database rows in the backup is corrupt")]
     Broken(usize),
-    /// The database refuses, or is not there.
+    /// The database rejected the operation or is unavailable.
     #[error(transparent)]
     Database(#[from] sqlx::Error),
 }
 
 impl Database {
-    /// All these rows, as they are at one moment.
+    /// Returns a consistent snapshot of the backed-up tables as text.
     ///
     /// # Errors
-    /// When the database refuses, or is not there.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn kept_rows(&self) -> Result<Vec<u8>, sqlx::Error> {
         let mut change = self.on(Lane::Reports).begin().await?;
         if self.is_server() {
@@ -87,10 +92,10 @@ impl Database {
         Ok(text)
     }
 
-    /// Puts such rows into a database that has none, all or nothing; says how many each table got.
+    /// Atomically restores backed-up rows into an empty database, and returns the row count of each table.
     ///
     /// # Errors
-    /// [`NotFilled`]
+    /// See [`NotFilled`].
     pub async fn fill(&self, text: &[u8]) -> Result<BTreeMap<String, u64>, NotFilled> {
         let mut change = self.begin().await?;
         for (table, _) in TABLES {
@@ -112,7 +117,8 @@ impl Database {
                 batch = Some(next);
                 continue;
             }
-            let (batch, cells) = (batch.as_mut().ok_or_else(broken)?, serde_json::from_slice(line));
+            let batch = batch.as_mut().ok_or_else(broken)?;
+            let cells = serde_json::from_slice(line);
             batch.add(cells.map_err(|_| broken())?).ok_or_else(broken)?;
             *counts.entry(batch.table.to_owned()).or_default() += 1;
             if batch.values.len() + batch.columns.len() > VALUES_MAX {
@@ -127,7 +133,7 @@ impl Database {
     }
 }
 
-/// Rows on their way into a table.
+/// A buffer of rows to insert into one table.
 struct Batch {
     table: &'static str,
     columns: Vec<Column>,
@@ -139,7 +145,7 @@ impl Batch {
         let Head { table, columns: named } = head;
         let newer = |column: &str| NotFilled::Newer { table: table.clone(), column: column.to_owned() };
         let known = TABLES.into_iter().find(|(known, _)| *known == table).ok_or_else(|| newer("*"))?;
-        // Names of columns stand in the statement: they are those of the database here, never what the text says.
+        // Column names are interpolated into the statement, so they come from this database and never from the backup.
         let mut present = columns(change, known.0).await?;
         let mut found = Vec::new();
         for name in &named {
@@ -149,7 +155,7 @@ impl Batch {
         Ok(Self { table: known.0, columns: found, values: Vec::new() })
     }
 
-    /// Takes up a row; nothing when it does not fit the columns.
+    /// Buffers a row. Returns `None` if the row does not match the columns.
     fn add(&mut self, cells: Vec<serde_json::Value>) -> Option<()> {
         if cells.len() != self.columns.len() {
             return None;
@@ -179,7 +185,7 @@ impl Batch {
     }
 }
 
-/// The columns of a table but for what the database gives by itself.
+/// Returns the columns of a table, except for the column that the database generates.
 async fn columns(change: &mut Change, table: &'static str) -> Result<Vec<Column>, sqlx::Error> {
     let columns = tables::columns(change, table).await?;
     Ok(columns.into_iter().filter(|column| (table, column.name.as_str()) != GIVEN_BY_DATABASE).collect())
@@ -207,14 +213,15 @@ mod tests {
     const NAMES: [&str; 4] = ["plain", "O'Neil, (a) & b", "Łódź 日本", "0042"];
 
     #[tokio::test]
-    async fn rows_go_from_one_kind_of_database_to_the_other_and_back_and_are_the_same() {
-        let (server, dir) = (PostgresServer::start().unwrap(), tempfile::tempdir().unwrap());
+    async fn rows_round_trip_between_database_types() {
+        let server = PostgresServer::start().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| format!("sqlite:{}", dir.path().join(name).display());
         let identity = Identity::open(&file("first.db")).await.unwrap();
         for name in NAMES {
             identity.create_key(&NewKey::named(name), None, &Actor::node()).await.unwrap();
         }
-        // Its number is a short one in PostgreSQL.
+        // The ID of this table is a short integer in PostgreSQL.
         let agreement = sql("INSERT INTO marketplace_agreement (id, version, document) VALUES (1, 2, '{}')");
         identity.database().run(agreement).await.unwrap();
         let mut rows = identity.database().kept_rows().await.unwrap();
@@ -235,23 +242,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn rows_that_do_not_fit_change_nothing() {
+    async fn incompatible_rows_change_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let database = Database::open(&format!("sqlite:{}", dir.path().join("one.db").display())).await.unwrap();
         database.prepare().await.unwrap();
         let head = r#"{"table":"teams","columns":["id","name","created_at"]}"#;
         let good = format!(r#"["{}","a",1]"#, "00".repeat(16));
         for (text, expected) in [
-            (format!("{head}\n{good}\n[1,2]\n"), "line 3 of the backup's rows is broken"),
-            (format!("{head}\n{good}\n[\"xx\",\"b\",1]\n"), "line 3 of the backup's rows is broken"),
-            (good.clone(), "line 1 of the backup's rows is broken"),
+            (format!("{head}\n{good}\n[1,2]\n"), "line 3 of the database rows in the backup is corrupt"),
+            (format!("{head}\n{good}\n[\"xx\",\"b\",1]\n"), "line 3 of the database rows in the backup is corrupt"),
+            (good.clone(), "line 1 of the database rows in the backup is corrupt"),
             (
                 format!("{head}\n{good}\n{}\n", r#"{"table":"teams","columns":["id","shoe_size"]}"#),
-                "no column `shoe_size` of teams",
+                "does not support the column `shoe_size` of teams",
             ),
             (
                 format!("{head}\n{good}\n{}\n", r#"{"table":"sqlite_master","columns":["sql"]}"#),
-                "no column `*` of sqlite_master",
+                "does not support the column `*` of sqlite_master",
             ),
         ] {
             let error = database.fill(text.as_bytes()).await.unwrap_err().to_string();

@@ -1,11 +1,11 @@
-//! The SQL database behind keys and usage rows, SQLite or Postgres: opening it and bringing its schema up to date.
+//! Opens and migrates the SQLite or PostgreSQL database that stores keys and usage records.
 
-use super::change::{Change, rows};
 use super::connections::{self, ACQUIRE_TIMEOUT, ProbeConnection, detached};
 use super::hosts::{self, Hosts};
 use super::migrate::{self, NotMigrated};
 use super::schema::Schema;
 use super::sql::{Query, Row};
+use super::transaction::{Change, rows};
 use base::clock;
 use futures_util::future::BoxFuture;
 use sqlx::migrate::MigrateError;
@@ -30,70 +30,71 @@ const SCHEMA_CHECK_ROUND_TRIPS: u32 = 40;
 /// The round trips needed to migrate an empty database, at about eight per step.
 const MIGRATION_ROUND_TRIPS: u32 = 400;
 
-/// Why a database cannot be used. No message holds a password.
+/// An error that prevents the use of a database. Messages never contain a password.
 #[derive(Debug, thiserror::Error)]
 pub enum DatabaseError {
-    /// The configuration names none that we know.
+    /// The configured URL is not a supported database URL.
     #[error("database_url must be `sqlite:PATH` or `postgres://HOST/NAME`, not `{0}`")]
     Url(String),
-    /// The address of Redis cannot be read.
+    /// The Redis URL cannot be parsed.
     #[error(
-        "redis_url must be like `redis://HOST:PORT`, `rediss://` for TLS, or `redis://HOST:PORT,HOST:PORT` for a cluster"
+        "redis_url must have the format `redis://HOST:PORT`; use `rediss://` for TLS, or \
+         `redis://HOST:PORT,HOST:PORT` for a cluster"
     )]
     Redis,
-    /// Its folder cannot be made.
-    #[error("cannot make the folder of {path}: {source}")]
+    /// The directory for the database file cannot be created.
+    #[error("failed to create the directory for {path}: {source}")]
     Folder {
-        /// The database's file.
+        /// The path of the database file.
         path: String,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// It cannot be opened.
-    #[error("cannot open the database {name}: {source}")]
+    /// The database cannot be opened.
+    #[error("failed to open the database {name}: {source}")]
     Open {
-        /// The database's file, or its host and name.
+        /// The path of the database file, or the host and database name.
         name: String,
-        /// Why.
+        /// The underlying error.
         source: sqlx::Error,
     },
-    /// Its schema cannot be brought up to date.
-    #[error("cannot migrate the database {name}: {source}")]
+    /// The schema cannot be migrated.
+    #[error("failed to migrate the database {name}: {source}")]
     Migrate {
-        /// The database's file, or its host and name.
+        /// The path of the database file, or the host and database name.
         name: String,
-        /// Why.
+        /// The underlying error.
         source: MigrateError,
     },
-    /// Between it and this node stands a pooler that this node cannot work with.
+    /// The database is behind an incompatible connection pooler.
     #[error(
-        "{name} is a pooler that gives each transaction another connection and forgets prepared statements: in PgBouncer set \
-         `max_prepared_statements` (version 1.21 or newer), or `pool_mode = session`"
+        "{name} is a transaction-mode connection pooler that does not keep prepared statements; in PgBouncer, set \
+         `max_prepared_statements` (version 1.21 or later) or `pool_mode = session`"
     )]
     Pooler {
-        /// Its host, and the database's name.
+        /// The host of the pooler and the database name.
         name: String,
     },
 }
 
-/// Questions after keys that run at once.
+/// The maximum number of concurrent key lookups.
 pub(crate) const KEY_QUERIES_MAX: usize = 3;
 
-/// What connections are for. Who waits for one waits for others of the same lane only.
+/// A class of work with its own connection pool. Callers only compete for connections within the same lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// Lookups of keys.
+    /// Key lookups.
     Keys,
-    /// Changes, usage rows on their way, conversations: whatever is short.
+    /// Short operations, such as changes, usage record inserts and conversations.
     Work,
-    /// Sums over many rows, and long lists.
+    /// Large aggregations and long lists.
     Reports,
 }
 
 impl Lane {
     const ALL: [Self; 3] = [Self::Keys, Self::Work, Self::Reports];
 
-    /// How many connections it has at most.
+    /// Returns the maximum number of connections for the lane.
     pub(crate) const fn connections(self) -> u32 {
         match self {
             Self::Keys => KEY_QUERIES_MAX as u32 + 1,
@@ -103,40 +104,45 @@ impl Lane {
     }
 }
 
-/// A database. Clones share its connections. What it does is handed out in boxes: a future that holds those of two databases is
-/// large, and every caller's would be compiled with them.
+/// A handle to a database. Clones share the connections.
+///
+/// Methods return boxed futures. A future that contains the futures of both drivers is large, and would otherwise be
+/// compiled into every caller's future.
 #[derive(Clone, Debug)]
 pub struct Database {
     pools: Pools,
     schema: Schema,
     lane: Lane,
     name: String,
-    /// Set once the schema is up to date.
+    /// A marker that is set once the schema is up to date.
     migrated: Arc<OnceCell<()>>,
-    /// The run that brings it there. It goes on when nobody waits for it any more.
+    /// The migration task, which keeps running when no caller waits for it.
     migrating: Arc<Mutex<Option<Migrating>>>,
-    /// Sees to it that the connections lead to the server that takes changes, where there are several.
+    /// The task that keeps connections pointed at the writable server, if there are several hosts.
     watch: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 type Migrating = JoinHandle<Result<(), DatabaseError>>;
 
-/// The connections of each lane, in the order of [`Lane::ALL`].
+/// The connection pools of all lanes, in the order of [`Lane::ALL`].
 #[derive(Clone, Debug)]
 enum Pools {
     Sqlite([SqlitePool; 3], PathBuf),
     Postgres([PgPool; 3], ProbeConnection),
 }
 
-/// The connections of one lane.
+/// The connection pool of one lane.
 enum Pool<'a> {
     Sqlite(&'a SqlitePool),
     Postgres(&'a PgPool),
 }
 
 impl Database {
-    /// Opens `sqlite:PATH`, making the file and its folder where there is none, or `postgres://..`, and migrates it. A
-    /// Postgres that does not answer now is no error: it is migrated when it does, see [`Database::prepare`].
+    /// Opens and migrates the database at `sqlite:PATH` or `postgres://..`. A missing SQLite file and its directory are
+    /// created.
+    ///
+    /// An unreachable PostgreSQL server is not an error. The database is migrated once the server responds; see
+    /// [`Database::prepare`].
     ///
     /// # Errors
     /// See [`DatabaseError`].
@@ -144,7 +150,7 @@ impl Database {
         Self::open_with(url, Schema::GATEWAY).await
     }
 
-    /// The same for a database with tables of its own.
+    /// Opens a database like [`Database::open`], but with a custom schema.
     ///
     /// # Errors
     /// See [`DatabaseError`].
@@ -152,7 +158,8 @@ impl Database {
         Self::open_as(url, schema, false, &jobs::Jobs::default()).await
     }
 
-    /// The same for a node that knows keys already: it can serve without the database, also where that does not let it in.
+    /// Opens a database like [`Database::open_with`]. If `knows_keys` is set, the node has cached keys and can serve
+    /// without the database, even if the database denies access.
     pub(crate) async fn open_as(
         url: &str,
         schema: Schema,
@@ -172,7 +179,7 @@ impl Database {
         let answers = matches!(reached, Ok(Ok(_)));
         let ready = match reached {
             Ok(Ok(round_trip)) => {
-                // A node that knows keys can serve while the migration runs.
+                // A node with cached keys can serve while the migration runs.
                 let round_trips = if knows_keys { SCHEMA_CHECK_ROUND_TRIPS } else { MIGRATION_ROUND_TRIPS };
                 tokio::time::timeout(SCHEMA_WAIT + round_trips * round_trip, database.ensure_migrated()).await
             }
@@ -182,14 +189,16 @@ impl Database {
         match ready {
             Ok(Ok(())) => {}
             Ok(Err(error)) if knows_keys && is_closed(&error) => {
-                tracing::error!(%error, "the database does not let this node in; going on with the keys that it knows until it does");
+                tracing::error!(%error, "the database denied access to this node; using cached API keys until access is restored");
             }
             Ok(Err(error)) if !database.is_absent(&error) => return Err(error),
-            Ok(Err(error)) => tracing::warn!(%error, "the database does not answer; going on without it until it does"),
-            Err(_) if answers => {
-                tracing::warn!(database = %name, "it is being migrated; going on without it until then")
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "the database is unavailable; continuing without it until it recovers")
             }
-            Err(_) => tracing::warn!(database = %name, "the database does not answer; going on without it"),
+            Err(_) if answers => {
+                tracing::warn!(database = %name, "the database is being migrated; continuing without it until the migration finishes")
+            }
+            Err(_) => tracing::warn!(database = %name, "the database connection timed out; continuing without it"),
         }
         Ok(database)
     }
@@ -208,13 +217,13 @@ impl Database {
             .foreign_keys(true)
             .busy_timeout(BUSY_TIMEOUT);
         let failed = |source| DatabaseError::Open { name: path.to_owned(), source };
-        // A new file becomes one with a write-ahead log only while no other process has it open, and SQLite does not wait.
+        // A new file can only switch to WAL mode while no other process has it open, and SQLite does not wait for that.
         let _only_one = lock_beside(Path::new(path)).await.map_err(|error| failed(sqlx::Error::Io(error)))?;
         let pools = Lane::ALL.map(|lane| {
             let pool = SqlitePoolOptions::new().max_connections(lane.connections()).acquire_timeout(ACQUIRE_TIMEOUT);
             pool.connect_lazy_with(options.clone())
         });
-        // The first connection makes the file what it is to be; the others are there when somebody asks.
+        // The first connection initializes the file. Further connections are opened on demand.
         for pool in &pools {
             drop(pool.acquire().await.map_err(failed)?);
         }
@@ -223,7 +232,7 @@ impl Database {
 
     fn postgres(url: &str, schema: Schema) -> Result<(Self, Option<Hosts>), DatabaseError> {
         let hosts = hosts::parse(url).ok_or_else(|| DatabaseError::Url(scheme_only(url)))?;
-        // No float is ever read, and PgBouncer refuses a setting of how many digits they are to have.
+        // Floats are never read, and PgBouncer rejects the `extra_float_digits` setting.
         let hosts = hosts.into_iter().map(|host| host.application_name("tokligence").extra_float_digits(None));
         let all: Vec<PgConnectOptions> = hosts.collect();
         let places: Vec<String> = all.iter().map(|host| format!("{}:{}", host.get_host(), host.get_port())).collect();
@@ -239,7 +248,7 @@ impl Database {
         Self { pools, schema, lane: Lane::Work, name, migrated: Arc::default(), migrating: Arc::default(), watch: None }
     }
 
-    /// The same database, on the connections of a lane.
+    /// Returns a handle to the same database that uses the connections of `lane`.
     pub(crate) fn on(&self, lane: Lane) -> Self {
         Self { lane, ..self.clone() }
     }
@@ -282,11 +291,14 @@ impl Database {
         self.migrated.get_or_try_init(|| self.migrate_apart()).await.copied()
     }
 
-    /// Sees that it answers and that its schema is up to date. Of several nodes that do so at once, one migrates and
-    /// the others wait. Whoever stops waiting does not stop the migration.
+    /// Checks that the database responds, and brings its schema up to date.
+    ///
+    /// If several nodes do this concurrently, one migrates and the others wait. The migration continues if the caller
+    /// stops waiting.
     ///
     /// # Errors
-    /// [`DatabaseError::Open`] when it does not answer, [`DatabaseError::Migrate`] when its schema cannot be mended.
+    /// Returns [`DatabaseError::Open`] if the database does not respond, and [`DatabaseError::Migrate`] if the schema
+    /// cannot be migrated.
     pub fn prepare(&self) -> BoxFuture<'_, Result<(), DatabaseError>> {
         Box::pin(async move {
             self.ensure_migrated().await?;
@@ -294,12 +306,13 @@ impl Database {
         })
     }
 
-    /// Whether it may be that of several clusters: a file of SQLite belongs to those who share its machine.
+    /// Returns whether the database is a server, which several clusters may share. A SQLite file is only shared within
+    /// one machine.
     pub fn is_server(&self) -> bool {
         matches!(self.pools, Pools::Postgres(..))
     }
 
-    /// Whether its schema is known to be up to date.
+    /// Returns whether the schema is known to be up to date.
     pub fn is_prepared(&self) -> bool {
         self.migrated.initialized()
     }
@@ -320,7 +333,8 @@ impl Database {
         let failed = |source| DatabaseError::Migrate { name: self.name.clone(), source };
         match &self.pools {
             Pools::Sqlite([_, pool, _], path) => {
-                // SQLite has no advisory locks; a lock on a file beside it does the same for the processes of a machine.
+                // SQLite has no advisory locks. A lock on an adjacent file serves the same purpose for processes on one
+                // machine.
                 let _only_one = lock_beside(path).await.map_err(|error| failed(sqlx::Error::Io(error).into()))?;
                 self.schema.sqlite().run(pool).await.map_err(failed)
             }
@@ -334,23 +348,23 @@ impl Database {
         }
     }
 
-    /// Whether an error says that nobody is there, rather than that something is wrong.
+    /// Returns whether an error means that the server is unavailable, as opposed to misconfigured or broken.
     pub fn is_absent(&self, error: &DatabaseError) -> bool {
         let Some(cause) = cause(error) else { return false };
         let absent = match cause {
-            // A server that goes while it is greeted leaves an answer that is none.
+            // A server that goes down during the handshake causes a protocol error.
             sqlx::Error::Io(_) | sqlx::Error::PoolTimedOut | sqlx::Error::Protocol(_) => true,
-            // Class 57: starting up, or shutting down; class 53: no connection is left.
+            // Class 57 means starting up or shutting down. Class 53 means that no connections are left.
             sqlx::Error::Database(error) => error.code().is_some_and(|code| matches!(code.get(..2), Some("57" | "53"))),
             _ => false,
         };
         absent && self.is_server()
     }
 
-    /// Every row that a query gives.
+    /// Runs a query and returns all rows.
     ///
     /// # Errors
-    /// When the database refuses, or is not there.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn all(&self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
         Box::pin(async move {
             match self.pool() {
@@ -363,10 +377,10 @@ impl Database {
         })
     }
 
-    /// The first row that a query gives.
+    /// Runs a query and returns the first row.
     ///
     /// # Errors
-    /// When the database refuses, or is not there.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn first(&self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
         Box::pin(async move {
             match self.pool() {
@@ -380,10 +394,10 @@ impl Database {
         })
     }
 
-    /// Runs a statement; says how many rows it touched.
+    /// Runs a statement and returns the number of affected rows.
     ///
     /// # Errors
-    /// When the database refuses, or is not there.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn run(&self, query: Query) -> BoxFuture<'_, Result<u64, sqlx::Error>> {
         Box::pin(async move {
             match self.pool() {
@@ -395,11 +409,11 @@ impl Database {
         })
     }
 
-    /// Begins a transaction that writes. In SQLite it takes the write lock at once, so that two of them queue up instead
-    /// of failing at their first write.
+    /// Starts a write transaction. On SQLite it takes the write lock immediately, so that concurrent transactions queue
+    /// instead of failing at their first write.
     ///
     /// # Errors
-    /// When the database refuses, or is not there.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn begin(&self) -> BoxFuture<'_, Result<Change, sqlx::Error>> {
         Box::pin(async move {
             match self.pool() {
@@ -409,28 +423,28 @@ impl Database {
         })
     }
 
-    /// Begins to read what is there now, whatever is written meanwhile. It keeps nobody from writing.
+    /// Starts a read transaction on a consistent snapshot. The transaction does not block writers.
     ///
     /// # Errors
-    /// When the database refuses, or is not there.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub(super) fn begin_reading(&self) -> BoxFuture<'_, Result<Change, sqlx::Error>> {
         Box::pin(async move {
             let mut reading = match self.pool() {
                 Pool::Sqlite(pool) => pool.begin_with("BEGIN DEFERRED").await.map(Change::Sqlite)?,
                 Pool::Postgres(pool) => begin(pool, "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?,
             };
-            // The moment is that of the first statement.
+            // The first statement establishes the snapshot.
             reading.all(super::sql::sql("SELECT count(*) AS n FROM roles")).await?;
             Ok(reading)
         })
     }
 
-    /// What it is called: its file, or its host and name. No password is in it.
+    /// Returns the path of the database file, or the host and database name. The name never contains a password.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Closes its connections, after what they are doing.
+    /// Closes all connections once their current operations finish.
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Pools::Postgres(_, probes) = &self.pools {
@@ -462,14 +476,15 @@ fn cause(error: &DatabaseError) -> Option<&sqlx::Error> {
     }
 }
 
-/// Whether an error says that the database is there and takes nobody's word, or not this node's: class 28 is a wrong password or user, 25006 a
-/// server that is only read, 42501 a missing right.
+/// Returns whether the database is reachable but denies access.
+///
+/// Class 28 is a wrong user or password, 25006 is a read-only server, and 42501 is a missing privilege.
 fn is_closed(error: &DatabaseError) -> bool {
     let code = cause(error).and_then(sqlx::Error::as_database_error).and_then(|error| error.code());
     code.is_some_and(|code| code.starts_with("28") || code == "25006" || code == "42501")
 }
 
-/// Waits for the lock; dropping the file gives it back.
+/// Waits for the lock on a file next to the database. Dropping the returned file releases the lock.
 async fn lock_beside(path: &Path) -> std::io::Result<File> {
     let mut name = path.as_os_str().to_owned();
     name.push("-migrating");
@@ -489,7 +504,7 @@ fn sqlite_path(url: &str) -> Result<&str, DatabaseError> {
     }
 }
 
-/// The part of a URL that holds no password.
+/// Returns only the scheme of a URL, which cannot contain a password.
 fn scheme_only(url: &str) -> String {
     url.split_once(':').map_or_else(|| "..".to_owned(), |(scheme, _)| format!("{scheme}:.."))
 }
@@ -499,7 +514,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn another_kind_of_database_is_refused_without_showing_its_password() {
+    async fn an_unsupported_database_is_rejected_without_showing_its_password() {
         for url in ["mysql://user:secret@host/db", "sqlite:", "identity.db", "postgres://user:secret@host:port/db"] {
             let error = Database::open(url).await.unwrap_err();
             assert!(matches!(error, DatabaseError::Url(_)), "{error}");
@@ -507,15 +522,15 @@ mod tests {
         }
     }
 
-    /// A node did not start again, since PostgreSQL was killed while the node said hello.
+    /// A node must start even if PostgreSQL is killed during the connection handshake.
     #[tokio::test]
-    async fn a_postgres_that_hangs_up_does_not_keep_a_node_from_starting() {
+    async fn a_postgres_disconnect_does_not_prevent_startup() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("postgres://{}/db", listener.local_addr().unwrap());
         let hangs_up = tokio::spawn(async move {
             loop {
                 let (mut connection, _) = listener.accept().await.unwrap();
-                // What was said is read, so that the end is an orderly one.
+                // Read the client's message, so that the connection closes cleanly.
                 tokio::io::AsyncReadExt::read(&mut connection, &mut [0; 64]).await.unwrap();
             }
         });
@@ -524,7 +539,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_migration_that_sqlite_refuses_is_an_error() {
+    async fn a_migration_that_sqlite_rejects_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", dir.path().join("identity.db").display());
         let database = Database::open(&url).await.unwrap();
@@ -533,7 +548,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_folder_that_cannot_be_made_is_one_sentence() {
+    async fn an_uncreatable_directory_gives_one_error_message() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("file"), "").unwrap();
         let url = format!("sqlite:{}", dir.path().join("file/identity.db").display());

@@ -1,4 +1,4 @@
-//! Reads tables of another program's PostgreSQL, as they are at one moment. Nothing is written there.
+//! Reads a consistent snapshot of tables from another application's PostgreSQL database, without writing to it.
 
 use super::hosts;
 use serde_json::Value;
@@ -6,17 +6,17 @@ use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection, Row as _};
 use std::collections::BTreeMap;
 
-/// Every row of these tables as an object, by table; a table that is not there has none.
+/// Returns the rows of each table as JSON objects. A missing table has no rows.
 ///
 /// # Errors
-/// When the database does not answer, or keeps this user from reading.
+/// Returns an error if the database is unavailable or denies read access.
 pub async fn read_tables(url: &str, tables: &[&'static str]) -> Result<BTreeMap<&'static str, Vec<Value>>, String> {
     let said = |error: sqlx::Error| match &error {
         sqlx::Error::Database(refused) => refused.message().to_owned(),
         _ => error.to_string(),
     };
     let options = hosts::parse(url).and_then(|hosts| hosts.into_iter().next());
-    let options = options.ok_or("the address must be like postgres://USER:PASSWORD@HOST/NAME")?;
+    let options = options.ok_or("the database URL must have the format postgres://USER:PASSWORD@HOST/NAME")?;
     let options = options.application_name("tokligence").extra_float_digits(None);
     let mut connection = PgConnection::connect_with(&options).await.map_err(said)?;
     let mut reading = connection.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY").await.map_err(said)?;
@@ -29,13 +29,15 @@ pub async fn read_tables(url: &str, tables: &[&'static str]) -> Result<BTreeMap<
             let text = format!("SELECT to_jsonb(t)::text AS line FROM public.\"{table}\" AS t");
             for row in sqlx::query(AssertSqlSafe(text)).fetch_all(&mut *reading).await.map_err(said)? {
                 let line: String = row.try_get("line").map_err(said)?;
-                rows.push(serde_json::from_str(&line).map_err(|error| format!("a row of {table}: {error}"))?);
+                rows.push(
+                    serde_json::from_str(&line).map_err(|error| format!("failed to read a row of {table}: {error}"))?,
+                );
             }
         }
         all.insert(*table, rows);
     }
     drop(reading);
-    // It is over, and nobody waits for its end.
+    // The read is complete, so a failure to close does not matter.
     let _ = connection.close().await;
     Ok(all)
 }

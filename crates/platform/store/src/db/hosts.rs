@@ -1,4 +1,6 @@
-//! A PostgreSQL of several servers, of which one takes changes: which one that is now. Addresses name them as libpq takes them, see
+//! Finds and tracks the writable server in a PostgreSQL deployment with several hosts.
+//!
+//! URLs list hosts in libpq's format; see
 //! <https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-MULTIPLE-HOSTS>.
 
 use base::clock::boot_us;
@@ -13,16 +15,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How often the present one is asked whether it still takes changes.
+/// The interval between checks that the current server is still writable.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 /// The timeout of one query on an open connection: 20 round trips at the largest supported distance (100 ms).
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// What libpq knows and sqlx does not. Only a server that takes changes will do, whatever the address says.
+/// The libpq parameters that sqlx does not support. A writable server is always required, regardless of the URL.
 const NOT_OURS: [&str; 3] = ["target_session_attrs", "load_balance_hosts", "connect_timeout"];
 
-/// One for each host of an address; none where it cannot be read.
+/// Returns the connection options for each host in a URL, or `None` if the URL is invalid.
 pub(crate) fn parse(address: &str) -> Option<Vec<PgConnectOptions>> {
     let (scheme, rest) = address.split_once("://")?;
     let (place, behind) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
@@ -33,7 +35,7 @@ pub(crate) fn parse(address: &str) -> Option<Vec<PgConnectOptions>> {
     let (who, hosts) = place.rsplit_once('@').map_or((String::new(), place), |(who, hosts)| (format!("{who}@"), hosts));
     let each = hosts.split(',').map(|host| PgConnectOptions::from_str(&format!("{scheme}://{who}{host}{path}{query}")));
     let each: Vec<_> = each.collect::<Result<_, _>>().ok()?;
-    // sqlx would look up a list of hosts behind the question mark as one name.
+    // sqlx would resolve a list of hosts in the query string as a single host name.
     let is_one = |options: &PgConnectOptions| !options.get_host().contains(',') && !options.get_host().is_empty();
     (each.iter().all(is_one) && (each.len() == 1 || hosts.split(',').all(|host| !host.is_empty()))).then_some(each)
 }
@@ -43,13 +45,13 @@ pub(crate) fn parse(address: &str) -> Option<Vec<PgConnectOptions>> {
 pub(super) struct Chosen(Arc<AtomicU64>);
 
 impl Chosen {
-    /// Whether a connection of this age goes to the present server.
+    /// Returns whether a connection of this age goes to the current server.
     pub(super) fn is_current(&self, age: Duration) -> bool {
         let age_us = u64::try_from(age.as_micros()).unwrap_or(u64::MAX);
         self.is_current_since(boot_us().saturating_sub(age_us))
     }
 
-    /// Whether a connection opened at this time goes to the current server.
+    /// Returns whether a connection opened at this time goes to the current server.
     pub(super) fn is_current_since(&self, opened_us: u64) -> bool {
         opened_us >= self.0.load(Ordering::Relaxed)
     }
@@ -60,7 +62,7 @@ impl Chosen {
     }
 }
 
-/// Several servers, and the connections that are to lead to the right one.
+/// The candidate servers, and the connection pools that must point to the writable server.
 #[derive(Clone, Debug)]
 pub(super) struct Hosts {
     pub(super) all: Vec<PgConnectOptions>,
@@ -69,12 +71,12 @@ pub(super) struct Hosts {
 }
 
 impl Hosts {
-    /// Finds the one that takes changes; when none does, things stay as they are.
+    /// Points the pools at the writable server. Changes nothing if no server is writable.
     pub(super) async fn choose(&self) {
         let asked = self.all.iter().map(async |host| {
             let mut connection = PgConnection::connect_with(host).await?;
             let takes_changes = takes_changes(&mut connection).await;
-            // Whether it hears that this was all makes no difference.
+            // The result is known, so a failure to close does not matter.
             let _ = connection.close().await;
             takes_changes
         });
@@ -90,11 +92,7 @@ impl Hosts {
         };
         let present = self.pools[0].connect_options();
         if (host.get_host(), host.get_port()) != (present.get_host(), present.get_port()) {
-            tracing::info!(
-                host = host.get_host(),
-                port = host.get_port(),
-                "this server of the database takes changes now"
-            );
+            tracing::info!(host = host.get_host(), port = host.get_port(), "switched to a new primary database server");
             for pool in &self.pools {
                 pool.set_connect_options(host.clone());
             }
@@ -135,7 +133,7 @@ impl Hosts {
 
 async fn takes_changes(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     use sqlx::Row as _;
-    // As libpq finds it for `target_session_attrs=read-write`.
+    // This is the check that libpq uses for `target_session_attrs=read-write`.
     let text = "SELECT NOT pg_is_in_recovery() AND current_setting('default_transaction_read_only') = 'off'";
     connection.fetch_one(text).await?.try_get(0)
 }

@@ -1,7 +1,7 @@
-//! Brings the schema of a PostgreSQL up to date: one node at a time, for as long as it takes, and seen in the log.
+//! Migrates a PostgreSQL database on one node at a time, without a timeout and with progress in the log.
 //!
-//! The lock is held by an open transaction on a connection of its own. So it ends with that connection, however a run is cut off,
-//! and it holds behind a PgBouncer that gives a connection of the server for one transaction at a time.
+//! An open transaction on a dedicated connection holds the lock. The lock is therefore released with the connection,
+//! however the run is interrupted. It also works behind `PgBouncer` in transaction mode.
 
 use super::schema::Schema;
 use base::clock::boot_us;
@@ -10,20 +10,20 @@ use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{Connection, Executor, Postgres, Row, Transaction};
 use std::time::Duration;
 
-/// How often a run that takes long says how far it is.
+/// The interval between progress messages during a long migration.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
-/// What sqlx multiplies the hash of a database's name with, to name the lock of its migrations.
+/// The factor by which sqlx multiplies the hash of the database name to get the ID of its migration lock.
 const SQLX_LOCK: i64 = 0x3d32_ad9e;
 
-/// Why a schema is not up to date.
+/// An error that prevents a schema migration.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NotMigrated {
-    /// The database refuses, or cannot be reached.
+    /// The database rejected the operation or is unreachable.
     #[error(transparent)]
     Failed(#[from] MigrateError),
-    /// Statements are prepared on one connection of the server and wanted on another.
-    #[error("it forgets prepared statements")]
+    /// A statement was prepared on one server connection and executed on another.
+    #[error("the connection does not keep prepared statements")]
     Forgetful,
 }
 
@@ -34,13 +34,15 @@ impl From<sqlx::Error> for NotMigrated {
 }
 
 impl NotMigrated {
-    /// Names what a pooler does that gives each transaction another connection.
-    /// <https://www.postgresql.org/docs/current/errcodes-appendix.html>: 26000 is an unknown statement, 42P05 one of that name.
+    /// Converts the errors that a transaction-mode pooler causes to `Forgetful`.
+    ///
+    /// 26000 is an unknown prepared statement, and 42P05 is a duplicate prepared statement. See
+    /// <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
     fn naming_the_pooler(self) -> Self {
         if matches!(self.code().as_deref(), Some("26000" | "42P05")) { Self::Forgetful } else { self }
     }
 
-    /// 25006: the server takes no changes.
+    /// Returns whether the error is 25006, which means that the server is read-only.
     fn is_read_only(&self) -> bool {
         self.code().as_deref() == Some("25006")
     }
@@ -54,7 +56,8 @@ impl NotMigrated {
     }
 }
 
-/// Brings a PostgreSQL up to date, or sees that it is, where it is only read for now. `name` is for the log.
+/// Migrates a PostgreSQL database. If the server is read-only, only verifies that the schema is current. `name` is used
+/// in log messages.
 pub(super) async fn postgres(options: &PgConnectOptions, schema: Schema, name: &str) -> Result<(), NotMigrated> {
     match migrate(options, schema, name).await {
         Err(error) if error.is_read_only() && is_current(options, schema).await => Ok(()),
@@ -62,7 +65,7 @@ pub(super) async fn postgres(options: &PgConnectOptions, schema: Schema, name: &
     }
 }
 
-/// Whether the database has every step on record.
+/// Returns whether every migration is recorded as applied.
 async fn is_current(options: &PgConnectOptions, schema: Schema) -> bool {
     let read = async {
         let mut reader = PgConnection::connect_with(options).await?;
@@ -97,9 +100,10 @@ async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Resu
             match tokio::time::timeout(TELL_EVERY, &mut running).await {
                 Ok(ran) => break ran.map_err(|error| NotMigrated::from(error).naming_the_pooler())?,
                 Err(_) => {
-                    let (step, seconds) = (&*step.description, seconds_since(began_us));
+                    let step = &*step.description;
+                    let seconds = seconds_since(began_us);
                     tracing::info!(database = name, step, done, of = steps.len(), seconds, "migrating the database");
-                    // A connection that is silent for long is one that firewalls forget.
+                    // Keep the lock's connection active, because firewalls drop idle connections.
                     sqlx::raw_sql("SELECT 1").execute(&mut *lock).await?;
                 }
             }
@@ -107,21 +111,22 @@ async fn migrate(options: &PgConnectOptions, schema: Schema, name: &str) -> Resu
     }
     sqlx::query(SAME).execute(&mut worker).await?;
     lock.commit().await?;
-    // A pooler now gives the connection that became free, at the latest the second time: a statement of before must be known there.
+    // Detect an incompatible pooler. It assigns the connection that just became free by the second attempt at the
+    // latest, and the statement prepared earlier must be known on that connection.
     for _ in 0..3 {
         sqlx::query(SAME).execute(&mut worker).await?;
     }
-    // Both are ours alone, and nobody waits for their ends.
+    // Both connections are private to this run, so a failure to close does not matter.
     let _ = (worker.close().await, keeper.close().await);
     Ok(())
 }
 
-/// A statement that is prepared once.
+/// A statement that is prepared once and reused to detect an incompatible pooler.
 const SAME: &str = "SELECT 1 AS same";
 
-/// Waits until no other node migrates, and has the transaction keep others from it.
+/// Waits until no other node is migrating, and takes the migration lock for the lifetime of the transaction.
 async fn take(lock: &mut Transaction<'_, Postgres>, name: &str) -> Result<(), NotMigrated> {
-    // It does nothing while the other connection works; some servers end such transactions.
+    // This transaction is idle while the other connection works, and some servers terminate idle transactions.
     sqlx::raw_sql("SET LOCAL idle_in_transaction_session_timeout = 0").execute(&mut **lock).await?;
     let database: String = sqlx::query_scalar("SELECT current_database()").fetch_one(&mut **lock).await?;
     let number = SQLX_LOCK * i64::from(crc32fast::hash(database.as_bytes()));
@@ -130,7 +135,11 @@ async fn take(lock: &mut Transaction<'_, Postgres>, name: &str) -> Result<(), No
     loop {
         match tokio::time::timeout(TELL_EVERY, &mut taking).await {
             Ok(taken) => return Ok(taken.map(drop)?),
-            Err(_) => tracing::info!(database = name, seconds = seconds_since(began_us), "another node migrates it"),
+            Err(_) => tracing::info!(
+                database = name,
+                seconds = seconds_since(began_us),
+                "waiting for another node to finish migrating the database"
+            ),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Migrations that take long, are cut off, or meet a pooler, on a real PostgreSQL.
+//! Tests slow migrations, interrupted migrations and poolers on a real PostgreSQL server.
 
 use super::database::Database;
 use sqlx::postgres::PgConnection;
@@ -6,10 +6,10 @@ use sqlx::{Connection, Postgres, Transaction};
 use std::time::Duration;
 use support::PostgresServer;
 
-/// Far above what is waited for.
+/// A timeout that is far longer than any expected wait.
 const SOON: Duration = Duration::from_secs(20);
 
-/// A database that lacks its last migration, which cannot end before the transaction does: it holds the table.
+/// Returns a database with one pending migration, and a connection that can block the migration by locking its table.
 async fn held_up(server: &PostgresServer) -> (String, PgConnection) {
     let url = server.create("slow").unwrap();
     Database::open(&url).await.unwrap().close().await;
@@ -26,16 +26,17 @@ async fn hold(connection: &mut PgConnection) -> Transaction<'_, Postgres> {
     held
 }
 
-/// A run that was given up with the start's deadline left its lock behind: for half an hour no node had its database.
+/// A migration must outlive the startup deadline. An abandoned run would leave its lock behind and block every node.
 #[tokio::test]
-async fn a_slow_migration_outlives_the_start_that_began_it() {
+async fn a_slow_migration_outlives_the_startup_that_launched_it() {
     let server = PostgresServer::start().unwrap();
     let (url, mut connection) = held_up(&server).await;
     let held = hold(&mut connection).await;
     let (first, second) = tokio::join!(Database::open(&url), Database::open(&url));
-    let (first, second) = (first.unwrap(), second.unwrap());
+    let first = first.unwrap();
+    let second = second.unwrap();
     assert!(!first.is_prepared() && !second.is_prepared());
-    // Whoever looks whether it is done yet does not end it either.
+    // Canceling a wait for the migration does not stop the migration either.
     assert!(tokio::time::timeout(Duration::from_millis(100), first.prepare()).await.is_err());
     held.commit().await.unwrap();
     for database in [first, second] {

@@ -1,11 +1,11 @@
-//! Looks at how a database runs the queries that a test has asked: none may read the whole of a table that grows.
+//! Checks the query plans of the queries that a test has run. No query may scan the whole of a table that grows.
 
 use super::database::Database;
 use super::sql::Query;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-/// Tables that grow with use, as queries call them: in the view of keys by one letter or two.
+/// The tables that grow with use, including their one- and two-letter aliases in the view of keys.
 const GROWING: [&str; 28] = [
     "api_keys",
     "audit_events",
@@ -38,30 +38,30 @@ const GROWING: [&str; 28] = [
 ];
 
 thread_local! {
-    /// What the test on this thread has asked, and how often.
+    /// The queries that the test on this thread has run, with their counts.
     static ASKED: RefCell<BTreeMap<String, (Query, usize)>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Notes a query.
+/// Records a query.
 pub(super) fn note(query: &Query) {
     ASKED.with_borrow_mut(|asked| {
         asked.entry(query.text().to_owned()).or_insert_with(|| (query.clone(), 0)).1 += 1;
     });
 }
 
-/// How often queries with this text in them were asked.
+/// Returns the number of executed queries whose text contains `part`.
 pub(crate) fn asked(part: &str) -> usize {
     ASKED.with_borrow(|asked| asked.iter().filter(|(text, _)| text.contains(part)).map(|(_, (_, times))| times).sum())
 }
 
-/// Checks every query that was asked so far. A PostgreSQL must have been set not to read whole tables where it can help it.
+/// Asserts that no recorded query scans a growing table. PostgreSQL must be configured to avoid sequential scans.
 pub(crate) async fn none_scans(database: &Database) {
     let (asked, problems) = scans(database).await;
     assert!(asked > 5, "too little was asked");
     assert!(problems.is_empty(), "whole tables are read:\n{}", problems.join("\n"));
 }
 
-/// How many queries were asked, and where they read whole tables.
+/// Returns the number of checked queries and a description of each full table scan.
 async fn scans(database: &Database) -> (usize, Vec<String>) {
     let asked = ASKED.take();
     let (how, column, scan) = match database.is_server() {
@@ -83,7 +83,7 @@ async fn scans(database: &Database) -> (usize, Vec<String>) {
 }
 
 #[tokio::test]
-async fn a_query_that_reads_a_whole_table_is_found_on_both_databases() {
+async fn a_full_table_scan_is_detected_on_both_databases() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
     let postgres = format!("{}?options[enable_seqscan]=off", server.create("plans").unwrap());

@@ -1,10 +1,11 @@
-//! The migrations of both databases, as the files in `migrations/` have them. They stand in the program as text: sqlx's own
-//! macro for this compiles every database driver a second time, for the machine that builds.
+//! Embeds the migrations of both databases from `migrations/` as text.
+//!
+//! The sqlx macro for this is avoided because it compiles every database driver a second time, for the build host.
 
 use sqlx::SqlSafeStr;
 use sqlx::migrate::{Migration, MigrationType, Migrator};
 
-/// A file's name, which has its version and what it is about, and its text.
+/// A migration: its file name, which contains the version and a description, and its SQL text.
 pub type Step = (&'static str, &'static str);
 
 const SQLITE: &[Step] = &[
@@ -69,17 +70,17 @@ const POSTGRES: &[Step] = &[
     ("0035_access_control", include_str!("../../migrations/postgres/0035_access_control.sql")),
 ];
 
-/// The tables of a database, by the steps that make them.
+/// A database schema, defined by its migrations.
 #[derive(Clone, Copy, Debug)]
 pub struct Schema {
-    /// Those of a SQLite file.
+    /// The migrations for SQLite.
     pub sqlite: &'static [Step],
-    /// Those of PostgreSQL.
+    /// The migrations for PostgreSQL.
     pub postgres: &'static [Step],
 }
 
 impl Schema {
-    /// That of a gateway.
+    /// The schema of the gateway's database.
     pub(crate) const GATEWAY: Self = Self { sqlite: SQLITE, postgres: POSTGRES };
 
     /// Returns the schema of the previous release, for tests of the upgrade.
@@ -88,12 +89,12 @@ impl Schema {
         Self { sqlite: &SQLITE[..SQLITE.len() - 1], postgres: &POSTGRES[..POSTGRES.len() - 1] }
     }
 
-    /// Brings a SQLite file up to date.
+    /// Returns the migrator for SQLite.
     pub(super) fn sqlite(self) -> Migrator {
         migrator(self.sqlite)
     }
 
-    /// Brings a Postgres database up to date. Whoever runs it holds a lock.
+    /// Returns the migrator for PostgreSQL. The caller must hold the migration lock while running it.
     pub(super) fn postgres(self) -> Migrator {
         let mut schema = migrator(self.postgres);
         schema.set_locking(false);
@@ -103,12 +104,13 @@ impl Schema {
 
 fn migrator(steps: &[Step]) -> Migrator {
     let mut schema = Migrator::with_migrations(steps.iter().copied().map(migration).collect());
-    // A schema with migrations of a newer version is no obstacle: migrations expand before they contract.
+    // Unknown migrations from a newer release are safe, because migrations expand the schema before they contract it.
     schema.set_ignore_missing(true);
     schema
 }
 
-/// Version, description and checksum are those that sqlx gives to the file; the databases have them on record.
+/// Builds a migration with the version, description and checksum that sqlx derives from the file. Databases have these
+/// values recorded.
 fn migration((name, text): Step) -> Migration {
     let (version, about) = name.split_once('_').expect("a migration is named VERSION_ABOUT");
     let version = version.parse().expect("a migration's version is a number");
@@ -127,10 +129,10 @@ mod tests {
     use super::*;
     use std::path::Path;
 
-    /// What sqlx itself finds in the folder is what the program has, to the checksum.
+    /// The embedded migrations match the files that sqlx finds in the directory, including their checksums.
     #[tokio::test]
-    async fn every_file_is_in_the_program_as_sqlx_reads_it() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../migrations");
+    async fn embedded_migrations_match_the_files_that_sqlx_reads() {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("migrations");
         for (name, ours) in [("sqlite", Schema::GATEWAY.sqlite()), ("postgres", Schema::GATEWAY.postgres())] {
             let found = Migrator::new(folder.join(name)).await.unwrap();
             assert!(found.iter().count() >= 5);

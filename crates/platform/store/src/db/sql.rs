@@ -1,40 +1,42 @@
-//! One set of queries for SQLite and Postgres: a statement with numbered parameters, its values, and rows read by column.
+//! Portable queries for SQLite and PostgreSQL: statements with numbered parameters, bound values, and rows read by
+//! column name.
 //!
-//! Both databases know `$1`, and this module binds and reads the few types that the schema has: whole numbers, text
-//! and bytes. The text of a statement is a constant or made of constants; what users say only ever comes in as a value.
+//! Both databases support `$1`. This module binds and reads the few types that the schema uses: integers, text and
+//! bytes. Statement text is always built from constants, and user input is only ever passed as a bound value.
 
 use sqlx::postgres::PgRow;
 use sqlx::sqlite::SqliteRow;
 use sqlx::{Arguments, AssertSqlSafe, ColumnIndex, Database, Decode, Encode, Postgres, Row as _, Sqlite, Type};
 use std::borrow::Cow;
 
-/// A statement and its values.
+/// A SQL statement and its bound values.
 #[derive(Clone, Debug)]
 pub struct Query {
     text: Cow<'static, str>,
-    /// The same with `?` for each value in order, for SQLite.
+    /// An alternative text for SQLite, with a `?` for each value in order.
     unnumbered: Option<Cow<'static, str>>,
     values: Vec<Value>,
 }
 
-/// A statement made of a constant.
+/// Creates a statement from a constant.
 pub fn sql(text: &'static str) -> Query {
     Query { text: Cow::Borrowed(text), unnumbered: None, values: Vec::new() }
 }
 
-/// A statement made of several constants; never of anything that came from outside.
+/// Creates a statement from text that was built from constants. The text must never contain external input.
 pub fn sql_of(constants: String) -> Query {
     Query { text: Cow::Owned(constants), unnumbered: None, values: Vec::new() }
 }
 
-/// Inserts a row into a table, with a value for each of its columns, which are constants.
+/// Creates an `INSERT` statement with one parameter per column. The column names must be constants.
 pub fn insertion(table: &'static str, columns: &str) -> Query {
     let places: Vec<String> = (1..=columns.split(", ").count()).map(|place| format!("${place}")).collect();
     sql_of(format!("INSERT INTO {table} ({columns}) VALUES ({})", places.join(", ")))
 }
 
-/// A statement made of a constant with a list of values for each `{}`. Lists are filled up to a power of eight with their last value, so
-/// that few statements are prepared.
+/// Creates a statement from a constant, replacing each `{}` with the list of values.
+///
+/// The list is padded to a power of eight by repeating its last value, which limits the number of prepared statements.
 pub fn sql_among<V: Into<Value>>(text: &'static str, values: impl IntoIterator<Item = V>) -> Query {
     let mut values: Vec<Value> = values.into_iter().map(Into::into).collect();
     if let Some(last) = values.last().cloned() {
@@ -46,25 +48,27 @@ pub fn sql_among<V: Into<Value>>(text: &'static str, values: impl IntoIterator<I
     sql_of(text.replace("{}", &places.join(", "))).bind_all(values)
 }
 
-/// A statement of very many values, each used once and in order. SQLite has a text with `?` of its own: it looks the name of
-/// each numbered parameter up among all of them.
+/// Creates a statement with very many values, each used once and in order.
+///
+/// SQLite gets a separate text with `?` placeholders, because it searches all parameters for the name of each numbered
+/// parameter.
 pub fn sql_in_order(numbered: &'static str, unnumbered: &'static str) -> Query {
     Query { text: Cow::Borrowed(numbered), unnumbered: Some(Cow::Borrowed(unnumbered)), values: Vec::new() }
 }
 
-/// What is bound to a parameter.
+/// A value that is bound to a parameter.
 #[derive(Clone, Debug)]
 pub enum Value {
-    /// A whole number.
+    /// A nullable integer.
     Whole(Option<i64>),
-    /// Text.
+    /// A nullable string.
     Text(Option<String>),
-    /// Bytes.
+    /// A nullable byte string.
     Bytes(Option<Vec<u8>>),
 }
 
 impl Query {
-    /// As [`sql_in_order`], of texts that were made of constants.
+    /// Creates a statement like [`sql_in_order`], from texts that were built from constants.
     pub(super) fn of_constants(numbered: String, unnumbered: String) -> Self {
         Self { text: Cow::Owned(numbered), unnumbered: Some(Cow::Owned(unnumbered)), values: Vec::new() }
     }
@@ -86,7 +90,7 @@ impl Query {
         &self.text
     }
 
-    /// The question how it would be run.
+    /// Prefixes the statement with `how`, to query its execution plan.
     #[cfg(test)]
     pub(super) fn explained(self, how: &str) -> Self {
         Self { text: Cow::Owned(format!("{how}{}", self.text)), ..self }
@@ -114,7 +118,7 @@ where
     Option<Vec<u8>>: Encode<'static, DB> + Type<DB>,
 {
     #[cfg(test)]
-    super::plans::note(&query);
+    super::query_plans::note(&query);
     let mut arguments = DB::Arguments::default();
     for value in query.values {
         let bound = match value {
@@ -137,7 +141,7 @@ impl From<i64> for Value {
 }
 
 impl From<u64> for Value {
-    /// An amount beyond SQL's range, which only a lying upstream can report, is its largest.
+    /// Converts an amount, saturating at the SQL maximum. Only a false report from an upstream can exceed that maximum.
     fn from(value: u64) -> Self {
         Self::Whole(Some(i64::try_from(value).unwrap_or(i64::MAX)))
     }
@@ -150,7 +154,7 @@ impl From<Option<u64>> for Value {
 }
 
 impl From<&str> for Value {
-    /// Postgres knows no text with a zero character in it.
+    /// Converts a string, replacing NUL characters because PostgreSQL cannot store them in text.
     fn from(value: &str) -> Self {
         Self::Text(Some(if value.contains('\0') { value.replace('\0', "\u{fffd}") } else { value.to_owned() }))
     }
@@ -182,25 +186,25 @@ impl<const N: usize> From<Option<[u8; N]>> for Value {
 
 /// A row of either database.
 pub enum Row {
-    /// Of SQLite.
+    /// A SQLite row.
     Sqlite(SqliteRow),
-    /// Of PostgreSQL.
+    /// A PostgreSQL row.
     Postgres(PgRow),
 }
 
 impl Row {
-    /// A whole number, not below zero.
+    /// Reads a non-negative integer.
     ///
     /// # Errors
-    /// When the column holds something else.
+    /// Returns an error if the column contains any other value.
     pub fn whole(&self, column: &str) -> Result<u64, sqlx::Error> {
         self.optional_whole(column)?.ok_or_else(|| unreadable(column, "is null"))
     }
 
-    /// The same, or nothing.
+    /// Reads a nullable, non-negative integer.
     ///
     /// # Errors
-    /// When the column holds something else.
+    /// Returns an error if the column contains any other value.
     pub fn optional_whole(&self, column: &str) -> Result<Option<u64>, sqlx::Error> {
         match self.get::<Option<i64>>(column)? {
             None => Ok(None),
@@ -208,43 +212,43 @@ impl Row {
         }
     }
 
-    /// A text.
+    /// Reads a string.
     ///
     /// # Errors
-    /// When the column holds something else.
+    /// Returns an error if the column contains any other value.
     pub fn text(&self, column: &str) -> Result<String, sqlx::Error> {
         self.optional_text(column)?.ok_or_else(|| unreadable(column, "is null"))
     }
 
-    /// The same, or nothing.
+    /// Reads a nullable string.
     ///
     /// # Errors
-    /// When the column holds something else.
+    /// Returns an error if the column contains any other value.
     pub fn optional_text(&self, column: &str) -> Result<Option<String>, sqlx::Error> {
         self.get(column)
     }
 
-    /// So many bytes.
+    /// Reads exactly `N` bytes.
     ///
     /// # Errors
-    /// When the column holds something else.
+    /// Returns an error if the column contains any other value.
     pub fn bytes<const N: usize>(&self, column: &str) -> Result<[u8; N], sqlx::Error> {
         self.optional_bytes(column)?.ok_or_else(|| unreadable(column, "is null"))
     }
 
-    /// The same, or nothing.
+    /// Reads a nullable value of exactly `N` bytes.
     ///
     /// # Errors
-    /// When the column holds something else.
+    /// Returns an error if the column contains any other value.
     pub fn optional_bytes<const N: usize>(&self, column: &str) -> Result<Option<[u8; N]>, sqlx::Error> {
         let Some(bytes) = self.get::<Option<Vec<u8>>>(column)? else { return Ok(None) };
-        bytes.try_into().map(Some).map_err(|_| unreadable(column, "has another length"))
+        bytes.try_into().map(Some).map_err(|_| unreadable(column, "has an unexpected length"))
     }
 
-    /// A whole number on either side of zero.
+    /// Reads a signed integer.
     ///
     /// # Errors
-    /// When the column holds something else.
+    /// Returns an error if the column contains any other value.
     pub fn signed(&self, column: &str) -> Result<i64, sqlx::Error> {
         self.optional_signed(column)?.ok_or_else(|| unreadable(column, "is null"))
     }
@@ -269,7 +273,7 @@ impl Row {
     }
 }
 
-/// A row holds what we never write.
+/// Returns the error for a column that contains a value that the gateway never writes.
 pub fn unreadable(column: &str, problem: &'static str) -> sqlx::Error {
     sqlx::Error::ColumnDecode { index: column.to_owned(), source: problem.into() }
 }

@@ -1,12 +1,12 @@
-//! Tables by their columns, of either database: what was read of one can be written into the other.
+//! Column metadata and generic inserts, which allow rows from either type of database to be written to the other.
 
-use super::change::Change;
 use super::sql::{Query, Value, sql};
+use super::transaction::Change;
 
-/// How many values a statement has at most: PostgreSQL takes 65,535, SQLite 32,766.
+/// The maximum number of values in one statement. PostgreSQL allows 65,535 and SQLite 32,766.
 pub(super) const VALUES_MAX: usize = 8_192;
 
-/// What a column holds.
+/// The data type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Whole,
@@ -20,7 +20,7 @@ pub(super) struct Column {
     pub(super) kind: Kind,
 }
 
-/// Columns as a statement reads them. PostgreSQL has whole numbers of several lengths.
+/// Returns the `SELECT` list for these columns. Integers are cast because PostgreSQL has several integer sizes.
 pub(super) fn selection(columns: &[Column]) -> String {
     let selected = |column: &Column| match (&*column.name, column.kind) {
         (name, Kind::Whole) => format!("CAST({name} AS BIGINT) AS {name}"),
@@ -29,7 +29,7 @@ pub(super) fn selection(columns: &[Column]) -> String {
     columns.iter().map(selected).collect::<Vec<_>>().join(", ")
 }
 
-/// The columns of a table, in their order.
+/// Returns the columns of a table in their declared order.
 pub(super) async fn columns(change: &mut Change, table: &str) -> Result<Vec<Column>, sqlx::Error> {
     let query = match change {
         Change::Sqlite(_) => sql("SELECT name, type FROM pragma_table_info($1) ORDER BY cid"),
@@ -51,7 +51,8 @@ pub(super) async fn columns(change: &mut Change, table: &str) -> Result<Vec<Colu
     Ok(columns)
 }
 
-/// Writes rows, whose values stand one after another. Names of tables and columns are those of the database itself, never what a text says.
+/// Inserts rows from a flat list of values. Table and column names must come from the database itself, never from
+/// external input.
 pub(super) async fn insert(
     change: &mut Change,
     table: &str,
@@ -61,7 +62,7 @@ pub(super) async fn insert(
     insert_or(change, table, columns, values, "").await
 }
 
-/// The same, with what is to be done where one is there already.
+/// Inserts rows like [`insert`], with `conflict` as the clause that handles existing rows.
 pub(super) async fn insert_or(
     change: &mut Change,
     table: &str,
@@ -70,13 +71,14 @@ pub(super) async fn insert_or(
     conflict: &str,
 ) -> Result<(), sqlx::Error> {
     let names: Vec<_> = columns.iter().map(|column| column.name.as_str()).collect();
-    let (width, count) = (names.len(), values.len());
+    let width = names.len();
+    let count = values.len();
     let rows = |place: &dyn Fn(usize) -> String| {
         let row = |first: usize| (first..first + width).map(place).collect::<Vec<_>>().join(", ");
         (0..count).step_by(width).map(|first| format!("({})", row(first))).collect::<Vec<_>>().join(", ")
     };
     let begin = format!("INSERT INTO {table} ({})", names.join(", "));
-    // Numbers that PostgreSQL gives by itself are to stay what they were.
+    // Preserve the IDs that PostgreSQL would otherwise generate.
     let numbered =
         format!("{begin} OVERRIDING SYSTEM VALUE VALUES {} {conflict}", rows(&|place| format!("${}", place + 1)));
     let unnumbered = format!("{begin} VALUES {} {conflict}", rows(&|_| "?".to_owned()));

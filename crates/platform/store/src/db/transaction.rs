@@ -5,19 +5,19 @@ use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
 use sqlx::{Postgres, Sqlite, Transaction};
 
-/// A transaction. Dropping it undoes it.
+/// A database transaction, which is rolled back when dropped.
 pub enum Change {
-    /// Of SQLite.
+    /// A SQLite transaction.
     Sqlite(Transaction<'static, Sqlite>),
-    /// Of PostgreSQL.
+    /// A PostgreSQL transaction.
     Postgres(Transaction<'static, Postgres>),
 }
 
 impl Change {
-    /// Every row that a query gives.
+    /// Runs a query and returns all rows.
     ///
     /// # Errors
-    /// Fails if the database rejects the operation or is unavailable.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn all(&mut self, query: Query) -> BoxFuture<'_, Result<Vec<Row>, sqlx::Error>> {
         Box::pin(async move {
             match self {
@@ -27,10 +27,10 @@ impl Change {
         })
     }
 
-    /// Shows every row that a query gives, one after another, and keeps none.
+    /// Runs a query and calls `see` for each row, without buffering the rows.
     ///
     /// # Errors
-    /// Fails if the database rejects the operation or is unavailable.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub(super) fn each<'a>(
         &'a mut self,
         query: Query,
@@ -55,10 +55,10 @@ impl Change {
         })
     }
 
-    /// Hands on every row that a query gives, so many at once, as long as somebody takes them.
+    /// Runs a query and sends the rows to a channel in chunks of `size`, until the receiver is dropped.
     ///
     /// # Errors
-    /// Fails if the database rejects the operation or is unavailable.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub(super) fn hand_on(
         &mut self,
         query: Query,
@@ -88,25 +88,25 @@ impl Change {
                 }
             }
             if !some.is_empty() {
-                // Who takes no more has ended with an error of its own.
+                // A receiver that was dropped has failed with its own error.
                 let _ = to.send(some).await;
             }
             Ok(())
         })
     }
 
-    /// The first row that a query gives.
+    /// Runs a query and returns the first row.
     ///
     /// # Errors
-    /// Fails if the database rejects the operation or is unavailable.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn first(&mut self, query: Query) -> BoxFuture<'_, Result<Option<Row>, sqlx::Error>> {
         Box::pin(async move { Ok(self.all(query).await?.into_iter().next()) })
     }
 
-    /// Runs a statement; says how many rows it touched.
+    /// Runs a statement and returns the number of affected rows.
     ///
     /// # Errors
-    /// Fails if the database rejects the operation or is unavailable.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn run(&mut self, query: Query) -> BoxFuture<'_, Result<u64, sqlx::Error>> {
         Box::pin(async move {
             match self {
@@ -116,10 +116,10 @@ impl Change {
         })
     }
 
-    /// Makes it so. When this fails, the change may or may not be there.
+    /// Commits the transaction. After a failure, the transaction may or may not have been committed.
     ///
     /// # Errors
-    /// Fails if the database rejects the operation or is unavailable.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub fn commit(self) -> BoxFuture<'static, Result<(), sqlx::Error>> {
         Box::pin(async move {
             match self {

@@ -1,21 +1,24 @@
-//! Moves all that is in one database into another, of either kind, while nodes go on working with the first one.
+//! Moves all data from one database to another, SQLite or PostgreSQL, while nodes keep using the source.
 //!
-//! What is there is copied as it is at one moment, and read back on both sides. Usage rows come hour by hour, so that a move that broke off goes
-//! on where it was; all else comes in one transaction. How far each journal was shipped is among it: a node that then uses the new database
-//! sends there what it has written since. Changes of people, keys and prices are followed by what the audit says of them. The first database
-//! stays as it is.
+//! A consistent snapshot is copied and then verified by reading both sides. Usage records are copied hour by hour, so
+//! that an interrupted move can resume. Everything else is copied in one transaction. That includes the shipping
+//! position of each journal, so a node that switches to the destination ships the records that it has written since.
+//!
+//! Later changes to users, keys and prices are found through the audit log. The source is never modified.
 
-use super::change::Change;
+mod checksum;
+
+use self::checksum::verify_table;
 use super::database::{Database, Lane};
 use super::sql::{Query, Row, Value, sql, sql_of};
 use super::tables::{self, Column, Kind, VALUES_MAX, insert_or};
+use super::transaction::Change;
 use base::clock::wall_us;
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::mpsc;
 
-/// Every table but those that say something of the database itself and those that migrations or triggers fill; in an order in which each may name rows of
-/// those before.
+/// All tables except those that describe the database itself and those that migrations or triggers fill. A table only
+/// references tables before it.
 const TABLES: [&str; 39] = [
     "teams",
     "users",
@@ -60,74 +63,75 @@ const TABLES: [&str; 39] = [
 const USAGE: &str = "usage_entries";
 const REJECTIONS: &str = "usage_rejections";
 
-/// Tables whose numbers the database gives by itself.
+/// The tables whose IDs the database generates.
 const NUMBERED: [&str; 3] = ["audit_events", "outbox", "usage_groups"];
-/// So many numbers stay free for what still comes from the first database, while nodes write to the second one already.
+/// The number of IDs reserved for rows that still arrive from the source while nodes already write to the destination.
 const FREE_NUMBERS: u64 = 100_000;
 
-/// A change has its number before it is committed, so one may come behind later ones: for so many numbers it is looked for.
+/// The number of earlier audit IDs to rescan. An event gets its ID before it commits, so it can appear after events
+/// with higher IDs.
 const LATE_MAX: u64 = 1_000;
-/// The same for what has a time.
+/// The period to rescan for late rows in tables that are followed by timestamp.
 const LATE_US: u64 = 60_000_000;
 
 const HOUR_US: u64 = 3_600_000_000;
 
-/// Why rows are not moved. What was copied stays, and the next try goes on there.
+/// An error that stops a move. Copied rows are kept, and the next attempt resumes from there.
 #[derive(Debug, thiserror::Error)]
 pub enum NotMoved {
-    /// The second database is in use.
-    #[error("{name} has {table} of its own: name an empty database")]
+    /// The destination is already in use.
+    #[error("the database {name} already contains {table}; use an empty database")]
     InUse {
-        /// What it is called.
+        /// The name of the destination.
         name: String,
-        /// What it has.
+        /// The table that already contains rows.
         table: &'static str,
     },
-    /// Both are the same.
-    #[error("this is the database that the nodes use already")]
+    /// The source and the destination are the same database.
+    #[error("the cluster already uses this database")]
     Same,
-    /// What was read back is not what was written.
-    #[error("{table} did not arrive as it was sent ({sent} rows, {arrived} there): run the command again")]
+    /// The rows in the destination differ from the rows in the source.
+    #[error("failed to verify the copy of {table} ({sent} rows sent, {arrived} found); run the command again")]
     Differs {
-        /// Where.
+        /// The table that differs.
         table: &'static str,
-        /// Rows of the first database.
+        /// The number of rows in the source.
         sent: u64,
-        /// Rows of the second one.
+        /// The number of rows in the destination.
         arrived: u64,
     },
-    /// One of them refuses, or is not there.
+    /// One of the databases rejected an operation or is unavailable.
     #[error(transparent)]
     Database(#[from] sqlx::Error),
 }
 
-/// How far a move is.
+/// The progress of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// What is being copied or read back.
+    /// The table that is being copied or verified.
     pub table: &'static str,
-    /// Usage rows that are done.
+    /// The number of usage records copied so far.
     pub done: u64,
-    /// Usage rows that there are.
+    /// The total number of usage records.
     pub of: u64,
 }
 
-/// What was copied.
+/// The result of the initial copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moved {
-    /// Rows by their table; each was compared.
+    /// The number of rows copied and verified, by table.
     pub rows: BTreeMap<&'static str, u64>,
-    /// Where following goes on.
+    /// The position from which to follow later changes.
     pub followed: Followed,
 }
 
-/// What was followed.
+/// The position up to which changes have been applied to the destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Followed {
-    /// The last change that is over there, and those of before that are.
+    /// The ID of the last applied audit event. `seen` contains the recent IDs that have been applied.
     last: u64,
     seen: BTreeSet<u64>,
-    /// What has a time was copied up to this one.
+    /// The time up to which timestamped rows have been copied.
     at_us: u64,
 }
 
@@ -139,7 +143,8 @@ pub struct Mover {
 }
 
 impl Mover {
-    /// Sees that one can be moved into the other, and marks that as being filled: no node starts with it until that is done.
+    /// Checks that the move is possible and marks the destination as being filled. No node starts with the destination
+    /// until the copy is complete.
     ///
     /// # Errors
     /// See [`NotMoved`].
@@ -166,7 +171,7 @@ impl Mover {
         Ok(mover)
     }
 
-    /// Copies all that is there now, and compares it.
+    /// Copies and verifies a snapshot of the source.
     ///
     /// # Errors
     /// See [`NotMoved`].
@@ -181,7 +186,7 @@ impl Mover {
         change.run(sql_of(format!("DELETE FROM {REJECTIONS}"))).await?;
         let columns = self.common(&mut reading, &mut change, REJECTIONS).await?;
         copy_rows(&mut reading, &mut change, REJECTIONS, &columns, None).await?;
-        rows.insert(REJECTIONS, compared(&mut reading, &mut change, REJECTIONS, &columns).await?);
+        rows.insert(REJECTIONS, verify_table(&mut reading, &mut change, REJECTIONS, &columns).await?);
         for table in TABLES.into_iter().rev() {
             change.run(sql_of(format!("DELETE FROM {table}"))).await?;
         }
@@ -189,11 +194,11 @@ impl Mover {
             tell(Progress { table, done: of, of });
             let columns = self.common(&mut reading, &mut change, table).await?;
             copy_rows(&mut reading, &mut change, table, &columns, None).await?;
-            rows.insert(table, compared(&mut reading, &mut change, table, &columns).await?);
+            rows.insert(table, verify_table(&mut reading, &mut change, table, &columns).await?);
         }
         tell(Progress { table: USAGE, done: of, of });
         let columns = self.common(&mut reading, &mut change, USAGE).await?;
-        compared(&mut reading, &mut change, USAGE, &columns).await?;
+        verify_table(&mut reading, &mut change, USAGE, &columns).await?;
         let last = reading.first(sql("SELECT coalesce(max(id), 0) AS last FROM audit_events")).await?;
         let last = last.map_or(Ok(0), |row| row.whole("last"))?;
         number_on(&mut change).await?;
@@ -204,7 +209,8 @@ impl Mover {
         Ok(Moved { rows, followed: Followed { last, seen: BTreeSet::new(), at_us } })
     }
 
-    /// Carries over what has changed since; says how many changes that were. What the second database has in a newer version stays.
+    /// Applies the changes made since `followed`, and returns their number. Rows with a newer version in the
+    /// destination are kept.
     ///
     /// # Errors
     /// See [`NotMoved`].
@@ -223,7 +229,8 @@ impl Mover {
         for (_, kind, target) in &events {
             self.carry(&mut reading, &mut change, kind, target).await?;
         }
-        let (first, last) = (events.first().map_or(0, |event| event.0), events.last().map_or(0, |event| event.0));
+        let first = events.first().map_or(0, |event| event.0);
+        let last = events.last().map_or(0, |event| event.0);
         if last > 0 {
             let numbers = format!("id >= {first} AND id <= {last}");
             self.add_rows(&mut reading, &mut change, "audit_events", &numbers).await?;
@@ -238,14 +245,14 @@ impl Mover {
         followed.at_us = at_us;
         let late = followed.last.saturating_sub(LATE_MAX);
         followed.seen = followed.seen.split_off(&late);
-        // What was there when following began is over there as well.
+        // Events from before the first call are already in the destination.
         if is_first {
             followed.seen.extend(late..=followed.last);
         }
         Ok(events.len())
     }
 
-    /// Copies usage rows hour by hour, as far as they are not there.
+    /// Copies usage records hour by hour, skipping hours that are already complete in the destination.
     async fn copy_usage(
         &self,
         reading: &mut Change,
@@ -257,7 +264,8 @@ impl Mover {
         };
         let there = counts(reading.all(sql_of(hours.clone())).await?)?;
         let mut here = counts(self.to.all(sql_of(hours)).await?)?;
-        let (mut done, of) = (0, there.values().sum());
+        let mut done = 0;
+        let of = there.values().sum();
         for (hour, count) in there {
             if here.remove(&hour) != Some(count) {
                 let mut change = self.to.begin().await?;
@@ -270,7 +278,7 @@ impl Mover {
             done += count;
             tell(Progress { table: USAGE, done, of });
         }
-        // Rows that the first database has removed since a try of before.
+        // Delete the hours that were removed from the source after an earlier attempt.
         for hour in here.into_keys() {
             let within = format!("started_at >= {} AND started_at < {}", hour * HOUR_US, (hour + 1) * HOUR_US);
             self.to.run(sql_of(format!("DELETE FROM {USAGE} WHERE {within}"))).await?;
@@ -278,7 +286,7 @@ impl Mover {
         Ok(of)
     }
 
-    /// Carries over what a change was made to.
+    /// Copies the object that an audit event changed.
     async fn carry(&self, from: &mut Change, to: &mut Change, kind: &str, target: &str) -> Result<(), NotMoved> {
         let mut bytes = [0; 16];
         let has_id = hex::decode_to_slice(target, &mut bytes).is_ok();
@@ -290,7 +298,7 @@ impl Mover {
                     to.run(sql_of(format!("DELETE FROM {table}"))).await?;
                     self.add_rows(from, to, table, "1 = 1").await?;
                 }
-                // With a profile, limits of those change who have it.
+                // Changing a profile also changes the limits of the keys, users and teams that use it.
                 let had = [("key", "api_keys"), ("user", "users"), ("team", "teams")];
                 for (kind, table) in had.into_iter().filter(|_| kind == "profile") {
                     let query = sql_of(format!("SELECT id FROM {table} WHERE profile = $1")).bind(target);
@@ -310,7 +318,7 @@ impl Mover {
             }
             ("usage", _) => self.add_rows(from, to, "closed_months", "1 = 1").await,
             ("damage", _) => self.add_rows(from, to, "quota_repairs", "1 = 1").await,
-            // Something on top of a quota for a while changes the limits of whoever has it.
+            // A temporary quota increase changes the limits of its owner.
             ("quota", _) => {
                 let is_id = |id: &str| hex::decode(id).is_ok_and(|id| id.len() == 16);
                 let Some((kind, id)) = target.split_once(':').filter(|(_, id)| is_id(id)) else { return Ok(()) };
@@ -324,7 +332,7 @@ impl Mover {
                 to.run(sql_of(format!("DELETE FROM extra_limits WHERE {}", which(&here)))).await?;
                 self.add_rows(from, to, "extra_limits", &which(&there)).await
             }
-            // All else is the ledger's.
+            // All other events change only the ledger.
             _ => Ok(()),
         }
     }
@@ -352,13 +360,14 @@ impl Mover {
         }
         to.run(sql_of(format!("DELETE FROM earlier_secrets WHERE key_id = {blob}"))).await?;
         self.add_rows(from, to, "earlier_secrets", &format!("key_id = {blob_there}")).await?;
-        // What the ledger is still to hear of it; twice is as good as once.
+        // Copy the key's pending ledger updates. They are idempotent, so duplicates are harmless.
         self.add_rows(from, to, "outbox", &format!("scope_id = {blob_there}")).await
     }
 
     async fn carry_owner(&self, from: &mut Change, to: &mut Change, kind: &str, id: &str) -> Result<(), NotMoved> {
         let table = if kind == "team" { "teams" } else { "users" };
-        let (here, there) = (blob(to, id), blob(from, id));
+        let here = blob(to, id);
+        let there = blob(from, id);
         let mut versions = [0; 2];
         for (version, (change, blob)) in versions.iter_mut().zip([(&mut *to, &here), (&mut *from, &there)]) {
             let row = change.first(sql_of(format!("SELECT version FROM {table} WHERE id = {blob}"))).await?;
@@ -376,7 +385,7 @@ impl Mover {
         self.add_rows(from, to, "outbox", &format!("scope_id = {there}")).await
     }
 
-    /// Adds rows that are not there.
+    /// Inserts the matching rows that the destination lacks.
     async fn add_rows(
         &self,
         from: &mut Change,
@@ -388,7 +397,7 @@ impl Mover {
         self.write_rows(from, to, table, (&columns, which), "ON CONFLICT DO NOTHING").await
     }
 
-    /// Adds rows, or gives those that are there their values; `key` is a table's first column by which it is known.
+    /// Inserts or updates the matching rows. `key` is the column that identifies a row.
     async fn set_rows(
         &self,
         from: &mut Change,
@@ -423,15 +432,19 @@ impl Mover {
         Ok(())
     }
 
-    /// The columns that both have, by their names. Rows of usage bring their sums along, and SQLite marks such.
+    /// Returns the columns that both databases have, sorted by name.
+    ///
+    /// Omits `summed`, with which SQLite marks usage records whose totals are copied with them.
     async fn common(&self, from: &mut Change, to: &mut Change, table: &str) -> Result<Vec<Column>, NotMoved> {
-        let (there, mut here) = (tables::columns(from, table).await?, tables::columns(to, table).await?);
+        let there = tables::columns(from, table).await?;
+        let mut here = tables::columns(to, table).await?;
         here.retain(|column| there.iter().any(|other| other.name == column.name) && column.name != "summed");
         here.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(here)
     }
 
-    /// Whether the second database adds usage rows to its sums by itself: not as long as these are copied, too.
+    /// Enables or disables the trigger that adds usage records to the destination's totals. It must be off while the
+    /// totals are also being copied.
     async fn sums_by_itself(&self, change: &mut Change, on: bool) -> Result<(), NotMoved> {
         if let Change::Postgres(_) = change {
             let how = if on { "ENABLE" } else { "DISABLE" };
@@ -441,32 +454,32 @@ impl Mover {
     }
 }
 
-/// What tells a database from any other.
+/// Returns the unique ID of a database.
 async fn id(database: &Database) -> Result<String, sqlx::Error> {
     let row = database.first(sql("SELECT id FROM database_id")).await?;
     row.map_or(Err(sqlx::Error::RowNotFound), |row| row.text("id"))
 }
 
 impl Database {
-    /// What tells it from any other, however it is called.
+    /// Returns the unique ID of the database, which does not depend on its name or URL.
     ///
     /// # Errors
-    /// When the database refuses, or is not there.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn id(&self) -> Result<String, sqlx::Error> {
         id(self).await
     }
 
-    /// Whether rows of another database are being moved into it.
+    /// Returns whether a move into this database is in progress.
     ///
     /// # Errors
-    /// When the database refuses, or is not there.
+    /// Returns an error if the database rejects the operation or is unavailable.
     pub async fn is_being_filled(&self) -> Result<bool, sqlx::Error> {
         let row = self.first(sql("SELECT source FROM database_moves WHERE done_at IS NULL")).await?;
         Ok(row.is_some())
     }
 }
 
-/// An id in a statement; it is hexadecimal, whatever an audit row says.
+/// Formats an ID as a SQL blob literal. The ID must be hexadecimal, whatever the audit event contains.
 fn blob(of: &Change, id: &str) -> String {
     match of {
         Change::Sqlite(_) => format!("x'{id}'"),
@@ -479,7 +492,7 @@ fn selected(table: &str, columns: &[Column], which: Option<&str>) -> Query {
     sql_of(format!("SELECT {} FROM {table}{which}", tables::selection(columns)))
 }
 
-/// The values of a row, as both databases can have them.
+/// Returns the values of a row in a form that both databases can store.
 fn cells(row: &Row, columns: &[Column]) -> Result<Vec<Value>, sqlx::Error> {
     let cell = |column: &Column| {
         Ok(match column.kind {
@@ -520,52 +533,7 @@ async fn copy_rows(
     Ok(())
 }
 
-/// Reads a table on both sides; says how many rows it has.
-async fn compared(
-    from: &mut Change,
-    to: &mut Change,
-    table: &'static str,
-    columns: &[Column],
-) -> Result<u64, NotMoved> {
-    let ((sent, sum), (arrived, other)) = tokio::try_join!(summed(from, table, columns), summed(to, table, columns))?;
-    if (sent, sum) == (arrived, other) { Ok(sent) } else { Err(NotMoved::Differs { table, sent, arrived }) }
-}
-
-/// How many rows a table has, and the sum of their hashes, which is the same in any order.
-async fn summed(change: &mut Change, table: &str, columns: &[Column]) -> Result<(u64, u128), sqlx::Error> {
-    let (mut count, mut sum, mut unreadable) = (0, 0_u128, None);
-    let each = |row: Row| match cells(&row, columns) {
-        Ok(cells) => {
-            count += 1;
-            sum = sum.wrapping_add(hash(&cells));
-        }
-        Err(error) => unreadable = Some(error),
-    };
-    change.each(selected(table, columns, None), each).await?;
-    unreadable.map_or(Ok((count, sum)), Err)
-}
-
-fn hash(cells: &[Value]) -> u128 {
-    let mut hash = Sha256::new();
-    let mut part = |kind: u8, bytes: &[u8]| {
-        hash.update([kind]);
-        hash.update((bytes.len() as u64).to_le_bytes());
-        hash.update(bytes);
-    };
-    for cell in cells {
-        match cell {
-            Value::Whole(Some(number)) => part(1, &number.to_le_bytes()),
-            Value::Text(Some(text)) => part(2, text.as_bytes()),
-            Value::Bytes(Some(bytes)) => part(3, bytes),
-            Value::Whole(None) | Value::Text(None) | Value::Bytes(None) => part(0, &[]),
-        }
-    }
-    let mut first = [0; 16];
-    first.copy_from_slice(&hash.finalize()[..16]);
-    u128::from_le_bytes(first)
-}
-
-/// Has the second database give numbers behind those that came, and behind those that may still come.
+/// Advances the destination's ID sequences past the copied IDs and past the IDs that may still arrive.
 async fn number_on(change: &mut Change) -> Result<(), sqlx::Error> {
     for table in NUMBERED {
         match change {
@@ -585,5 +553,5 @@ async fn number_on(change: &mut Change) -> Result<(), sqlx::Error> {
 }
 
 #[cfg(test)]
-#[path = "moving_tests.rs"]
+#[path = "transfer_tests.rs"]
 mod tests;

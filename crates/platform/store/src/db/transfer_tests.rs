@@ -1,4 +1,5 @@
-//! A move between databases: row by row, resumed, followed, and refused where it would mix two.
+//! Tests moves between databases: copying, resuming, following changes, and rejecting a move that would mix two
+//! databases.
 
 use super::*;
 use crate::identity::{Actor, Identity, KeyChange, KeyRef, Limits, LimitsChange, NewKey, NewOwner, OwnerRef};
@@ -43,10 +44,11 @@ async fn rejected(database: &Database) -> u64 {
     rows.iter().map(|row| row.whole("rejected").unwrap()).sum()
 }
 
-/// There, back again, and what changed in between.
+/// Moves from SQLite to PostgreSQL and back, with changes during each move.
 #[tokio::test]
-async fn all_rows_move_between_both_kinds_of_databases_and_changes_come_behind() {
-    let (server, dir) = (PostgresServer::start().unwrap(), tempfile::tempdir().unwrap());
+async fn all_rows_and_later_changes_move_between_both_database_types() {
+    let server = PostgresServer::start().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let file = |name: &str| format!("sqlite:{}", dir.path().join(name).display());
     let first = opened(&file("first.db")).await;
     let actor = Actor::node();
@@ -54,7 +56,7 @@ async fn all_rows_move_between_both_kinds_of_databases_and_changes_come_behind()
     let (key, secret) =
         first.create_key(&NewKey { user: Some(user.scope.id), ..NewKey::named("app") }, None, &actor).await.unwrap();
     usage(first.database(), 0, 40).await;
-    // A sum whose rows are gone is kept as well.
+    // A total is copied even if its usage records have been deleted.
     first.database().run(sql("DELETE FROM usage_entries WHERE started_at = 0")).await.unwrap();
     reject(first.database()).await;
     let mut from = first.clone();
@@ -70,7 +72,7 @@ async fn all_rows_move_between_both_kinds_of_databases_and_changes_come_behind()
         assert!(told.iter().any(|progress| progress.done == 39 && progress.of == 39), "{told:?}");
         assert_eq!(sums(to.database()).await, sums(from.database()).await);
         to.lookup(secret.expose()).await.unwrap();
-        // What the nodes write meanwhile.
+        // Simulate the writes that nodes make during the move.
         let id = KeyRef::Id(key.caller.key_id);
         let mut limits = LimitsChange::default();
         limits.set("rpm", Some(from.key(&id).await.unwrap().limits.rpm + 9));
@@ -80,7 +82,8 @@ async fn all_rows_move_between_both_kinds_of_databases_and_changes_come_behind()
         let limits = Limits::default().with(QuotaWindow::Day.tokens(), 100);
         let team = NewOwner { limits, ..NewOwner::named(ScopeKind::Team, &format!("team {round}")) };
         let team = from.create_owner(team, None, &actor).await.unwrap().scope;
-        let (quota, soon) = (QuotaWindow::Day.tokens(), base::clock::wall_us() + 60_000_000);
+        let quota = QuotaWindow::Day.tokens();
+        let soon = base::clock::wall_us() + 60_000_000;
         from.give_extra(team, quota, 50, soon, &actor).await.unwrap();
         reject(from.database()).await;
         assert_eq!(mover.follow(&mut moved.followed).await.unwrap(), 4);
@@ -90,13 +93,13 @@ async fn all_rows_move_between_both_kinds_of_databases_and_changes_come_behind()
         assert_eq!(rejected(to.database()).await, 2 + round as u64, "each count arrives once");
         assert_eq!(to.key(&id).await.unwrap().limits, changed.limits);
         to.lookup(late.expose()).await.unwrap();
-        // Both write now: what is newer over there stays.
+        // Both databases now receive writes. The newer version in the destination is kept.
         to.update_key(&id, &KeyChange { tag: Some("new".into()), ..KeyChange::default() }, &actor).await.unwrap();
         to.update_key(&id, &KeyChange { tag: Some("newer".into()), ..KeyChange::default() }, &actor).await.unwrap();
         from.update_key(&id, &KeyChange { tag: Some("old".into()), ..KeyChange::default() }, &actor).await.unwrap();
         assert_eq!(mover.follow(&mut moved.followed).await.unwrap(), 1);
         assert_eq!(to.key(&id).await.unwrap().tag.as_deref(), Some("newer"));
-        // The new one adds to its sums by itself.
+        // The destination updates its totals automatically.
         usage(to.database(), 1_000, 1).await;
         assert_eq!(sums(to.database()).await.len(), sums(from.database()).await.len() + 1);
         to.database().run(sql("DELETE FROM usage_entries WHERE request_id = 'r1000'")).await.unwrap();
@@ -104,25 +107,26 @@ async fn all_rows_move_between_both_kinds_of_databases_and_changes_come_behind()
         let again = Mover::begin(to.database().clone(), to.database().clone()).await.unwrap_err();
         assert!(matches!(again, NotMoved::Same));
         let in_use = Mover::begin(opened(&file("other.db")).await.database().clone(), to.database().clone()).await;
-        assert!(in_use.unwrap_err().to_string().contains("of its own"));
+        assert!(in_use.unwrap_err().to_string().contains("already contains"));
         from = to;
     }
 }
 
 #[tokio::test]
-async fn a_move_that_broke_off_goes_on_and_no_table_is_left_out() {
-    let (server, dir) = (PostgresServer::start().unwrap(), tempfile::tempdir().unwrap());
+async fn an_interrupted_move_resumes_and_skips_no_table() {
+    let server = PostgresServer::start().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let from = opened(&format!("sqlite:{}", dir.path().join("first.db").display())).await;
     let to = opened(&server.create("second").unwrap()).await;
     usage(from.database(), 0, 30).await;
     drop(Mover::begin(from.database().clone(), to.database().clone()).await.unwrap());
-    // One hour came, and one of it only in part.
+    // Simulate an interrupted move that copied one hour completely and the next in part.
     usage(to.database(), 0, 15).await;
     let mover = Mover::begin(from.database().clone(), to.database().clone()).await.unwrap();
     let moved = mover.copy(|_| ()).await.unwrap();
     assert_eq!(moved.rows[USAGE], 30);
     assert_eq!(sums(to.database()).await, sums(from.database()).await);
-    // Triggers fill these.
+    // Triggers fill the monthly totals.
     let months = to.database().all(sql("SELECT calls FROM usage_months")).await.unwrap();
     assert_eq!(months.iter().map(|row| row.whole("calls").unwrap()).sum::<u64>(), 30);
     let tables = sql(

@@ -1,4 +1,4 @@
-//! Provides the facts that authorization decisions need, and the operations that end sign-ins.
+//! Provides the facts that authorization decisions need, and the operations that revoke sign-ins.
 
 use super::{Actor, Identity, Key, KeyHash, Owner, StoreError};
 use ledger::model::ScopeKind;

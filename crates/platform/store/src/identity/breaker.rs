@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// How often a store that is down is probed.
+/// The interval between probes of a store that is down.
 const PROBE_EVERY: Duration = Duration::from_millis(200);
-/// How often one that is up is.
+/// The interval between probes of a store that is up.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// The maximum time that a probe can take when no request is waiting: 20 round trips at the largest supported distance (100 ms).
 const PROBE_MAX: Duration = Duration::from_secs(2);
@@ -25,15 +25,16 @@ const LATE_PROBE_MAX: Duration = Duration::from_secs(1);
 const DEADLINE_ROUND_TRIPS: u32 = 8;
 /// The round trips that are added to the timeout of an operation: enough for a new connection and a transaction.
 const OPERATION_ROUND_TRIPS: u32 = 30;
-/// How often a store is doubted by work that goes on.
+/// The interval at which a long-running operation requests a probe of the store.
 const DOUBT_EVERY: Duration = Duration::from_millis(50);
-/// The maximum time that one query can take, plus an allowance for distance, while the store responds to others. Its connection may be dead.
+/// The maximum time that one query can take, plus an allowance for distance, while the store responds to other queries.
+/// The query's connection may be dead.
 const QUESTION_MAX: Duration = Duration::from_secs(2);
-/// In how many steps a deadline passes.
+/// The number of steps into which a deadline is divided.
 const STEPS: u32 = 5;
-/// How many steps it takes at most while this process is late.
+/// The maximum number of steps that a deadline can take when this process's timers fire late.
 const LATE_STEPS_MAX: u32 = 5 * STEPS;
-/// What a timer may always be late.
+/// The amount by which a timer can fire late and still count as on time.
 const GRACE: Duration = Duration::from_millis(5);
 
 const NO_RESPONSE: &str = "no response to a probe";
@@ -50,37 +51,38 @@ pub(super) trait Probe {
     async fn ping(&self) -> Result<(), Self::Error>;
 }
 
-/// A store's breaker.
+/// The circuit breaker of one store.
 #[derive(Debug)]
 pub(super) struct Breaker {
     name: &'static str,
     /// The time for which a store can be unresponsive, before the allowance for distance.
     deadline_min: Duration,
     round_trip: RoundTrip,
-    /// Whether the connection for probes is opening. The store cannot be judged by its silence until then.
+    /// Whether the connection for probes is being opened. A lack of responses does not count against the store during
+    /// that time.
     is_connecting: AtomicBool,
     /// Notified after each probe.
     probed: Notify,
     open: AtomicBool,
-    /// Answers that came from it, to whomever.
+    /// The total number of responses from the store, to any query or probe.
     answered: AtomicU64,
-    /// Whether it was ever asked.
+    /// Whether the store has ever been found to be up or down.
     is_known: AtomicBool,
-    /// Tells the watch to probe at once.
+    /// Wakes the monitoring task so that it probes immediately.
     doubted: Notify,
-    /// Tells who works with the store that it is down.
+    /// Notifies running operations that the store is down.
     opened: Notify,
 }
 
-/// The store did not answer, or was not asked.
+/// The error for a store that did not respond or was not queried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Down {
-    /// Whether it was asked.
+    /// Whether the query was sent to the store.
     pub(super) was_asked: bool,
 }
 
 impl Breaker {
-    /// A store that has not answered yet.
+    /// Creates a breaker that stays open until the store first responds.
     pub(super) fn new(name: &'static str, deadline_min: Duration) -> Self {
         Self {
             name,
@@ -96,7 +98,7 @@ impl Breaker {
         }
     }
 
-    /// Whether the store is down, as far as is known.
+    /// Returns whether the store is considered down.
     pub(super) fn is_open(&self) -> bool {
         self.open.load(Ordering::Relaxed)
     }
@@ -106,12 +108,12 @@ impl Breaker {
         self.deadline_min + DEADLINE_ROUND_TRIPS * self.round_trip.estimate()
     }
 
-    /// Extends the timeout of an operation on the store by what the measured distance can cost.
+    /// Extends the timeout of a store operation by an allowance for the measured round trip.
     pub(super) fn allow_for_distance(&self, timeout: Duration) -> Duration {
         timeout + OPERATION_ROUND_TRIPS * self.round_trip.estimate()
     }
 
-    /// Asks the store, unless it is down.
+    /// Runs a query on the store, unless the store is down.
     pub(super) async fn ask<T, E: fmt::Display>(
         &self,
         question: impl Future<Output = Result<T, E>>,
@@ -130,18 +132,23 @@ impl Breaker {
                 Err(error) => self.trip(&error),
             },
             () = &mut opened => {}
-            () = self.silence(true) => self.trip(&format_args!("no answer in {:?}", self.deadline())),
+            () = self.silence(true) => self.trip(&format_args!("no response within {:?}", self.deadline())),
             () = steps(self.allow_for_distance(QUESTION_MAX.max(2 * self.deadline_min)), 4 * STEPS) => {}
         }
         Err(Down { was_asked: true })
     }
 
-    /// Ends when the store has been silent for a whole deadline; has it probed meanwhile, if it is to be doubted. Steps for which this
-    /// process itself was late say nothing of the store, unless there are very many.
+    /// Completes when the store has not responded for a whole deadline. Requests a probe in the meantime if
+    /// `is_doubted` is set.
+    ///
+    /// Steps in which this process itself was late do not count against the store, up to `LATE_STEPS_MAX` steps in
+    /// total.
     async fn silence(&self, is_doubted: bool) {
         let step = self.deadline() / STEPS;
         let in_time_us = u64::try_from((2 * step + GRACE).as_micros()).unwrap_or(u64::MAX);
-        let (mut answered, mut silent, mut all) = (self.answered.load(Ordering::Relaxed), 0, 0);
+        let mut answered = self.answered.load(Ordering::Relaxed);
+        let mut silent = 0;
+        let mut all = 0;
         while silent < STEPS && all < LATE_STEPS_MAX {
             let began_us = boot_us();
             tokio::time::sleep(step).await;
@@ -159,21 +166,21 @@ impl Breaker {
     }
 
     fn trip(&self, cause: &dyn fmt::Display) {
-        // The first time there is something to report, too, though nobody went on with it before.
+        // The breaker starts open, so the first failure must be reported even though it does not change the state.
         let is_first = !self.is_known.swap(true, Ordering::Relaxed);
         if !self.open.swap(true, Ordering::Relaxed) || is_first {
-            tracing::warn!(store = self.name, %cause, "a key store does not answer; going on without it");
+            tracing::warn!(store = self.name, %cause, "a key store is unavailable; continuing without it");
             self.doubted.notify_one();
             self.opened.notify_waiters();
         }
     }
 
-    /// Works with the store for as long as it is up, however long that takes.
+    /// Runs an operation without a timeout, for as long as the store stays up.
     pub(super) fn while_up<'a, T: Send + 'a>(
         &'a self,
         work: impl Future<Output = T> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, Down>> {
-        // Boxed, so that the waiting is compiled once for each result and not for each kind of work.
+        // Boxing compiles the wait loop once per result type instead of once per future type.
         self.wait_for(Box::pin(work))
     }
 
@@ -226,13 +233,14 @@ impl Breaker {
         if Duration::from_micros(took_us) <= self.deadline() {
             self.is_known.store(true, Ordering::Relaxed);
             if self.open.swap(false, Ordering::Relaxed) {
-                tracing::info!(store = self.name, round_trip = ?self.round_trip.estimate(), "a key store answers");
+                tracing::info!(store = self.name, round_trip = ?self.round_trip.estimate(), "a key store is available");
             }
         }
         Ok(())
     }
 
-    /// Trips the breaker when a probe is overdue, which is soon if a request is waiting. Completes when its connection counts as dead.
+    /// Trips the breaker when a probe is overdue, which happens sooner if a request is waiting. Completes when the
+    /// probe's connection counts as dead.
     async fn ping_timeout(&self, is_doubted: bool) {
         if self.is_open() {
             return tokio::time::sleep(PROBE_MAX).await;
@@ -253,7 +261,7 @@ impl Breaker {
         loop {
             self.probe(store, is_doubted).await;
             self.probed.notify_one();
-            reporter.report(&if self.is_open() { Err("the store is down") } else { Ok(()) });
+            reporter.report(&if self.is_open() { Err("the key store is unavailable") } else { Ok(()) });
             let pause = if self.is_open() { PROBE_EVERY } else { WATCH_EVERY };
             is_doubted = tokio::time::timeout(pause, self.doubted.notified()).await.is_ok();
         }
@@ -265,7 +273,7 @@ impl Breaker {
     }
 }
 
-/// Sleeps in steps, so that it lasts longer where this process is late.
+/// Sleeps in several steps, so that the sleep is extended when this process's timers fire late.
 pub(super) async fn steps(time: Duration, steps: u32) {
     for _ in 0..steps {
         tokio::time::sleep(time / steps).await;

@@ -1,18 +1,18 @@
-//! Thousands of keys that no layer has in memory, all at once, on a real PostgreSQL and a real Redis.
+//! Tests concurrent lookups of thousands of uncached keys against real PostgreSQL and Redis servers.
 
 use super::*;
-use crate::db::plans;
+use crate::db::query_plans;
 use support::{PostgresServer, RedisServer};
 
-/// Without optimisation, on a busy machine, many more take as long as a lookup may.
+/// The number of keys. Many more would reach the lookup timeout in an unoptimized build on a busy machine.
 const KEYS: usize = 4_000;
 
-/// The secret of each key.
+/// Returns the secret of the key with this number.
 fn secret(number: usize) -> String {
     format!("tok_{number:043}")
 }
 
-/// Makes the keys as the gateway would have.
+/// Inserts the keys in the form in which the gateway would store them.
 fn fill(server: &PostgresServer, database: &str) {
     let statements = format!(
         "INSERT INTO api_keys (id, key_hash, key_prefix, name, created_at) \
@@ -39,8 +39,9 @@ async fn all_at_once(identity: &Identity) -> usize {
 }
 
 #[tokio::test]
-async fn keys_that_come_together_are_asked_for_together() {
-    let (postgres, redis) = (PostgresServer::start().unwrap(), RedisServer::start().unwrap());
+async fn concurrent_key_lookups_are_batched() {
+    let postgres = PostgresServer::start().unwrap();
+    let redis = RedisServer::start().unwrap();
     let options = Options {
         database_url: postgres.create("burst").unwrap(),
         redis_url: redis.url(),
@@ -54,14 +55,14 @@ async fn keys_that_come_together_are_asked_for_together() {
     let identity = Identity::start(options.clone()).await.unwrap();
     fill(&postgres, "burst");
     assert_eq!(all_at_once(&identity).await, KEYS);
-    let batches = plans::asked("WHERE key_hash IN");
-    assert!((1..=KEYS / batches::BATCH_MAX + 5).contains(&batches), "{batches} questions");
+    let batches = query_plans::asked("WHERE key_hash IN");
+    assert!((1..=KEYS / lookup_coalescing::BATCH_MAX + 5).contains(&batches), "{batches} questions");
     let counts = identity.counts();
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     assert_eq!((count(&counts.sql_hit), count(&counts.sql_error), count(&counts.redis_error)), (KEYS as u64, 0, 0));
     assert!(!identity.stores_are_down() && !identity.database_is_down());
 
-    // Redis was told of all, and a node that has nothing in memory gets them there.
+    // All keys are written to Redis, and a node with an empty cache reads them from there.
     let told = async {
         while redis.keys().unwrap() < KEYS as u64 {
             tokio::time::sleep(Duration::from_millis(20)).await;

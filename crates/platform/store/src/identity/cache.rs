@@ -1,6 +1,8 @@
-//! What memory knows of keys: callers in an LRU, refusals for a second, and who is already asking a store.
+//! The in-memory key cache. It holds callers in an LRU, caches rejections for one second, and tracks in-flight store
+//! queries.
 //!
-//! A key that was forgotten stays forgotten: an answer that a store began to give before is not remembered.
+//! An invalidated key cannot reappear, because the result of a query that started before the invalidation is not
+//! cached.
 
 use super::secret::KeyHash;
 use super::{Caller, Lookup, LookupError};
@@ -13,7 +15,7 @@ use tokio::sync::OnceCell;
 const REFUSED_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
 const REFUSED_FOR_US: u64 = 1_000_000;
 
-/// The cache. All of its methods are short and never wait for a store.
+/// The in-memory key cache. All methods are short and never wait for a store.
 #[derive(Debug)]
 pub(super) struct Cache {
     state: Mutex<State>,
@@ -30,7 +32,8 @@ struct State {
 #[derive(Clone, Debug)]
 struct CachedKey {
     caller: Arc<Caller>,
-    /// From then on a store is asked again; until one answers, the caller is still known.
+    /// The time at which the entry becomes stale and a store is queried again. The caller stays cached until a store
+    /// responds.
     fresh_until_boot_us: u64,
 }
 
@@ -40,7 +43,7 @@ struct RefusedKey {
     until_boot_us: u64,
 }
 
-/// What becomes of a caller that memory knows.
+/// The decision to keep a cached caller, mark it as stale, or evict it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CacheVerdict {
     Good,
@@ -48,20 +51,21 @@ pub(super) enum CacheVerdict {
     Gone,
 }
 
-/// The number of keys forgotten when a store was asked.
+/// The invalidation count at the time when a store query started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Since(u64);
 
 impl Cache {
-    /// A cache of so many callers, at least one.
+    /// Creates a cache that holds up to `keys_max` callers, with a minimum capacity of one.
     pub(super) fn new(keys_max: usize) -> Self {
-        // It grows with what comes, whatever it may grow to.
-        let (mut known, refused) = (LruCache::unbounded(), LruCache::new(REFUSED_MAX));
+        // Start unbounded and then resize, so that memory is allocated on demand instead of for the full capacity.
+        let mut known = LruCache::unbounded();
+        let refused = LruCache::new(REFUSED_MAX);
         known.resize(NonZeroUsize::new(keys_max).unwrap_or(NonZeroUsize::MIN));
         Self { state: Mutex::new(State { known, refused, flights: HashMap::new(), forgotten: 0 }) }
     }
 
-    /// What is known, without asking anyone; nothing when it is time to ask again.
+    /// Returns the cached result for a key, or `None` if the entry is missing or stale.
     pub(super) fn get(&self, key: &KeyHash) -> Option<Lookup> {
         let now = base::clock::boot_us();
         let mut state = self.lock();
@@ -78,7 +82,7 @@ impl Cache {
         None
     }
 
-    /// A caller that was known before it was time to ask again; known for another moment.
+    /// Returns a cached caller even if it is stale, and marks it as fresh for a short time.
     pub(super) fn extend_stale(&self, key: &KeyHash, since: Since) -> Option<Arc<Caller>> {
         let mut state = self.lock();
         if Since(state.forgotten) != since {
@@ -89,19 +93,19 @@ impl Cache {
         Some(Arc::clone(&known.caller))
     }
 
-    /// Joins those who are already asking for a key, or is the first.
+    /// Joins the in-flight query for a key, or registers a new query.
     pub(super) fn join(&self, key: KeyHash) -> Flight<'_> {
         let cell = Arc::clone(self.lock().flights.entry(key).or_default());
         Flight { cache: self, key, cell }
     }
 
-    /// To be taken before a store is asked.
+    /// Returns the current invalidation count. Call this before querying a store.
     pub(super) fn since(&self) -> Since {
         Since(self.lock().forgotten)
     }
 
-    /// Remembers a store's answer; false means that a key was forgotten meanwhile, so that the store has to be asked
-    /// again. That no store answered is not remembered.
+    /// Caches a store's result. Returns false if a key was invalidated in the meantime, in which case the query must be
+    /// repeated. `StoresDown` errors are not cached.
     pub(super) fn remember(&self, key: KeyHash, since: Since, answer: &Lookup, fresh_us: u64) -> bool {
         let mut state = self.lock();
         if Since(state.forgotten) != since {
@@ -131,7 +135,7 @@ impl Cache {
         state.flights.remove(key);
     }
 
-    /// Forgets the callers that `is_gone` names, and has the stores asked again about those that it calls stale.
+    /// Evicts the callers that `judge` reports as gone, and forces a reload of the callers that it reports as stale.
     pub(super) fn sift(&self, judge: impl Fn(&KeyHash, &Caller) -> CacheVerdict) {
         let mut state = self.lock();
         state.forgotten += 1;
@@ -149,7 +153,7 @@ impl Cache {
         state.flights.clear();
     }
 
-    /// A caller that memory knows and that `is_it` names.
+    /// Returns a cached caller that satisfies `is_it`.
     pub(super) fn find(&self, is_it: impl Fn(&Caller) -> bool) -> Option<(KeyHash, Arc<Caller>)> {
         let state = self.lock();
         let found = state.known.iter().find(|(_, known)| is_it(&known.caller));
@@ -165,7 +169,7 @@ impl Cache {
     }
 }
 
-/// One of those who ask for the same key. Dropping it in the middle leaves the question to the others.
+/// One participant in a shared query for a key. If it is dropped during the query, another participant takes over.
 pub(super) struct Flight<'a> {
     cache: &'a Cache,
     key: KeyHash,
@@ -173,7 +177,7 @@ pub(super) struct Flight<'a> {
 }
 
 impl Flight<'_> {
-    /// Asks, unless another is asking: then waits for that answer.
+    /// Runs the query, or waits for the result if another participant is already running it.
     pub(super) async fn answer(&self, ask: impl Future<Output = Lookup>) -> Lookup {
         self.cell.get_or_init(|| ask).await.clone()
     }
@@ -182,10 +186,12 @@ impl Flight<'_> {
 impl Drop for Flight<'_> {
     fn drop(&mut self) {
         let mut state = self.cache.lock();
-        // Taken and dropped under the lock, so that of two who leave at once the second sees that it is the last.
+        // Take and drop the cell under the lock. If two participants leave concurrently, the second then sees that it
+        // is the last.
         let cell = std::mem::take(&mut self.cell);
         let mine = state.flights.get(&self.key).is_some_and(|other| Arc::ptr_eq(other, &cell));
-        // Two owners are the table and this one: nobody else is left to take over.
+        // A count of two means that only the table and this participant hold the cell, so no other participant can take
+        // over.
         if mine && (cell.initialized() || Arc::strong_count(&cell) == 2) {
             state.flights.remove(&self.key);
         }
@@ -194,7 +200,7 @@ impl Drop for Flight<'_> {
     }
 }
 
-/// The caller, unless its time is over.
+/// Returns the caller, or an error if its key has expired.
 pub(super) fn in_force(caller: Arc<Caller>) -> Lookup {
     match caller.expires_at {
         Some(at) if at <= base::clock::agreed_us() => Err(LookupError::Expired),

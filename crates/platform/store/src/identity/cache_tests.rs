@@ -1,4 +1,4 @@
-//! The cache forgets for good, asks once, and leaks nothing.
+//! Tests that cache invalidation is final, that concurrent lookups share one query, and that nothing leaks.
 
 use super::*;
 use crate::identity::{ModelPatterns, Tier};
@@ -34,7 +34,7 @@ const LONG: u64 = 60_000_000;
 const KEY: KeyHash = KeyHash([7; 32]);
 
 #[test]
-fn a_known_key_is_found_until_it_is_forgotten_or_expires() {
+fn a_cached_key_is_found_until_it_is_invalidated_or_expires() {
     let cache = Cache::new(100);
     assert!(cache.get(&KEY).is_none());
     assert!(cache.remember(KEY, cache.since(), &Ok(caller(None)), LONG));
@@ -46,7 +46,7 @@ fn a_known_key_is_found_until_it_is_forgotten_or_expires() {
 }
 
 #[test]
-fn a_key_that_is_no_longer_fresh_is_asked_for_again_and_still_known_when_nobody_answers() {
+fn a_stale_key_is_refetched_and_still_served_if_no_store_responds() {
     let cache = Cache::new(100);
     assert!(cache.remember(KEY, cache.since(), &Ok(caller(None)), 0));
     assert!(cache.get(&KEY).is_none());
@@ -60,7 +60,7 @@ fn a_key_that_is_no_longer_fresh_is_asked_for_again_and_still_known_when_nobody_
 }
 
 #[test]
-fn an_answer_from_before_a_revocation_is_not_remembered() {
+fn a_result_from_before_a_revocation_is_not_cached() {
     let cache = Cache::new(100);
     let since = cache.since();
     cache.forget(&KEY);
@@ -69,7 +69,7 @@ fn an_answer_from_before_a_revocation_is_not_remembered() {
 }
 
 #[test]
-fn a_refusal_is_remembered_but_not_that_no_store_answered() {
+fn a_rejection_is_cached_but_a_store_outage_is_not() {
     let cache = Cache::new(100);
     assert!(cache.remember(KEY, cache.since(), &Err(LookupError::StoresDown), LONG));
     assert!(cache.get(&KEY).is_none());
@@ -81,7 +81,7 @@ fn a_refusal_is_remembered_but_not_that_no_store_answered() {
 }
 
 #[test]
-fn refusals_do_not_push_known_keys_out_and_both_are_bounded() {
+fn rejections_do_not_evict_valid_keys_and_both_are_bounded() {
     let cache = Cache::new(100);
     assert!(cache.remember(KEY, cache.since(), &Ok(caller(None)), LONG));
     for n in 0..20_000u32 {
@@ -94,12 +94,13 @@ fn refusals_do_not_push_known_keys_out_and_both_are_bounded() {
 }
 
 #[tokio::test]
-async fn many_who_ask_at_once_make_one_question() {
+async fn concurrent_lookups_share_one_query() {
     let cache = Arc::new(Cache::new(100));
     let asked = Arc::new(AtomicUsize::new(0));
     let tasks: Vec<_> = (0..50)
         .map(|_| {
-            let (cache, asked) = (Arc::clone(&cache), Arc::clone(&asked));
+            let cache = Arc::clone(&cache);
+            let asked = Arc::clone(&asked);
             tokio::spawn(async move {
                 let ask = async {
                     asked.fetch_add(1, Ordering::SeqCst);
@@ -118,9 +119,10 @@ async fn many_who_ask_at_once_make_one_question() {
 }
 
 #[tokio::test]
-async fn who_gives_up_leaves_the_question_to_the_others_and_nothing_behind() {
+async fn a_cancelled_lookup_leaves_the_query_to_the_others_and_leaks_nothing() {
     let cache = Cache::new(100);
-    let (first, second) = (cache.join(KEY), cache.join(KEY));
+    let first = cache.join(KEY);
+    let second = cache.join(KEY);
     let hanging = first.answer(std::future::pending());
     assert!(tokio::time::timeout(std::time::Duration::ZERO, hanging).await.is_err());
     drop(first);
@@ -132,7 +134,7 @@ async fn who_gives_up_leaves_the_question_to_the_others_and_nothing_behind() {
 }
 
 #[tokio::test]
-async fn who_comes_after_a_revocation_does_not_join_those_from_before() {
+async fn a_lookup_after_a_revocation_does_not_join_an_earlier_query() {
     let cache = Cache::new(100);
     let before = cache.join(KEY);
     cache.forget(&KEY);

@@ -1,75 +1,75 @@
-//! Who is calling: what the pipeline knows of an API key after it was identified. No secret and no hash is in here.
+//! Describes an authenticated API key to the request pipeline. These types contain neither secrets nor hashes.
 
 use super::record::Record;
 use super::scopes::{Role, Scopes};
-use super::session_terms::SessionTerms;
+use super::session_limits::SessionTerms;
 use crate::config::AllowedIps;
 use ledger::model::{Priority, TenantLimits, Tenants};
+use market_protocol::pass::Pass;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
-use trade::pass::Pass;
 
-/// A caller, as its API key makes it.
+/// The identity, permissions and limits of an authenticated API key.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// Id of the key; the ledger's `Scope` of kind `Key`.
+    /// The key's ID, which identifies its ledger `Scope` of kind `Key`.
     pub key_id: [u8; 16],
-    /// Name that people gave the key.
+    /// The key's display name.
     pub key_name: Arc<str>,
-    /// First characters of the key, for people and logs.
+    /// The first characters of the key, for display and logs.
     pub key_prefix: Arc<str>,
-    /// The user whom the key belongs to.
+    /// The user who owns the key.
     pub user: Option<[u8; 16]>,
     /// The team that the key belongs to.
     pub team: Option<[u8; 16]>,
-    /// Named class of the key.
+    /// The key's tier.
     pub tier: Tier,
-    /// How urgent its requests are when they do not say.
+    /// The priority of requests that do not specify one.
     pub priority: Priority,
-    /// How far up a request may raise itself.
+    /// The highest priority that a request can specify.
     pub ceiling: Priority,
-    /// The limits that bind it; a scope without any limit is left out.
+    /// The limits that apply to the caller. Scopes without any limits are omitted.
     pub tenants: Tenants,
-    /// What its sessions may use, where it has any.
+    /// The limits for each of the caller's sessions, if any are set.
     pub session: Option<SessionTerms>,
-    /// Which models it may use.
+    /// The models that the caller can use.
     pub models: ModelPatterns,
-    /// Which groups of routes it may use.
+    /// The route groups that the caller can use.
     pub scopes: Scopes,
-    /// The role of its user.
+    /// The role of the key's user.
     pub role: Option<Role>,
-    /// When the key ends.
+    /// The time at which the key expires.
     ///
     /// Units: microseconds of the wall clock since the Unix epoch.
     pub expires_at: Option<u64>,
-    /// The versions of its key, its user and its team that these limits are of.
+    /// The versions of the key, user and team from which these limits were read.
     pub versions: [u64; 3],
-    /// The most tokens of one request, where the key is served within a strict allowance only.
+    /// The maximum number of tokens per request. It is set only if the key is served under a strict allowance.
     pub request_tokens_max: Option<u64>,
-    /// The degraded mode in which it is served, if it is.
+    /// The degraded mode in which the caller is served, if any.
     pub degraded: Option<&'static str>,
-    /// What it bought, where it is a buyer of the marketplace.
+    /// The pass that the caller bought, if the caller is a marketplace buyer.
     pub pass: Option<Arc<Pass>>,
-    /// What only some callers have.
+    /// Settings that only some callers have.
     pub details: CallerDetails,
 }
 
-/// What binds a caller depending on its request.
+/// The restrictions whose effect depends on the individual request.
 #[derive(Clone, Debug, Default)]
 pub struct CallerDetails {
-    /// Quotas for some models, of its key, user and team.
+    /// The per-model quotas of the key, its user and its team.
     pub(super) of_models: Vec<(ModelPatterns, TenantLimits)>,
-    /// The regions of its team.
+    /// The regions to which the key's team is restricted.
     pub(super) regions: Option<Arc<[String]>>,
     /// The allow-lists of the key, its team and their profiles. A request must pass all of them.
     pub(super) allowed_ips: Vec<AllowedIps>,
-    /// What it was made of, where a request may name another person or team.
+    /// The record from which the caller was built. It is kept if a request can specify a different end user or team.
     pub(super) record: Option<Arc<Record>>,
 }
 
 impl Caller {
-    /// The limits that bind a request for the model that has these names.
+    /// Returns the limits that apply to a request for the model with these names.
     pub fn tenants_for(&self, names: &[&str]) -> Tenants {
         let groups = self.details.of_models.iter().filter(|(models, _)| names.iter().any(|name| models.allows(name)));
         let mut more = groups.map(|(_, limits)| limits).peekable();
@@ -79,18 +79,18 @@ impl Caller {
         }
     }
 
-    /// Its quotas that bind requests for some models only.
+    /// Returns the caller's per-model quotas.
     pub fn tenants_of_models(&self) -> impl Iterator<Item = &TenantLimits> {
         self.details.of_models.iter().map(|(_, limits)| limits)
     }
 
-    /// Whether a quota of money applies to any of its requests.
+    /// Returns whether a budget applies to any of the caller's requests.
     pub fn has_budget(&self) -> bool {
         let mut quotas = self.tenants.iter().chain(self.tenants_of_models()).flat_map(|tenant| tenant.quotas.iter());
         quotas.any(|(kind, _)| kind.is_money()) || self.session.is_some_and(|terms| terms.cost_nano_usd.is_some())
     }
 
-    /// The regions that its requests may not leave, if its team is bound to some.
+    /// Returns the regions in which the caller's requests must stay, if its team is restricted.
     pub fn regions(&self) -> Option<&Arc<[String]>> {
         self.details.regions.as_ref()
     }
@@ -100,31 +100,32 @@ impl Caller {
         self.details.allowed_ips.iter().all(|list| list.allows(client))
     }
 
-    /// Where its requests name the person who asks, if they may: a header, or `user` for the body.
+    /// Returns the source of the end-user identity in the caller's requests, if the key has one. The source is a header
+    /// name, or `user` for the body field.
     pub fn people_by(&self) -> Option<&str> {
         Some(&self.details.record.as_ref()?.people.as_ref()?.by)
     }
 }
 
-/// A key's named class.
+/// A named service class for keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Tier {
-    /// The company's own interactive work.
+    /// The tier for the company's own interactive workloads.
     Internal,
-    /// Partners.
+    /// The tier for partners.
     Partner,
-    /// Everyone without another tier.
+    /// The default tier.
     Standard,
-    /// The outside world.
+    /// The tier for external clients.
     External,
 }
 
 impl Tier {
-    /// Every tier, the most urgent first.
+    /// All tiers, from highest to lowest priority.
     pub const ALL: [Self; 4] = [Self::Internal, Self::Partner, Self::Standard, Self::External];
 
-    /// The priority of a key that has none of its own.
+    /// Returns the default priority of keys in this tier.
     pub fn priority(self) -> Priority {
         match self {
             Self::Internal => Priority(1),
@@ -134,7 +135,7 @@ impl Tier {
         }
     }
 
-    /// Its name, as in JSON, SQL and headers.
+    /// Returns the tier's name as used in JSON, SQL and headers.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Internal => "internal",
@@ -144,33 +145,33 @@ impl Tier {
         }
     }
 
-    /// The tier of that name.
+    /// Parses a tier name.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|tier| tier.as_str() == name)
     }
 }
 
-/// The models that a key may use: names, or patterns with one `*`. Without any, all of them.
+/// The models that a key can use, as names or as patterns with one `*`. An empty list allows all models.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ModelPatterns(Arc<[Arc<str>]>);
 
 impl ModelPatterns {
-    /// Allows what any of `patterns` matches; none allows every model.
+    /// Creates a list that allows any model matching one of `patterns`. An empty list allows all models.
     pub fn new(patterns: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         Self(patterns.into_iter().map(|pattern| Arc::from(pattern.as_ref())).collect())
     }
 
-    /// Whether `model` may be used.
+    /// Returns whether `model` is allowed.
     pub fn allows(&self, model: &str) -> bool {
         self.0.is_empty() || self.0.iter().any(|pattern| matches(pattern, model))
     }
 
-    /// Whether every model is allowed.
+    /// Returns whether the list is empty, which allows all models.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The patterns, as they were given.
+    /// Returns the patterns in their original form.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(AsRef::as_ref)
     }
@@ -198,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn no_pattern_allows_every_model_and_a_star_stands_for_any_middle() {
+    fn no_pattern_allows_every_model_and_a_star_matches_any_substring() {
         assert!(ModelPatterns::default().allows("anything"));
         let some = ModelPatterns::new(["gpt-4", "claude-*", "*-mini", "a*a"]);
         for model in ["gpt-4", "claude-", "claude-opus", "gpt-4o-mini", "aa", "aba"] {

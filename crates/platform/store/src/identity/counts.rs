@@ -1,37 +1,37 @@
-//! What lookups came to, layer by layer.
+//! Counters of key lookup results for each layer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How often a layer was asked and what it said, since the start; for `tokligence_token_lookup_total`.
+/// The number of lookups by layer and result since startup, exported as `tokligence_token_lookup_total`.
 #[derive(Debug, Default)]
 pub struct LookupCounts {
-    /// Found in memory.
+    /// Lookups that were served from memory.
     pub lru_hit: AtomicU64,
-    /// Not known in memory, or not fresh there.
+    /// Lookups whose key was missing from memory or stale.
     pub lru_miss: AtomicU64,
-    /// Found in Redis.
+    /// Lookups that found the key in Redis.
     pub redis_hit: AtomicU64,
-    /// Not in Redis.
+    /// Lookups that did not find the key in Redis.
     pub redis_miss: AtomicU64,
-    /// Redis was asked and did not answer.
+    /// Lookups that queried Redis and received no response.
     pub redis_error: AtomicU64,
-    /// Found in the database, in force.
+    /// Lookups that found an active key in the database.
     pub sql_hit: AtomicU64,
-    /// Not in the database, or no longer in force.
+    /// Lookups whose key was missing from the database or no longer active.
     pub sql_miss: AtomicU64,
-    /// The database was asked and did not answer.
+    /// Lookups that queried the database and received no response.
     pub sql_error: AtomicU64,
-    /// Found in the snapshot, while the stores are down.
+    /// Lookups that found the key in the snapshot while the stores were down.
     pub snapshot_hit: AtomicU64,
-    /// Not in the snapshot either.
+    /// Lookups that fell back to the snapshot and did not find the key.
     pub snapshot_miss: AtomicU64,
-    /// Served within the strict allowance of `fail_open`.
+    /// Requests that were served under the strict allowance of `fail_open`.
     pub mode_open: AtomicU64,
-    /// Refused by `fail_closed`.
+    /// Requests that were rejected under `fail_closed`.
     pub mode_closed: AtomicU64,
-    /// Snapshots taken.
+    /// The number of snapshots taken.
     pub snapshot_refreshes: AtomicU64,
-    /// The longest that a request waited for the stores.
+    /// The longest time that a request has waited for the stores.
     ///
     /// Units: microseconds.
     pub waited_us_max: AtomicU64,
@@ -42,7 +42,7 @@ impl LookupCounts {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Every count with its layer and its result.
+    /// Returns all lookup counters as `(layer, result, count)` tuples.
     pub fn all(&self) -> [(&'static str, &'static str, u64); 12] {
         [
             ("lru", "hit", &self.lru_hit),

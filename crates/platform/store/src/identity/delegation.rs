@@ -3,7 +3,7 @@
 //! A key stores where its rights came from. Its effective rights are computed from the current user and team whenever the key is loaded.
 
 use super::caller::ModelPatterns;
-use super::people::MemberKeys;
+use super::owners::MemberKeys;
 use super::record::Record;
 use super::scopes::Role;
 use ledger::model::Priority;
@@ -64,7 +64,7 @@ impl Delegation {
 
     /// Reduces a record to the key's effective rights. Returns false if the key's user has lost the team that the key depends on.
     pub(super) fn apply(self, record: &mut Record, owner: &OwnerState, is_sign_in: bool) -> bool {
-        // A lead's role applies only to the team that she leads now.
+        // The lead role applies only to the team that the user currently leads.
         let leads_elsewhere = record.role == Some(Role::TeamLead) && !owner.is_primary_team;
         let limit = if leads_elsewhere { Some(Role::GatewayUser) } else { self.role_limit };
         record.role = record.role.map(|role| limit.map_or(role, |limit| role.intersect(limit)));

@@ -1,9 +1,9 @@
-//! Making, changing and removing keys, users and teams: what the admin routes and the command line do.
+//! Creates, updates and deletes keys, users and teams on behalf of the admin routes and the CLI.
 //!
-//! A revocation goes to the ledger first and to the database then, see [`Identity::revoke_key`].
+//! A revocation is written to the ledger first and then to the database. See [`Identity::revoke_key`].
 
 use super::breaker::Down;
-use super::reports::Size;
+use super::report_queue::Size;
 use super::store::{DayUse, ListPage, OutboxRow, OutsideChange, Store};
 use super::{
     Actor, AuditEvent, Database, Identity, Key, KeyChange, KeyHash, KeyRef, NewKey, NewOwner, Once, Owner, OwnerChange,
@@ -19,16 +19,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How soon a revocation is tried again that the database did not take.
+/// The retry interval for a revocation or an audit event that could not be written to the database.
 const AGAIN: Duration = Duration::from_millis(500);
 /// The maximum time that a change waits for its audit record. The measured distance to the database is added.
 const NOTED_WITHIN: Duration = Duration::from_millis(250);
 
 impl Identity {
-    /// Makes a key; the secret is never to be had again.
+    /// Creates a key and returns it with its secret. The secret cannot be retrieved later.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub fn create_key<'a>(
         &'a self,
         new: &'a NewKey,
@@ -38,63 +38,64 @@ impl Identity {
         Box::pin(async move { self.change(self.store().create(new, once, actor)).await })
     }
 
-    /// What a request that is to be done once has made already: its id.
+    /// Returns the ID of the object that an idempotent request has already created, if any.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn done(&self, once: &Once) -> Result<Option<String>, StoreError> {
         self.read(self.store().done(once)).await
     }
 
-    /// Claims a request that is to be done once, elsewhere than in the database; true when it was done already.
+    /// Claims an idempotent request whose effect is outside the database. Returns true if the request has already been
+    /// completed.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn claim(&self, once: &Once) -> Result<bool, StoreError> {
         self.change(self.store().claim(once)).await
     }
 
-    /// Says that a claimed request is done.
+    /// Marks a claimed request as completed.
     pub async fn confirm(&self, once: &Once) -> Result<(), StoreError> {
         self.change(self.store().confirm(once)).await
     }
 
-    /// Says that a claimed request did nothing.
+    /// Releases the claim on a request that had no effect.
     pub async fn unclaim(&self, once: &Once) -> Result<(), StoreError> {
         self.change(self.store().unclaim(once)).await
     }
 
-    /// One page (at most [`super::PAGE`]) of keys in the order of their making.
+    /// Returns one page of at most [`super::PAGE`] keys, in creation order.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn list_keys(&self, with_revoked: bool, page: ListPage) -> Result<Vec<Key>, StoreError> {
         let list = move |database| async move { Store::new(database).list(with_revoked, &page).await };
         self.report(Size::Page, list).await
     }
 
-    /// Shows a key.
+    /// Returns the specified key.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn key(&self, which: &KeyRef) -> Result<Key, StoreError> {
         self.read(self.store().get(which)).await
     }
 
-    /// Changes a key.
+    /// Updates a key.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn update_key(&self, which: &KeyRef, change: &KeyChange, actor: &Actor) -> Result<Key, StoreError> {
         let (key, hashes) = self.change(self.store().update(which, change, actor)).await?;
         self.drop_everywhere(&hashes).await;
         Ok(key)
     }
 
-    /// Gives a key a new secret; the one before is good until `until_wall_us`.
+    /// Rotates a key's secret. The previous secret stays valid until `until_wall_us`.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn rotate_key(
         &self,
         which: &KeyRef,
@@ -107,19 +108,21 @@ impl Identity {
         Ok((key, secret))
     }
 
-    /// A key and the hashes of its secrets, for the ledger to revoke.
+    /// Returns a key and the hashes of its secrets, so that the ledger can revoke them.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn secrets(&self, which: &KeyRef) -> Result<(Key, Vec<KeyHash>), StoreError> {
         self.read(self.store().secrets(which)).await
     }
 
-    /// Takes a key back in the database, for ever; once more changes nothing. From its return on no lookup on this node
-    /// finds it; on others when the ledger has it, which is to get it before.
+    /// Permanently revokes a key in the database. The operation is idempotent.
+    ///
+    /// Once it returns, lookups on this node reject the key. Other nodes reject the key once the ledger has the
+    /// revocation, which must be written to the ledger first.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub fn revoke_key<'a>(&'a self, which: &'a KeyRef, actor: &'a Actor) -> BoxFuture<'a, Result<Key, StoreError>> {
         Box::pin(async move {
             let (key, hashes) = self.read(self.store().secrets(which)).await?;
@@ -129,11 +132,11 @@ impl Identity {
         })
     }
 
-    /// A key and the hashes of its secrets: from the database, or as memory or the snapshot know it while that does not
-    /// answer.
+    /// Returns a key and the hashes of its secrets from the database. Falls back to memory and the snapshot if the
+    /// database is unavailable.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn key_to_revoke(&self, which: &KeyRef) -> Result<(Arc<Caller>, Vec<KeyHash>), StoreError> {
         let down = match self.secrets(which).await {
             Ok((key, hashes)) => return Ok((key.caller, hashes)),
@@ -166,18 +169,19 @@ impl Identity {
         });
     }
 
-    /// Makes a user or a team.
+    /// Creates a user or a team.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn create_owner(&self, new: NewOwner, once: Option<&Once>, actor: &Actor) -> Result<Owner, StoreError> {
         self.change(self.store().create_owner(new, once, actor)).await
     }
 
-    /// Makes all of these users, if `is_meant` and none of them is refused; gives those that are, by their numbers.
+    /// Creates all of these users if `is_meant` is set and none of them is rejected. Returns the errors of the rejected
+    /// users with their numbers.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn create_users(
         &self,
         new: Vec<(usize, NewOwner)>,
@@ -187,48 +191,49 @@ impl Identity {
         self.change(self.store().create_users(new, is_meant, actor)).await
     }
 
-    /// The names of keys, users and teams, as far as they have one and the database answers.
+    /// Returns the names of these keys, users and teams. Omits unnamed scopes, and returns an empty map if the database
+    /// is unavailable.
     pub async fn names(&self, of: &[Scope]) -> BTreeMap<Scope, String> {
         self.read(self.store().names(of)).await.unwrap_or_default()
     }
 
-    /// The same, or why nobody can say.
+    /// Returns the names of these keys, users and teams. Unlike `names`, this function reports database errors.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn names_or_why(&self, of: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
         self.read(self.store().names(of)).await
     }
 
-    /// One page of users, or of teams, in the order of their making.
+    /// Returns one page of users or teams, in creation order.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn owners(&self, kind: ScopeKind, page: ListPage) -> Result<Vec<Owner>, StoreError> {
         let list = move |database| async move { Store::new(database).owners(kind, &page).await };
         self.report(Size::Page, list).await
     }
 
-    /// Shows a user or a team.
+    /// Returns the specified user or team.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn owner(&self, kind: ScopeKind, which: &OwnerRef) -> Result<Owner, StoreError> {
         self.read(self.store().owner(kind, which)).await
     }
 
-    /// The teams that may pay for what a user asks, the present one first.
+    /// Returns the teams to which a user can bill requests, starting with the user's current team.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn teams_of(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
         self.read(self.store().teams_of(user)).await
     }
 
-    /// Changes a user or a team.
+    /// Updates a user or a team.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn update_owner(
         &self,
         kind: ScopeKind,
@@ -241,20 +246,20 @@ impl Identity {
         Ok(owner)
     }
 
-    /// Removes a user or a team for ever; the ledger is to revoke it before.
+    /// Permanently removes a user or a team. The revocation must be written to the ledger first.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_owner(&self, owner: &Owner, actor: &Actor) -> Result<(), StoreError> {
         self.change(self.store().remove(owner.scope, &owner.name, actor)).await?;
         self.doubt(owner.scope);
         Ok(())
     }
 
-    /// Every price, the oldest of a model first.
+    /// Returns all prices, with each model's oldest price first.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn prices(&self) -> Result<Vec<StoredPrice>, StoreError> {
         self.read(self.store().prices()).await
     }
@@ -288,26 +293,27 @@ impl Identity {
         self.change(self.store().set_list_prices(is_enabled, actor)).await
     }
 
-    /// The number of the last change that is noted in the database, of prices and of all else.
+    /// Returns the sequence number of the last change recorded in the database, whether to a price or to anything else.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn last_change(&self) -> Result<u64, StoreError> {
         self.read(self.store().last_change()).await
     }
 
-    /// Sets the price of a model from a moment of the wall clock on.
+    /// Sets a model's price, effective from the wall-clock time `from`.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn set_price(&self, model: &str, price: Price, from: u64, actor: &Actor) -> Result<(), StoreError> {
         self.change(self.store().set_price(model, price, from, actor)).await
     }
 
-    /// The same with its way back to the one `before`; where it `corrects`, calls since then get it, too. Gives the id of that correction.
+    /// Sets a model's price and records `before` for rollback. If `corrects` is set, the price also applies
+    /// retroactively to requests since its start time. Returns the ID of that correction.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn replace_price(
         &self,
         new: &StoredPrice,
@@ -318,10 +324,10 @@ impl Identity {
         self.change(self.store().replace_price(new, before, corrects, actor)).await
     }
 
-    /// Sets the prices of a catalogue from a moment of the wall clock on.
+    /// Imports the prices of a catalog, effective from the wall-clock time `from`.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn import_prices(
         &self,
         prices: &BTreeMap<String, Price>,
@@ -331,16 +337,18 @@ impl Identity {
         self.change(self.store().import_prices(prices, from, actor)).await
     }
 
-    /// Forgets all prices of a model.
+    /// Deletes all prices of a model.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_price(&self, model: &str, actor: &Actor) -> Result<(), StoreError> {
         self.change(self.store().remove_price(model, actor)).await
     }
 
-    /// Notes a change that was made elsewhere than in the database. It stands in the log at once, and in the database as
-    /// soon as that answers; this waits for it for a moment only.
+    /// Records an audit event for a change made outside the database.
+    ///
+    /// The event is logged immediately and written to the database as soon as the database responds. This function
+    /// waits only briefly for the write.
     pub async fn note(&self, event: OutsideChange) {
         tracing::info!(actor = %event.actor, action = event.action, target_name = event.target_name, "changed");
         let job = Job::new("pending-audit-events").needs_database();
@@ -348,40 +356,41 @@ impl Identity {
             self.jobs().schedule(job, Schedule::until_success(AGAIN), (self.clone(), event), |(identity, event)| {
                 Box::pin(async move {
                     match identity.store().note(event).await {
-                        // Of one whose outcome is unknown, a second row would be worse than none: the log has it.
+                        // Do not retry a write with an unknown outcome. A duplicate row is worse than a missing row,
+                        // because the event is also in the log.
                         Ok(()) | Err(StoreError::Indeterminate(_)) => Ok(()),
                         Err(error) => Err(error.into()),
                     }
                 })
             });
-        // Whoever stops waiting leaves it to the task.
+        // The job continues in the background after the timeout.
         let _ = tokio::time::timeout(self.allow_for_distance(NOTED_WITHIN), writing).await;
     }
 
-    /// One page of changes, the latest first.
+    /// Returns one page of audit events, newest first.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn audit(&self, before: Option<u64>) -> Result<Vec<AuditEvent>, StoreError> {
         self.report(Size::Page, move |database| async move { Store::new(database).audit(before).await }).await
     }
 
-    /// What the ledger is still to get.
+    /// Returns the changes that have not yet been delivered to the ledger.
     pub async fn outbox(&self) -> Result<Vec<OutboxRow>, StoreError> {
         self.read(self.store().outbox()).await
     }
 
-    /// Has the database show what keys have used of their tokens for the day; gives how many rows were others.
+    /// Writes each key's daily token usage to the database. Returns the number of rows that changed.
     pub async fn note_day_use(&self, all: &[DayUse]) -> Result<usize, StoreError> {
         self.change(self.store().note_day_use(all)).await
     }
 
-    /// Takes a row out of the outbox.
+    /// Deletes a row from the outbox.
     pub async fn remove_outbox_row(&self, id: u64) -> Result<(), StoreError> {
         self.change(self.store().remove_outbox_row(id)).await
     }
 
-    /// The limits of a tenant, as the database has them.
+    /// Returns a tenant's limits as stored in the database.
     pub async fn limits_of(&self, scope: Scope) -> Result<Option<TenantLimits>, StoreError> {
         self.read(self.store().limits_of(scope)).await
     }
@@ -390,7 +399,7 @@ impl Identity {
         &self.inner.layers.durable
     }
 
-    /// Reads from the durable store, unless it is down or falls silent: then nobody waits for it.
+    /// Runs a read on the database. Fails without further waiting if the database is down or stops responding.
     pub(super) async fn read<T: Send>(
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,
@@ -399,11 +408,13 @@ impl Identity {
         done.unwrap_or(Err(StoreError::Down(sqlx::Error::PoolTimedOut)))
     }
 
-    /// Reads much: when it has its turn among other reports, and on their connections. What was begun goes on when nobody waits for it
-    /// any more, since the database does.
+    /// Runs a large read on the report connections, after waiting in the report queue.
+    ///
+    /// A read that has started continues even if the caller stops waiting, because the database continues to execute
+    /// it.
     ///
     /// # Errors
-    /// [`StoreError::Busy`], and those of the work.
+    /// Returns [`StoreError::Busy`] if the queue is full or the wait times out, or the error of the read.
     pub async fn report<T, F>(&self, size: Size, work: impl FnOnce(Database) -> F + Send) -> Result<T, StoreError>
     where
         T: Send + 'static,
@@ -423,7 +434,8 @@ impl Identity {
         .await
     }
 
-    /// As [`Identity::read`], for a change: of one that was begun nobody knows whether it is there.
+    /// Runs a write in the same way as [`Identity::read`]. If the database stops responding after the write has
+    /// started, the outcome is indeterminate.
     pub(super) async fn change<T: Send>(
         &self,
         work: impl Future<Output = Result<T, StoreError>> + Send,
@@ -438,11 +450,12 @@ impl Identity {
     pub(super) async fn drop_everywhere(&self, hashes: &[KeyHash]) {
         hashes.iter().for_each(|hash| self.forget(hash));
         self.inner.layers.demote(hashes).await;
-        // A lookup of before may have written to Redis in between; what it wrote to memory is not believed.
+        // An earlier lookup may have written to Redis in the meantime. Invalidate again to discard what it cached in
+        // memory.
         hashes.iter().for_each(|hash| self.forget(hash));
     }
 
-    /// Has the stores asked again about every key of a tenant that memory knows.
+    /// Marks all cached keys of a tenant as stale, so that they are reloaded from the stores.
     pub(super) fn doubt(&self, scope: Scope) {
         self.inner.payers.doubt(scope);
         self.inner.cache.sift(|_, caller| {

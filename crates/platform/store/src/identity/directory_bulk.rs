@@ -1,4 +1,4 @@
-//! What the directory does with many at once: profiles, and what comes from sheets and other gateways.
+//! Directory operations that affect many entries: profiles, and imports from spreadsheets and other gateways.
 
 use super::{Actor, Extra, Identity, Key, KeyHash, LimitsChange, ModelsOwner, Owner, Profile, StoreError, Taken};
 use crate::config::AllowedIps;
@@ -6,18 +6,19 @@ use futures_util::future::BoxFuture;
 use ledger::model::{QuotaKind, Scope};
 
 impl Identity {
-    /// All profiles, by their names.
+    /// Returns all profiles, ordered by name.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn profiles(&self) -> Result<Vec<Profile>, StoreError> {
         self.read(self.store().profiles()).await
     }
 
-    /// Makes a profile, or changes it with all who have it; what is not named stays.
+    /// Creates or updates a profile, and applies the change to everything that uses the profile. Unspecified settings
+    /// are unchanged.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn set_profile(
         &self,
         name: &str,
@@ -28,34 +29,34 @@ impl Identity {
         self.change(self.store().set_profile(name, change, allowed_ips, actor)).await
     }
 
-    /// Removes a profile that nobody has.
+    /// Deletes a profile that is not in use.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn remove_profile(&self, name: &str, actor: &Actor) -> Result<(), StoreError> {
         self.change(self.store().remove_profile(name, actor)).await
     }
 
-    /// What somebody has on top of their quotas for a while.
+    /// Returns the temporary quota increases of a key, user or team.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn extras(&self, of: Scope) -> Result<Vec<Extra>, StoreError> {
         self.read(self.store().extras(of)).await
     }
 
-    /// What anybody has on top of their quotas for a while.
+    /// Returns the temporary quota increases of all keys, users and teams.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn all_extras(&self) -> Result<Vec<Extra>, StoreError> {
         self.read(self.store().all_extras()).await
     }
 
-    /// Raises a quota until a moment; nothing ends what was on top of it.
+    /// Raises a quota until `ends_at`. An amount of zero cancels the existing increase.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn give_extra(
         &self,
         of: Scope,
@@ -67,18 +68,18 @@ impl Identity {
         self.change(self.store().give_extra(of, quota, amount, ends_at, actor)).await
     }
 
-    /// Takes back what is over by now; says how many there were.
+    /// Reverts the quota increases that have expired by `now`, and returns their number.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn end_extras(&self, now: u64) -> Result<usize, StoreError> {
         self.change(self.store().end_extras(now, &Actor::node())).await
     }
 
-    /// Sets quotas of somebody for a group of models; what is not named stays.
+    /// Sets the quotas of a key, user or team for a group of models. Unspecified quotas are unchanged.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn set_model_quotas(
         &self,
         of: Scope,
@@ -91,51 +92,51 @@ impl Identity {
         Ok(())
     }
 
-    /// Whose a scope of models is; none where those quotas are gone.
+    /// Returns the owner of a per-model quota scope, or `None` if those quotas no longer exist.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn owner_of_models(&self, of: Scope) -> Result<Option<ModelsOwner>, StoreError> {
         self.read(self.store().owner_of_models(of)).await
     }
 
-    /// Takes the names of somebody who was removed out of records, reports and audit.
+    /// Erases the names of a removed user from records, reports and the audit log.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn forget_person(&self, person: &Owner, actor: &Actor) -> Result<(), StoreError> {
         self.change(self.store().forget(person, actor)).await
     }
 
-    /// The keys that have secrets with these hashes now, revoked or not.
+    /// Returns the keys whose current secrets have these hashes, including revoked keys.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn keys_with(&self, hashes: &[KeyHash]) -> Result<Vec<(KeyHash, Key)>, StoreError> {
         self.read(self.store().with_hashes(hashes)).await
     }
 
-    /// What was spent elsewhere of a quota and counts here already: the period that it was spent in, and how much.
+    /// Returns the external spend that has already been counted against a quota, as its period and amount.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn spent_elsewhere(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
         self.read(self.store().spent_elsewhere(scope)).await
     }
 
-    /// Notes that.
+    /// Records the external spend that has been counted against a quota.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn note_spent_elsewhere(&self, scope: &str, period: &str, nano_usd: u64) -> Result<(), StoreError> {
         self.change(self.store().note_spent_elsewhere(scope, period, nano_usd)).await
     }
 
-    /// Makes and changes people, teams and keys as another source has them, if `is_meant` and none of them is refused; gives those that are,
-    /// by their places.
+    /// Creates and updates users, teams and keys from an external source, if `is_meant` is set and no entry is
+    /// rejected. Returns the errors of the rejected entries with their indexes.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub fn take_over<'a>(
         &'a self,
         all: &'a [Taken],

@@ -1,6 +1,8 @@
-//! Callers whom an issuer vouches for: the company's sign-in, or a cluster of Kubernetes. What it says of somebody becomes a key here that nobody
-//! can present, so that all that is known of keys holds for callers with tokens, too: limits, reports, suspension, and what memory, Redis and the
-//! snapshot know while the database is away.
+//! Authenticates callers with tokens from an issuer, such as the company's identity provider or a Kubernetes cluster.
+//!
+//! The issuer's claims about a subject are stored as an internal key that no client can present. All key features
+//! therefore also apply to callers with tokens: limits, reports, suspension, and the fallback to memory, Redis and the
+//! snapshot while the database is unavailable.
 
 use super::secret::KeyHash;
 use super::store::{Actor, StoreError};
@@ -14,21 +16,21 @@ use std::cmp::Ordering;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// The longest token that is looked at. The headers of a request have 64 KB by default.
+/// The maximum size of a token. Request headers are limited to 64 KB by default.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
-/// Tokens that were verified and are remembered, each with 72 bytes.
+/// The maximum number of cached verified tokens. Each entry takes 72 bytes.
 const TOKENS_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
 
-/// How long a token is remembered that came while the database was away.
+/// The time for which a token is cached if it arrived while the database was unavailable.
 const UNWRITTEN_US: u64 = 5_000_000;
 
-/// What an issuer says of somebody, in the words of this gateway.
+/// An issuer's claims about a subject, mapped to this gateway's concepts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each flag is an independent fact about the claims")]
 pub struct Vouched {
-    /// The issuer, as the configuration calls it.
+    /// The issuer's name in the configuration.
     pub issuer: String,
-    /// Who it is there, the same for ever: `ISSUER SUBJECT`.
+    /// The subject's permanent identity at the issuer: `ISSUER SUBJECT`.
     pub id: String,
     /// `ISSUER SUB`, if `id` is read from another claim. Earlier releases and configurations linked users by this value.
     pub former_id: Option<String>,
@@ -38,7 +40,7 @@ pub struct Vouched {
     /// Whether the claims come from an interactive sign-in, which makes them current.
     #[serde(skip)]
     pub is_interactive: bool,
-    /// The name that people read.
+    /// The display name.
     pub name: String,
     /// The email address, unless the issuer marks it as unverified.
     pub email: Option<String>,
@@ -46,28 +48,29 @@ pub struct Vouched {
     pub is_email_verified: bool,
     /// Whether another issuer lists the address's domain.
     pub is_other_issuers_domain: bool,
-    /// Whether the issuer says any address. Without one it is a program.
+    /// Whether the claims include any email address. A subject without an address is a program.
     pub is_person: bool,
-    /// Whether the issuer says who is in which team.
+    /// Whether the issuer provides team memberships.
     pub names_teams: bool,
-    /// The profile of a person who is made; empty for none.
+    /// The profile for a newly created user. An empty string means no profile.
     pub user_profile: String,
-    /// The profile of a team that is made; empty for none.
+    /// The profile for a newly created team. An empty string means no profile.
     pub team_profile: String,
-    /// The teams, by their names here.
+    /// The subject's teams, by their names on this gateway.
     pub teams: Vec<String>,
-    /// Whether teams that are unknown here are made.
+    /// Whether unknown teams are created automatically.
     pub new_teams: bool,
-    /// The role, where the issuer gives roles.
+    /// The role, if the issuer assigns roles.
     pub role: Option<&'static str>,
-    /// The priority, where it gives one.
+    /// The priority, if the issuer assigns one.
     pub priority: Option<u8>,
-    /// Whether somebody unknown is made here.
+    /// Whether an unknown subject is created automatically.
     pub may_be_new: bool,
 }
 
 impl Vouched {
-    /// The key that stands for it. What people present as a key begins otherwise.
+    /// Returns the hash of the internal key that represents the subject. Clients cannot present this key, because real
+    /// keys have a different prefix.
     pub(super) fn hash(&self) -> KeyHash {
         KeyHash::of(&format!("vouched {}", self.id))
     }
@@ -85,7 +88,7 @@ impl Vouched {
         self.issued_at_s.map_or(Ordering::Equal, |issued_at_s| issued_at_s.cmp(&last_change_s))
     }
 
-    /// All of it as one text: who said the same before changes nothing.
+    /// Serializes the claims to a string, which is compared with the previous claims to skip redundant updates.
     pub(super) fn said(&self) -> String {
         serde_json::to_string(self).expect("it is plain data")
     }
@@ -134,11 +137,13 @@ impl SignInRejection {
                 "This user has signed in too often. Use an existing sign-in, or try again when earlier ones have expired."
             }
             Self::Unknown => {
-                "This user is unknown here. Ask an admin to create the user, or to add your domain to the issuer's `domains`."
+                "This user does not exist on the gateway. Ask an admin to create the user, or to add your domain to \
+                 the issuer's `domains`."
             }
-            Self::Removed => "This user was removed. Ask an admin to create the user again.",
+            Self::Removed => "This user was deleted. Ask an admin to create the user again.",
             Self::NoEmail => {
-                "This user is unknown here, and the identity provider sent no verified email address. Verify your address, or sign in with `gateway login` first."
+                "This user does not exist on the gateway, and the identity provider sent no verified email address. \
+                 Verify your address, or sign in with `gateway login` first."
             }
             Self::AlreadyLinked => {
                 "This email address belongs to a user who is linked to a different identity. If that user is you, ask a root admin to run `gateway user unlink`."
@@ -150,9 +155,10 @@ impl SignInRejection {
                 "This identity provider cannot sign in the user with this email address. Use your company's provider, or ask an admin to add the domain to the issuer's `domains`."
             }
             Self::NoTeam => {
-                "This user is in no team: none of the identity provider's groups matches a team here. Ask an admin to add you to one."
+                "This user has no team, because none of their identity provider groups matches a team on the gateway. \
+                 Ask an admin to add you to a team."
             }
-            Self::Suspended => "This user is suspended. Ask your team lead or an admin.",
+            Self::Suspended => "This user is suspended. Contact your team lead or an admin.",
         }
     }
 }
@@ -171,16 +177,17 @@ impl KeyExpiry {
     }
 }
 
-/// Who verifies tokens.
+/// A verifier of tokens from the configured issuers.
 pub trait Issuers: Send + Sync {
-    /// Whom a token is of, and when it ends, in microseconds of the wall clock.
+    /// Verifies a token. Returns its claims and its expiration time in wall-clock microseconds.
     ///
     /// # Errors
-    /// [`LookupError::Token`] with what is wrong with it, or [`LookupError::StoresDown`] where nobody can say yet.
+    /// Returns [`LookupError::Token`] with the reason if the token is invalid, or [`LookupError::StoresDown`] if it
+    /// cannot be verified yet.
     fn verify<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<(Vouched, u64), LookupError>>;
 }
 
-/// What memory knows of tokens: whose they are, and until when.
+/// The cache of verified tokens, with the internal key and expiration time of each token.
 pub(super) struct Tokens {
     issuers: OnceLock<Arc<dyn Issuers>>,
     known: Mutex<LruCache<KeyHash, (KeyHash, u64)>>,
@@ -194,13 +201,14 @@ impl Default for Tokens {
     }
 }
 
-/// Whether this is shaped like a token: three parts, of which the first is a JSON object (RFC 7519, 3.1).
+/// Returns whether the string has the format of a JWT: three parts, of which the first is a JSON object (RFC 7519,
+/// 3.1).
 pub(super) fn is_token(presented: &str) -> bool {
     presented.starts_with("eyJ") && presented.len() <= TOKEN_BYTES_MAX && presented.matches('.').count() == 2
 }
 
 impl Tokens {
-    /// The key that a token stands for.
+    /// Returns the hash of the internal key for a cached token.
     pub(super) fn key_of(&self, token: &str) -> Option<Result<KeyHash, LookupError>> {
         if self.issuers.get().is_none() {
             return Some(Err(LookupError::Unknown));
@@ -211,12 +219,12 @@ impl Tokens {
 }
 
 impl Identity {
-    /// Believes tokens that these have verified; the first ones that are named count.
+    /// Sets the verifier for tokens. Only the first call has an effect.
     pub fn believe(&self, issuers: Arc<dyn Issuers>) {
         let _ = self.inner.tokens.issuers.set(issuers);
     }
 
-    /// Finds the caller of a token that is not known yet. Many that come with the same one at once are answered by one question.
+    /// Resolves an uncached token to its caller. Concurrent lookups of the same token share one verification.
     pub(super) fn lookup_token<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Lookup> {
         Box::pin(async move {
             let flight = self.inner.cache.join(KeyHash::of(token));
@@ -231,7 +239,9 @@ impl Identity {
         let key = vouched.hash();
         let may_have_roles = self.inner.layers.verdicts.get().is_none_or(|verdicts| verdicts.knows_sign_in());
         if !may_have_roles {
-            return Err(LookupError::Token("tokens need an upgraded group: `gateway cluster upgrade finalize`"));
+            return Err(LookupError::Token(
+                "token authentication is unavailable until an admin runs `gateway cluster upgrade finalize`",
+            ));
         }
         match self.change(self.store().vouch(&vouched)).await {
             Ok(changed) => {
@@ -239,15 +249,15 @@ impl Identity {
                     self.drop_everywhere(&[key]).await;
                 }
             }
-            // Whom this node or another one knows already goes on.
-            // What the token says is written down when it is looked at again.
+            // Subjects that this or another node already knows can continue. The claims are stored when the token is
+            // next verified.
             Err(StoreError::Down(_) | StoreError::Indeterminate(_)) => until = until.min(agreed_us() + UNWRITTEN_US),
             Err(error) => {
-                tracing::info!(issuer = vouched.issuer, %error, "a token was refused");
+                tracing::info!(issuer = vouched.issuer, %error, "rejected a token");
                 return Err(LookupError::Token(match error {
-                    StoreError::Invalid { field: "team", .. } => "its team is unknown here",
+                    StoreError::Invalid { field: "team", .. } => "the token's team does not exist on this gateway",
                     StoreError::SignIn(rejection) => rejection.message(),
-                    _ => "whom it names cannot be made here: the gateway's log says why",
+                    _ => "the token's user could not be created; see the gateway log for details",
                 }));
             }
         }
@@ -259,10 +269,11 @@ impl Identity {
         }
     }
 
-    /// Lets somebody in who has signed in: makes or changes the person, and gives a key that ends with the sign-in.
+    /// Completes a sign-in by creating or updating the user. Returns the user and a secret that expires with the
+    /// sign-in.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn sign_in(
         &self,
         vouched: &Vouched,
@@ -274,18 +285,19 @@ impl Identity {
         Ok((person, secret))
     }
 
-    /// Lets the program that shows this code ask models as a person, until then.
+    /// Authorizes the program that presents this device code to call models as the user until `ends_at`.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn allow_device(&self, code: &str, user: [u8; 16], ends_at: u64) -> Result<(), StoreError> {
         self.change(self.store().allow_device(code, user, ends_at)).await
     }
 
-    /// Gives that program its key and its end, once; none while nobody has let it in.
+    /// Returns the secret for a device code and its expiration time, at most once. Returns `None` until a user has
+    /// authorized the device.
     ///
     /// # Errors
-    /// See [`StoreError`].
+    /// Returns a [`StoreError`] if the operation fails.
     pub async fn device_secret(&self, code: &str) -> Result<Option<(Secret, u64)>, StoreError> {
         self.change(self.store().device_secret(code)).await
     }
@@ -319,12 +331,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn keys_stop_while_their_person_is_away_and_each_sign_in_has_its_own_end() {
+    async fn keys_stop_while_their_user_is_inactive_and_each_sign_in_expires_separately() {
         const HOUR_US: u64 = 3_600_000_000;
-        let (dir, server) = (tempfile::tempdir().unwrap(), support::PostgresServer::start().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let server = support::PostgresServer::start().unwrap();
         for url in [format!("sqlite:{}/keys.db", dir.path().display()), server.create("keys").unwrap()] {
             let identity = Identity::open(&url).await.unwrap();
-            let (now, company) = (agreed_us(), ann("company", true));
+            let now = agreed_us();
+            let company = ann("company", true);
             let (person, first) = identity.sign_in(&company, now + HOUR_US, Some(now - 1)).await.unwrap();
             let new =
                 crate::identity::NewKey { user: Some(person.scope.id), ..crate::identity::NewKey::named("laptop") };
@@ -344,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_looks_like_a_token_is_one() {
+    fn only_token_shaped_strings_are_treated_as_tokens() {
         assert!(is_token("eyJhbGciOiJub25lIn0.e30.") && is_token("eyJ.a.b"));
         let long = format!("eyJ.{}.b", "a".repeat(TOKEN_BYTES_MAX));
         for other in ["", "eyJ", "eyJ.a", "tok_a.b.c", "eyJ.a.b.c", &long] {

@@ -1,11 +1,11 @@
-//! An API key as people make, change and see it.
+//! Types for creating, updating and displaying API keys.
 
 use super::admin_settings::{ALLOWED_IPS, AdminSettings, END_USERS, EXPIRY, PROFILE, Restrictions, SUSPENDED};
 use super::caller::{Caller, ModelPatterns, Tier};
 use super::delegation::Delegation;
 use super::limits::{Limits, LimitsChange};
 use super::model_quotas::ModelQuotas;
-use super::people::MemberKeys;
+use super::owners::MemberKeys;
 use super::scopes::Scopes;
 use super::secret::KeyHash;
 use super::store::StoreError;
@@ -14,55 +14,56 @@ use crate::config::AllowedIps;
 use ledger::model::Priority;
 use std::sync::Arc;
 
-/// Longest name of a key, in characters.
+/// The maximum length of a key name, in characters.
 pub const NAME_CHARS_MAX: usize = 64;
 const PATTERNS_MAX: usize = 100;
 const PATTERN_CHARS_MAX: usize = 200;
 pub(super) const PRIORITY_MAX: u8 = 9;
 
-/// A key that is to be made.
+/// The settings of a key to be created.
 #[derive(Clone, Debug)]
 pub struct NewKey {
-    /// Its name, which no other key in force has.
+    /// The key's name, which must be unique among active keys.
     pub name: String,
-    /// Its class.
+    /// The key's tier.
     pub tier: Tier,
-    /// Its priority, where it is not its tier's.
+    /// The key's priority, if it overrides the tier's priority.
     pub priority: Option<Priority>,
-    /// How far up its requests may raise themselves; by default not at all.
+    /// The highest priority that a request can specify. By default, requests cannot raise their priority.
     pub ceiling: Option<Priority>,
-    /// Its limits.
+    /// The key's limits.
     pub limits: Limits,
-    /// The user whom it belongs to.
+    /// The user who owns the key.
     pub user: Option<[u8; 16]>,
-    /// The team that it belongs to, where it is not its user's.
+    /// The key's team, if it overrides the user's team.
     pub team: Option<[u8; 16]>,
-    /// The groups of routes that it may use.
+    /// The route groups that the key can use.
     pub scopes: Scopes,
-    /// The models that it may use, as names or patterns with one `*`; none means all.
+    /// The models that the key can use, as names or as patterns with one `*`. An empty list allows all models.
     pub models: Vec<String>,
-    /// What its calls are reported under where their requests say nothing; empty for nothing.
+    /// The reporting tag for requests that do not specify one. An empty string means no tag.
     pub tag: String,
-    /// When it ends.
+    /// The time at which the key expires.
     ///
     /// Units: microseconds of the wall clock since the Unix epoch.
     pub expires_at: Option<u64>,
-    /// The profile that gives it limits; empty for none.
+    /// The profile that provides the key's limits. An empty string means no profile.
     pub profile: String,
-    /// Since when it is refused, until it is resumed.
+    /// The time at which the key was suspended. The key is rejected until it is resumed.
     pub suspended_at: Option<u64>,
-    /// Where its requests name the person who asks: a header, or `user` for the body; empty where they name nobody.
+    /// The source of the end-user identity in requests: a header name, or `user` for the body field. An empty string
+    /// disables end-user identification.
     pub people_by: String,
-    /// The profile that each of these people gets at the first request; empty for none.
+    /// The profile that is assigned to each end user on their first request. An empty string means no profile.
     pub people_profile: String,
-    /// The networks that its requests must come from.
+    /// The networks from which the key can be used.
     pub allowed_ips: AllowedIps,
-    /// The origin of its rights.
+    /// The origin of the key's rights.
     pub delegation: Delegation,
 }
 
 impl NewKey {
-    /// A key of that name, of the standard tier, without limits.
+    /// Returns a key with this name, the standard tier and no limits.
     pub fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -96,38 +97,43 @@ impl NewKey {
         }
     }
 
-    /// Its priority, with the tier's where it has none.
+    /// Returns the key's priority, which defaults to the tier's priority.
     pub fn priority(&self) -> Priority {
         self.priority.unwrap_or_else(|| self.tier.priority())
     }
 
-    /// Its ceiling, with the priority where it has none.
+    /// Returns the key's priority ceiling, which defaults to its priority.
     pub fn ceiling(&self) -> Priority {
         self.ceiling.unwrap_or_else(|| self.priority())
     }
 
-    /// Says what is wrong with it.
+    /// Validates the key's settings.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`], naming the first field that is wrong.
+    /// Returns [`StoreError::Invalid`] for the first invalid field.
     pub fn check(&self, now_wall_us: u64) -> Result<(), StoreError> {
         match self.expires_at {
-            Some(at) if at <= now_wall_us => Err(StoreError::invalid("expires", "must be in the future")),
-            Some(at) if i64::try_from(at).is_err() => Err(StoreError::invalid("expires", "is too far away")),
+            Some(at) if at <= now_wall_us => {
+                Err(StoreError::invalid("expires", "The expiration time must be in the future."))
+            }
+            Some(at) if i64::try_from(at).is_err() => {
+                Err(StoreError::invalid("expires", "The expiration time is too far in the future."))
+            }
             _ => self.check_without_end(),
         }
     }
 
-    /// As [`NewKey::check`], for a key that may have ended already.
+    /// Validates the key like [`NewKey::check`], but allows a key that has already expired.
     pub(super) fn check_without_end(&self) -> Result<(), StoreError> {
         check_name(&self.name)?;
         if self.priority().0 > PRIORITY_MAX {
-            return Err(StoreError::invalid("priority", format!("must be from 0 to {PRIORITY_MAX}")));
+            return Err(StoreError::invalid("priority", format!("The priority must be between 0 and {PRIORITY_MAX}.")));
         }
         if self.ceiling() > self.priority() {
             return Err(StoreError::invalid(
                 "priority_ceiling",
-                "must be as urgent as the priority or more (0 is first)",
+                "The priority ceiling must be a number less than or equal to the key's priority (0 is the highest \
+                 priority).",
             ));
         }
         self.limits.check()?;
@@ -142,18 +148,19 @@ fn check_people_by(place: &str, has_user: bool) -> Result<(), StoreError> {
     let problem = if place.is_empty() {
         return Ok(());
     } else if has_user {
-        "is for the key of an application, and this one is a user's: give it a team instead"
+        "End users can be identified only for application keys, and this key belongs to a user. Assign the key to a \
+         team instead."
     } else if place.len() > NAME_CHARS_MAX || reqwest::header::HeaderName::from_lowercase(place.as_bytes()).is_err() {
-        "must be `user`, or the name of a header, as X-OpenWebUI-User-Email"
+        "The end-user source must be `user` or a header name, e.g. X-OpenWebUI-User-Email."
     } else if SECRETS.iter().any(|word| place.contains(word)) {
-        "names a header that holds a secret, which would stand in reports"
+        "The end-user source cannot be a header that contains credentials, because its value would appear in reports."
     } else {
         return Ok(());
     };
     Err(StoreError::invalid("people_by", problem))
 }
 
-/// What somebody else calls a person, as a name of at most so many characters that can be kept here.
+/// Converts a user's name from an external system to a valid name of at most `most` characters.
 pub(super) fn fitting_name(said: &str, most: usize) -> String {
     let name: String = said.trim().chars().map(|c| if is_of_name(c) { c } else { '_' }).take(most).collect();
     match check_name(name.trim()) {
@@ -163,58 +170,58 @@ pub(super) fn fitting_name(said: &str, most: usize) -> String {
 }
 
 pub(super) fn check_tag(tag: &str) -> Result<(), StoreError> {
-    let problem = || format!("must have at most {TAG_CHARS_MAX} characters that can be seen");
+    let problem = || format!("The tag must contain at most {TAG_CHARS_MAX} printable characters.");
     read_tag(tag).map(|_| ()).map_err(|_| StoreError::invalid("tag", problem()))
 }
 
-/// What is to change of a key; what is absent stays.
+/// A partial update of a key. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct KeyChange {
-    /// Its name.
+    /// The new name.
     pub name: Option<String>,
-    /// Its class. Without a priority beside it, the priority becomes the class's.
+    /// The new tier. Unless a priority is also specified, the priority is reset to the tier's priority.
     pub tier: Option<Tier>,
-    /// Its priority.
+    /// The new priority.
     pub priority: Option<Priority>,
-    /// Its ceiling.
+    /// The new priority ceiling.
     pub ceiling: Option<Priority>,
-    /// Its limits.
+    /// The changes to the key's limits.
     pub limits: LimitsChange,
-    /// Its user; `Some(None)` for none.
+    /// The new user. `Some(None)` removes the user.
     pub user: Option<Option<[u8; 16]>>,
-    /// Its team; `Some(None)` for none of its own.
+    /// The new team. `Some(None)` removes the team that was set on the key itself.
     pub team: Option<Option<[u8; 16]>>,
-    /// The groups of routes that it may use.
+    /// The route groups that the key can use.
     pub scopes: Option<Scopes>,
-    /// The models that it may use.
+    /// The models that the key can use.
     pub models: Option<Vec<String>>,
-    /// Its tag; empty for none.
+    /// The new tag. An empty string removes the tag.
     pub tag: Option<String>,
-    /// When it ends; `Some(None)` for never.
+    /// The new expiration time. `Some(None)` means that the key never expires.
     pub expires_at: Option<Option<u64>>,
-    /// The profile that gives it limits; empty for none.
+    /// The profile that provides the key's limits. An empty string removes the profile.
     pub profile: Option<String>,
-    /// Whether it is refused until it is resumed.
+    /// Whether the key is suspended. A suspended key is rejected until it is resumed.
     pub suspended: Option<bool>,
-    /// Where its requests name the person who asks; empty for nowhere.
+    /// The source of the end-user identity in requests. An empty string disables end-user identification.
     pub people_by: Option<String>,
-    /// The profile of new people; empty for none.
+    /// The profile for new end users. An empty string means no profile.
     pub people_profile: Option<String>,
-    /// The networks that its requests must come from.
+    /// The networks from which the key can be used.
     pub allowed_ips: Option<AllowedIps>,
-    /// The origin of its rights.
+    /// The origin of the key's rights.
     pub delegation: Option<Delegation>,
-    /// The version that is to be changed; another one is refused as stale.
+    /// The expected version of the key. The update is rejected as stale if the current version differs.
     pub version: Option<u64>,
 }
 
 impl KeyChange {
-    /// The key that it makes of another.
+    /// Returns the settings that result from applying this update to a key.
     pub(super) fn over(&self, now: &Key, wall_us: u64) -> NewKey {
         let caller = &now.caller;
         let tiers = self.tier.filter(|_| self.priority.is_none()).map(Tier::priority);
         let priority = self.priority.or(tiers).unwrap_or(caller.priority);
-        // A ceiling below the priority would be none.
+        // The ceiling must be at least as urgent as the priority.
         let ceiling = self.ceiling.unwrap_or(caller.ceiling.min(priority));
         NewKey {
             name: self.name.clone().unwrap_or_else(|| caller.key_name.to_string()),
@@ -250,7 +257,7 @@ impl KeyChange {
     }
 }
 
-/// Since when somebody is suspended, once it was asked for, or asked to end.
+/// Returns the suspension time that results from a request to suspend or resume. An existing suspension keeps its time.
 pub(super) fn suspended(asked: Option<bool>, now: Option<u64>, wall_us: u64) -> Option<u64> {
     match asked {
         None => now,
@@ -259,54 +266,54 @@ pub(super) fn suspended(asked: Option<bool>, now: Option<u64>, wall_us: u64) -> 
     }
 }
 
-/// A key as it is kept; neither the key itself nor its hash is in here.
+/// A stored key, without its secret or hash.
 #[derive(Clone, Debug)]
 pub struct Key {
-    /// Who calls with it.
+    /// The caller that the key authenticates as.
     pub caller: Arc<Caller>,
-    /// Its limits, as they were given.
+    /// The key's limits as they were configured.
     pub limits: Limits,
-    /// The team that was given for the key itself.
+    /// The team that was set on the key itself.
     pub own_team: Option<[u8; 16]>,
-    /// Name of its user.
+    /// The name of the key's user.
     pub user_name: Option<String>,
-    /// Name of its team.
+    /// The name of the key's team.
     pub team_name: Option<String>,
-    /// What its calls are reported under where their requests say nothing.
+    /// The reporting tag for requests that do not specify one.
     pub tag: Option<String>,
-    /// Raised with every change.
+    /// The key's version, which increases with every update.
     pub version: u64,
-    /// When it was made, in microseconds of the wall clock.
+    /// The time at which the key was created, in wall-clock microseconds.
     pub created_at: u64,
-    /// When it was last changed.
+    /// The time at which the key was last updated.
     pub updated_at: u64,
-    /// While its last rotation's overlap lasts: when the secret before ends.
+    /// The time at which the previous secret expires, during the overlap period of the last rotation.
     pub previous_until: Option<u64>,
-    /// Whether its user or its team was removed, so that it is refused.
+    /// Whether the key is rejected because its user or team was removed.
     pub disabled: bool,
-    /// When it was taken back, in microseconds of the wall clock.
+    /// The time at which the key was revoked, in wall-clock microseconds.
     pub revoked_at: Option<u64>,
-    /// The profile that gives it limits.
+    /// The profile that provides the key's limits.
     pub profile: Option<String>,
-    /// Since when it is refused, until it is resumed.
+    /// The time at which the key was suspended. The key is rejected until it is resumed.
     pub suspended_at: Option<u64>,
-    /// Since when it is refused with its user or its team, or by itself.
+    /// The time since which the key has been rejected, on its own account or because of its user or team.
     pub refused_since: Option<u64>,
-    /// Where it was taken over from.
+    /// The source from which the key was imported.
     pub source: Option<Source>,
-    /// The profile that each person gets whom its requests name.
+    /// The profile that is assigned to each end user identified in the key's requests.
     pub people_profile: Option<String>,
-    /// Its own quotas for some models.
+    /// The key's own per-model quotas.
     pub model_quotas: Vec<ModelQuotas>,
-    /// Its own IP allow-list.
+    /// The key's own IP allow-list.
     pub allowed_ips: AllowedIps,
-    /// The origin of its rights.
+    /// The origin of the key's rights.
     pub delegation: Delegation,
     /// The restrictions that an admin set.
     pub admin_settings: AdminSettings,
-    /// The member models and member priority of its team.
+    /// The member models and member priority of the key's team.
     pub team_members: MemberKeys,
-    /// Whether its user belongs to its team. True for a key without a user.
+    /// Whether the key's user belongs to the key's team. True for a key without a user.
     pub owner_is_member: bool,
 }
 
@@ -337,7 +344,7 @@ impl Key {
         self.source.as_ref().is_some_and(|source| source.origin == "sign-in")
     }
 
-    /// Whether it stands for sign-ins or for tokens of an issuer, so that its secrets are nobody's to renew.
+    /// Returns whether the key represents sign-ins or an issuer's tokens. The secrets of such a key cannot be rotated.
     pub fn is_of_sign_in(&self) -> bool {
         self.source
             .as_ref()
@@ -345,12 +352,12 @@ impl Key {
     }
 }
 
-/// Where a key, a user or a team was taken over from.
+/// The source from which a key, user or team was imported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// The other gateway, and what it is called there: `litellm:ID`.
+    /// The source gateway and the ID in that gateway, e.g. `litellm:ID`.
     pub origin: String,
-    /// What was said of it there the last time, as JSON.
+    /// The data that was last imported from the source, as JSON.
     pub said: String,
 }
 
@@ -360,22 +367,22 @@ pub fn hashed_origin(origin: &str) -> String {
     if origin.starts_with(MARK) { origin.to_owned() } else { format!("{MARK}{}", hex::encode(KeyHash::of(origin).0)) }
 }
 
-/// How people name a key.
+/// A user-supplied reference to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyRef {
-    /// Its id, 32 hexadecimal digits.
+    /// The key's ID, written as 32 hexadecimal digits.
     Id([u8; 16]),
-    /// Its first twelve characters.
+    /// The first twelve characters of the key.
     Prefix(String),
-    /// Its name.
+    /// The key's name.
     Name(String),
 }
 
 impl KeyRef {
-    /// Reads an id, a prefix or a name.
+    /// Parses a key ID, prefix or name.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`] for what looks like a whole key, which has no place in an address.
+    /// Returns [`StoreError::Invalid`] if the text looks like a complete key, which must not appear in a URL.
     pub fn parse(text: &str) -> Result<Self, StoreError> {
         if let Some(id) = parse_id(text) {
             return Ok(Self::Id(id));
@@ -385,37 +392,43 @@ impl KeyRef {
         }
         match text.chars().count() {
             12 => Ok(Self::Prefix(text.to_owned())),
-            _ => Err(StoreError::invalid("id", "must be a key's id, its first 12 characters or its name")),
+            _ => Err(StoreError::invalid("id", "Specify the key by its ID, its name or its first 12 characters.")),
         }
     }
 }
 
-/// Reads an id of 32 hexadecimal digits.
+/// Parses an ID of 32 hexadecimal digits.
 pub fn parse_id(text: &str) -> Option<[u8; 16]> {
     let mut id = [0u8; 16];
     hex::decode_to_slice(text, &mut id).ok().map(|()| id)
 }
 
-/// Says what is wrong with the name of a key, a user or a team.
+/// Validates the name of a key, user or team.
 pub(super) fn check_name(name: &str) -> Result<(), StoreError> {
     let chars = name.chars().count();
     if chars == 0 || chars > NAME_CHARS_MAX {
-        return Err(StoreError::invalid("name", format!("must have 1 to {NAME_CHARS_MAX} characters")));
+        return Err(StoreError::invalid("name", format!("The name must be 1 to {NAME_CHARS_MAX} characters long.")));
     }
     if name.trim() != name || !without_joiners(name).all(is_of_name) {
         return Err(StoreError::invalid(
             "name",
-            "may hold letters, digits, inner spaces and - _ . @ : ' , & ( ) + # ! only",
+            "The name cannot start or end with a space, and can contain only letters, digits, spaces and these \
+             characters: - _ . @ : ' , & ( ) + # !",
         ));
     }
     if name.starts_with("tok_") || parse_id(name).is_some() || name.chars().all(|c| c == '.') {
-        return Err(StoreError::invalid("name", "must not look like a key, an id or a path"));
+        return Err(StoreError::invalid(
+            "name",
+            "The name must not look like an API key, an ID or a path. Choose a different name.",
+        ));
     }
     Ok(())
 }
 
-/// The characters of a name but for those that say whether two letters are written as one: Persian, Hindi and Sinhala names have them, and
-/// they are seen there. Source: RFC 5892, appendix A.1 and A.2.
+/// Returns the characters of a name, with each joiner or non-joiner between non-ASCII characters replaced by a letter.
+///
+/// Persian, Hindi and Sinhala names contain these characters, and they have a visible effect there. Source: RFC 5892,
+/// appendix A.1 and A.2.
 fn without_joiners(name: &str) -> impl Iterator<Item = char> {
     let mut before = ' ';
     let mut chars = name.chars().peekable();
@@ -423,33 +436,37 @@ fn without_joiners(name: &str) -> impl Iterator<Item = char> {
         let next = chars.next()?;
         let is_within = !before.is_ascii() && chars.peek().is_some_and(|after| !after.is_ascii());
         let is_joiner = matches!(next, '\u{200c}' | '\u{200d}') && is_within;
-        // What stands in its place is a letter that any name may have.
+        // Substitute a letter that is valid in any name.
         before = if is_joiner { 'a' } else { next };
         Some(before)
     })
 }
 
-/// Letters of any script, with the marks that some are written with; nothing that cannot be seen, or that turns the text around.
+/// Returns whether a character is allowed in names. Letters and combining marks of any script are allowed. Invisible
+/// characters and text direction controls are not.
 pub(super) fn is_of_name(c: char) -> bool {
     let is_hidden = matches!(c, '\u{ad}' | '\u{2000}'..='\u{200f}' | '\u{2028}'..='\u{202f}' | '\u{205f}'..='\u{206f}' | '\u{feff}' | '\u{fff0}'..='\u{ffff}' | '\u{e0000}'..);
     let is_mark = !c.is_ascii() && !c.is_control() && !c.is_whitespace() && !is_hidden;
-    // The last one is the space of Chinese and Japanese.
+    // U+3000 is the space character of Chinese and Japanese.
     c.is_alphanumeric() || is_mark || "-_.@: ',&()+#!\u{3000}".contains(c)
 }
 
 pub(super) fn check_models(models: &[String]) -> Result<(), StoreError> {
     if models.len() > PATTERNS_MAX {
-        return Err(StoreError::invalid("models", format!("may hold at most {PATTERNS_MAX} patterns")));
+        return Err(StoreError::invalid(
+            "models",
+            format!("The model list can contain at most {PATTERNS_MAX} names or patterns."),
+        ));
     }
     for model in models {
         if model.is_empty() || model.chars().count() > PATTERN_CHARS_MAX || model.chars().any(char::is_control) {
             return Err(StoreError::invalid(
                 "models",
-                format!("each must have 1 to {PATTERN_CHARS_MAX} printable characters"),
+                format!("Each model name or pattern must contain 1 to {PATTERN_CHARS_MAX} printable characters."),
             ));
         }
         if model.matches('*').count() > 1 {
-            return Err(StoreError::invalid("models", "each may hold one `*`"));
+            return Err(StoreError::invalid("models", "A model pattern can contain at most one `*`."));
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! What a key may say, and what its limits become.
+//! Tests the validation and defaults of key settings.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn with(change: impl FnOnce(&mut NewKey)) -> NewKey {
 }
 
 #[test]
-fn a_wrong_field_is_named() {
+fn a_validation_error_names_the_invalid_field() {
     assert_eq!(field(&NewKey::named("team a: batch-1_x.y@z")), None);
     for name in ["", " a", "a/b", "a\nb", "tok_abc", "..", &"x".repeat(65), &"ab".repeat(16)] {
         assert_eq!(field(&NewKey::named(name)), Some("name"), "{name:?}");
@@ -44,7 +44,7 @@ fn priority_comes_from_the_tier_unless_the_key_has_its_own() {
 }
 
 #[test]
-fn a_key_is_named_by_id_prefix_or_name_but_never_by_itself() {
+fn a_key_is_referenced_by_id_prefix_or_name_but_never_by_its_secret() {
     assert_eq!(KeyRef::parse(&"ab".repeat(16)).unwrap(), KeyRef::Id([0xab; 16]));
     assert_eq!(KeyRef::parse("tok_12345678").unwrap(), KeyRef::Prefix("tok_12345678".into()));
     assert_eq!(KeyRef::parse("batch").unwrap(), KeyRef::Name("batch".into()));
@@ -54,12 +54,12 @@ fn a_key_is_named_by_id_prefix_or_name_but_never_by_itself() {
 }
 
 #[test]
-fn a_name_is_what_people_are_called() {
+fn names_accept_real_personal_names() {
     for name in ["Sinéad O'Brien", "ณัฐพงษ์", "Nguyễn, An", "R&D (Köln)", "李小龍", "山田\u{3000}太郎", "C++ & C#"]
     {
         assert!(check_name(name).is_ok(), "{name}");
     }
-    // Decomposed letters, and letters that are joined or kept apart.
+    // These names contain decomposed letters, joiners and non-joiners.
     for name in ["Jose\u{301}", "हिन्दी", "علی\u{200c}رضا", "ශ\u{dca}\u{200d}රී"] {
         assert!(check_name(name).is_ok(), "{name}");
     }

@@ -1,14 +1,15 @@
-//! The layers behind memory, in the order of asking: Redis, the database, what memory still knows, the snapshot. Keys that come
-//! together are asked for together.
+//! The lookup layers behind the in-memory cache, in query order: Redis, the database, stale cache entries and the
+//! snapshot. Concurrent lookups are batched.
 //!
-//! Above all of them stands the ledger: what it has revoked is refused, and limits that it knows in a newer version bind.
+//! The ledger takes precedence over all layers. Keys that it has revoked are rejected, and its limits apply if their
+//! version is newer.
 
-use super::batches::Batches;
 use super::breaker::{Breaker, Down};
 use super::cache::{Cache, Since};
+use super::lookup_coalescing::Batches;
 use super::record::Record;
 use super::redis::{CachedRecord, Redis};
-use super::reports::Reports;
+use super::report_queue::Reports;
 use super::secret::KeyHash;
 use super::snapshot::Snapshot;
 use super::store::{Found, Store};
@@ -20,30 +21,30 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
-/// Found while the stores are down; the mark that such replies carry.
+/// The degraded-mode marker on responses whose key was found in the snapshot while the stores were down.
 pub(super) const FROM_SNAPSHOT: &str = "identity_snapshot";
 
-/// How often the database is asked for the same keys, while it answers others.
+/// The number of attempts for a batch of keys, as long as the database responds to other queries.
 const TRIES: usize = 2;
 
-/// What the ledger says of keys; answered from memory, at once.
+/// The ledger's view of revocations and limits. All methods return immediately from memory.
 pub trait Verdicts: Send + Sync {
-    /// Whether the key of this hash, or all keys of one of these tenants, must be refused.
+    /// Returns whether the key with this hash, or all keys of one of these tenants, must be rejected.
     fn is_revoked(&self, hash: &[u8; 32], scopes: &[Scope]) -> bool;
 
-    /// The limits of a tenant, where the ledger has some of a version above this one.
+    /// Returns a tenant's limits if the ledger has a version newer than `version`.
     fn newer_limits(&self, scope: Scope, version: u64) -> Option<TenantLimits>;
 
-    /// Whether all nodes of the group can read the roles and keys that issuers make.
+    /// Returns whether all nodes in the cluster can read the roles and keys that issuers create.
     fn knows_sign_in(&self) -> bool {
         true
     }
 }
 
-/// The stores of one node.
+/// The key stores of one node.
 pub(super) struct Layers {
     pub(super) redis: Option<(Redis, Breaker)>,
-    /// Whether Redis refused the last write.
+    /// Whether Redis rejected the last write.
     pub(super) redis_refused: AtomicBool,
     pub(super) durable: Store,
     pub(super) sql: Breaker,
@@ -53,20 +54,20 @@ pub(super) struct Layers {
     pub(super) snapshot_path: Option<PathBuf>,
     pub(super) verdicts: OnceLock<Arc<dyn Verdicts>>,
     pub(super) counts: LookupCounts,
-    /// How long an answer of a store is believed.
+    /// The time for which a store's result is cached.
     pub(super) believed: Duration,
 }
 
-/// What is being asked of the stores.
+/// The batch queues for queries to the stores.
 #[derive(Debug, Default)]
 pub(super) struct RunningQueries {
     redis: Arc<Batches<KeyHash, Option<Record>>>,
     sql: Arc<Batches<KeyHash, Option<Found>>>,
-    /// What Redis gets.
+    /// The queue of writes to Redis.
     written: Arc<Batches<CachedRecord, ()>>,
 }
 
-/// An answer, and whether Redis should get it.
+/// A lookup result, and the record to write to Redis, if any.
 pub(super) struct Answer {
     pub(super) lookup: Lookup,
     pub(super) promote: Option<Record>,
@@ -75,17 +76,17 @@ pub(super) struct Answer {
 }
 
 impl Layers {
-    /// Whether no store can be asked now.
+    /// Returns whether all stores are currently unavailable.
     pub(super) fn are_down(&self) -> bool {
         self.sql.is_open() && self.redis.as_ref().is_none_or(|(_, breaker)| breaker.is_open())
     }
 
-    /// Why Redis is of no use now, if it is to be used.
+    /// Returns the reason why Redis is currently unusable, or `None` if it is healthy or not configured.
     pub(super) fn redis_trouble(&self) -> Option<&'static str> {
         let (_, breaker) = self.redis.as_ref()?;
         match (breaker.is_open(), self.redis_refused.load(Ordering::Relaxed)) {
-            (true, _) => Some("it does not answer"),
-            (false, true) => Some("it refuses them, as when it is full"),
+            (true, _) => Some("Redis is not responding"),
+            (false, true) => Some("Redis is rejecting writes, and its memory may be full"),
             (false, false) => None,
         }
     }
@@ -94,7 +95,7 @@ impl Layers {
         Arc::clone(&self.snapshot.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Asks one layer after the other.
+    /// Looks up a key in each layer in turn.
     pub(super) async fn ask(self: &Arc<Self>, hash: &KeyHash, cache: &Cache, since: Since) -> Answer {
         let only = |lookup| Answer { lookup, promote: None, is_unconfirmed: false };
         if self.is_revoked(hash, &[]) {
@@ -113,7 +114,7 @@ impl Layers {
         }
     }
 
-    /// What memory or the snapshot still know of a key.
+    /// Looks up a key among the stale cache entries, and then in the snapshot.
     pub(super) fn without_stores(&self, hash: &KeyHash, cache: &Cache, since: Since) -> Lookup {
         if let Some(caller) = cache.extend_stale(hash, since) {
             return self.in_ledger(hash, self.without_outdated_role(caller));
@@ -122,7 +123,10 @@ impl Layers {
         let count = if found.is_some() { &self.counts.snapshot_hit } else { &self.counts.snapshot_miss };
         LookupCounts::add(count);
         let record = found.ok_or(LookupError::StoresDown)?;
-        tracing::warn!(key = record.prefix, "served from the snapshot: the key stores are down");
+        tracing::warn!(
+            key = record.prefix,
+            "authenticated a key from the local snapshot because the key stores are unavailable"
+        );
         self.in_ledger(hash, self.without_outdated_role(Arc::new(record.caller(Some(FROM_SNAPSHOT)))))
     }
 
@@ -146,7 +150,7 @@ impl Layers {
             }
         };
         let found = match self.asked.redis.ask(*hash, ask).await {
-            // One that the ledger knows better is as good as none.
+            // Treat a record as a miss if the ledger has a newer version.
             Ok(found) => found.filter(|record| self.is_current(record)),
             Err(Down { was_asked }) => {
                 if was_asked {
@@ -159,7 +163,7 @@ impl Layers {
         found
     }
 
-    /// The database has the last word.
+    /// Looks up a key in the database, which is the authoritative store.
     async fn ask_sql(self: &Arc<Self>, hash: &KeyHash) -> Result<Option<Found>, Down> {
         let layers = Arc::clone(self);
         let ask = move |hashes: Vec<KeyHash>| {
@@ -176,7 +180,7 @@ impl Layers {
         Ok(found)
     }
 
-    /// Asks the database for keys, on another connection where one does not answer.
+    /// Queries the database for a batch of keys. Retries on another connection if a connection does not respond.
     async fn find(&self, hashes: &[KeyHash]) -> Result<Vec<Option<Found>>, Down> {
         let store = Store::new(self.durable.database().on(Lane::Keys));
         for _ in 1..TRIES {
@@ -192,7 +196,8 @@ impl Layers {
         self.in_ledger(hash, Arc::new(record.caller(degraded)))
     }
 
-    /// A caller as the ledger lets it pass: refused when revoked, with newer limits where it knows some.
+    /// Applies the ledger's state to a caller. Rejects a revoked caller, and substitutes newer limits if the ledger has
+    /// any.
     fn in_ledger(&self, hash: &KeyHash, caller: Arc<Caller>) -> Lookup {
         let Some(verdicts) = self.verdicts.get() else { return Ok(caller) };
         let scopes = caller.scopes_of();
@@ -207,7 +212,7 @@ impl Layers {
         let mut caller = Caller::clone(&caller);
         let kept = caller.tenants.iter().filter(|tenant| newer.iter().all(|newer| newer.scope != tenant.scope));
         let mut all: Vec<_> = kept.copied().chain(newer.iter().copied().filter(|new| !new.is_unlimited())).collect();
-        // A key without a user stands in for it, and is one tenant all the same.
+        // `scopes_of` repeats the key in place of a missing user or team, but the key must count as only one tenant.
         all.sort_unstable();
         all.dedup_by_key(|tenant| tenant.scope);
         caller.tenants = all.into();
@@ -225,7 +230,8 @@ impl Layers {
 
     fn are_current(&self, scopes: &[(Scope, u64)]) -> bool {
         let Some(verdicts) = self.verdicts.get() else { return true };
-        // What rules by time make of them is the ledger's to say: the record has nothing newer to learn.
+        // Compare store versions only. The ledger applies scheduled limits itself, so they do not make the record
+        // outdated.
         let is_newer = |limits: TenantLimits, version| limits.store_version() > version;
         scopes.iter().all(|&(scope, version)| {
             verdicts.newer_limits(scope, version).is_none_or(|limits| !is_newer(limits, version))
@@ -243,7 +249,7 @@ impl Layers {
         caller.scopes_of().iter().any(newer)
     }
 
-    /// Tells Redis of a key; best effort.
+    /// Writes a key's record to Redis on a best-effort basis.
     pub(super) async fn promote(self: &Arc<Self>, hash: KeyHash, record: Record) {
         if self.redis.is_none() {
             return;
@@ -255,29 +261,30 @@ impl Layers {
                 let Some((redis, breaker)) = &layers.redis else { return Err(Down { was_asked: false }) };
                 let put = async {
                     let put = redis.put(&kept).await;
-                    // One that is full goes on answering questions.
+                    // Track write failures separately, because a full Redis still responds to reads.
                     layers.redis_refused.store(put.is_err(), Ordering::Relaxed);
                     put
                 };
                 breaker.ask(put).await.map(|()| vec![(); kept.len()])
             }
         };
-        // What is not written is only not cached.
+        // A failed write only means that the record is not cached.
         let _ = self.asked.written.ask(CachedRecord { hash, record, keep: jittered(self.believed) }, write).await;
     }
 
-    /// Has Redis forget keys; best effort.
+    /// Deletes keys from Redis on a best-effort basis.
     pub(super) async fn demote(&self, hashes: &[KeyHash]) {
         let Some((redis, breaker)) = &self.redis else { return };
         for hash in hashes {
-            // What stays there lives for a minute, and what the ledger says beats it.
+            // A record that is not deleted expires after a minute, and the ledger takes precedence over it.
             let _ = breaker.ask(redis.forget(hash)).await;
         }
     }
 }
 
 impl Caller {
-    /// Its key, its user and its team with the versions of their limits; an absent one is the key once more.
+    /// Returns the scopes of the key, user and team with the versions of their limits. The key's scope is repeated in
+    /// place of a missing user or team.
     fn scopes_of(&self) -> [(Scope, u64); 3] {
         let key = (Scope { kind: ScopeKind::Key, id: self.key_id }, self.versions[0]);
         let owner = |kind, id: Option<[u8; 16]>, version| id.map_or(key, |id| (Scope { kind, id }, version));
@@ -285,10 +292,10 @@ impl Caller {
     }
 }
 
-/// Up to a fifth shorter, so that what was learned together is not asked for together.
+/// Shortens a duration by a random amount of up to 20%, so that entries cached together do not expire together.
 pub(super) fn jittered(most: Duration) -> Duration {
     let mut byte = [0u8; 1];
-    // Without randomness nothing is jittered, which is only less even.
+    // If randomness is unavailable, there is no jitter, which only makes the load less even.
     let _ = getrandom::fill(&mut byte);
     most - most * u32::from(byte[0]) / (5 * 255)
 }

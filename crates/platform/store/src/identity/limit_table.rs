@@ -1,145 +1,163 @@
-//! The table of limits: what reads, stores, shows and changes the limits of keys, users and teams goes by its rows, the command line
-//! included. A new limit is a row here with its field in [`Limits`], which quotas share, a column (`migrations/`), and the place that enforces it.
+//! The table of limits. All code that parses, stores, displays or updates the limits of keys, users and teams is driven
+//! by this table, including the CLI.
+//!
+//! A new limit needs a row here, a field in [`Limits`] (quotas share one field), a column (`migrations/`), and code
+//! that enforces it.
 
 use super::limits::Limits;
 use ledger::model::QuotaWindow::{Day, Hour, Month, Total, Week};
 use ledger::model::{QuotaKind, TimedKind};
 
-/// One limit.
+/// The definition of one limit.
 #[derive(Clone, Copy, Debug)]
 pub struct LimitRow {
-    /// Its name in JSON.
+    /// The limit's name in JSON.
     pub name: &'static str,
-    /// Its column in SQL.
+    /// The limit's SQL column.
     pub(super) column: &'static str,
     field: Field,
-    /// The option of the command line that sets it.
+    /// The CLI option that sets the limit.
     pub option: &'static str,
-    /// What it limits, as the command line explains it.
+    /// The CLI help text for the limit.
     pub help: &'static str,
-    /// What stands behind its value in a list; nothing where lists leave it out.
+    /// The unit shown after the value in lists. It is empty for limits that lists omit.
     pub unit: &'static str,
 }
 
-/// Where its value stands in [`Limits`].
+/// The location of a limit's value in [`Limits`].
 #[derive(Clone, Copy, Debug)]
 enum Field {
     Own(fn(&mut Limits) -> &mut u64),
     Quota(QuotaKind),
 }
 
-/// All limits, in the order in which stored records have them: a new one goes to the end.
+/// All limits, in the order used by stored records. New limits must be appended.
 pub const LIMITS: [LimitRow; 28] = [
     LimitRow {
         option: "rps",
-        help: "Requests each second",
+        help: "Maximum requests per second (RPS)",
         unit: "req/s",
         ..row("rps", "rps", |limits| &mut limits.rps)
     },
     LimitRow {
         option: "rpm",
-        help: "Requests each minute",
+        help: "Maximum requests per minute (RPM)",
         unit: "req/min",
         ..row("rpm", "rpm", |limits| &mut limits.rpm)
     },
     LimitRow {
         option: "burst-requests",
-        help: "Requests that may come at once",
+        help: "Maximum number of requests in a burst",
         ..row("burst_requests", "burst_requests", |limits| &mut limits.burst_requests)
     },
     LimitRow {
         option: "tpm",
-        help: "Tokens each minute",
+        help: "Maximum tokens per minute (TPM)",
         unit: "tokens/min",
         ..row("tpm", "tpm", |limits| &mut limits.tpm)
     },
     LimitRow {
         option: "burst-tokens",
-        help: "Tokens that may come at once",
+        help: "Maximum number of tokens in a burst",
         ..row("burst_tokens", "burst_tokens", |limits| &mut limits.burst_tokens)
     },
     LimitRow {
         option: "concurrency",
-        help: "Requests in flight",
-        unit: "at once",
+        help: "Maximum number of concurrent requests",
+        unit: "concurrent",
         ..row("concurrency", "max_concurrent", |limits| &mut limits.concurrency)
     },
     LimitRow {
         column: "quota_limit",
-        ..quota(Day.tokens(), "tokens_per_day", ["tokens-per-day", "Tokens each day", "tokens/day"])
+        ..quota(Day.tokens(), "tokens_per_day", ["tokens-per-day", "Daily token quota", "tokens/day"])
     },
-    quota(Month.money(), "budget_nano_usd", ["budget-usd", "US dollars each month, as 25 or 0.5", "a month"]),
-    quota(Month.tokens(), "tokens_per_month", ["tokens-per-month", "Tokens each month", "tokens/month"]),
-    quota(Day.money(), "budget_day_nano_usd", ["budget-usd-per-day", "US dollars each day, as 25 or 0.5", "a day"]),
+    quota(Month.money(), "budget_nano_usd", ["budget-usd", "Monthly budget in USD, e.g. 25 or 0.5", "per month"]),
+    quota(Month.tokens(), "tokens_per_month", ["tokens-per-month", "Monthly token quota", "tokens/month"]),
+    quota(Day.money(), "budget_day_nano_usd", ["budget-usd-per-day", "Daily budget in USD, e.g. 25 or 0.5", "per day"]),
     LimitRow {
         option: "session-budget-usd",
-        help: "US dollars for each session, one run of an agent, as 5 or 0.5",
-        unit: "a session",
+        help: "Budget in USD for each session (a single run of an agent), e.g. 5 or 0.5",
+        unit: "per session",
         ..row("session_budget_nano_usd", "session_budget_nano_usd", |limits| &mut limits.session_budget_nano_usd)
     },
     LimitRow {
         option: "session-tokens",
-        help: "Tokens for each session",
+        help: "Token quota for each session",
         unit: "tokens/session",
         ..row("session_tokens", "session_tokens", |limits| &mut limits.session_tokens)
     },
     LimitRow {
         option: "session-concurrency",
-        help: "Requests in flight of one session",
-        unit: "at once in a session",
+        help: "Maximum number of concurrent requests in each session",
+        unit: "concurrent per session",
         ..row("session_concurrency", "session_concurrency", |limits| &mut limits.session_concurrency)
     },
     LimitRow {
         option: "sessions-per-day",
-        help: "Sessions that may begin in a day, 100 if not set; further ones share one",
+        help: "Maximum number of new sessions per day. Defaults to 100. Any further sessions that day are counted \
+             together as a single shared session",
         ..row("sessions_per_day", "sessions_per_day", |limits| &mut limits.sessions_per_day)
     },
     LimitRow {
         option: "session-reserve-usd",
-        help: "US dollars that a request with hosted tools or files by id sets aside for them, in sessions with a budget",
+        help: "Amount in USD to reserve from the session budget for each request whose cost is not known in advance \
+             because it uses provider-hosted tools or file IDs",
         ..row("session_reserve_nano_usd", "session_reserve_nano_usd", |limits| &mut limits.session_reserve_nano_usd)
     },
     LimitRow {
         option: "input-tpm",
-        help: "Tokens of prompts each minute",
-        unit: "prompt tokens/min",
+        help: "Maximum input tokens per minute",
+        unit: "input tokens/min",
         ..row("input_tpm", "input_tpm", |limits| &mut limits.input_tpm)
     },
     LimitRow {
         option: "output-tpm",
-        help: "Tokens of answers each minute",
-        unit: "answer tokens/min",
+        help: "Maximum output tokens per minute",
+        unit: "output tokens/min",
         ..row("output_tpm", "output_tpm", |limits| &mut limits.output_tpm)
     },
-    quota(Hour.tokens(), "tokens_per_hour", ["tokens-per-hour", "Tokens each hour", "tokens/hour"]),
-    quota(Week.tokens(), "tokens_per_week", ["tokens-per-week", "Tokens each week, from Monday on", "tokens/week"]),
-    quota(Total.tokens(), "tokens_total", ["tokens-total", "Tokens in all", "tokens in all"]),
+    quota(Hour.tokens(), "tokens_per_hour", ["tokens-per-hour", "Hourly token quota", "tokens/hour"]),
+    quota(
+        Week.tokens(),
+        "tokens_per_week",
+        ["tokens-per-week", "Weekly token quota. Weeks start on Monday", "tokens/week"],
+    ),
+    quota(Total.tokens(), "tokens_total", ["tokens-total", "Lifetime token quota. It never resets", "tokens total"]),
     quota(
         Hour.money(),
         "budget_hour_nano_usd",
-        ["budget-usd-per-hour", "US dollars each hour, as 25 or 0.5", "an hour"],
+        ["budget-usd-per-hour", "Hourly budget in USD, e.g. 25 or 0.5", "per hour"],
     ),
     quota(
         Week.money(),
         "budget_week_nano_usd",
-        ["budget-usd-per-week", "US dollars each week, as 25 or 0.5", "a week"],
+        ["budget-usd-per-week", "Weekly budget in USD, e.g. 25 or 0.5", "per week"],
     ),
-    quota(Total.money(), "budget_total_nano_usd", ["budget-usd-total", "US dollars in all, as 25 or 0.5", "in all"]),
-    quota(Hour.requests(), "requests_per_hour", ["requests-per-hour", "Requests each hour", "requests/hour"]),
-    quota(Day.requests(), "requests_per_day", ["requests-per-day", "Requests each day", "requests/day"]),
+    quota(
+        Total.money(),
+        "budget_total_nano_usd",
+        ["budget-usd-total", "Lifetime budget in USD, e.g. 25 or 0.5. It never resets", "total"],
+    ),
+    quota(Hour.requests(), "requests_per_hour", ["requests-per-hour", "Hourly request quota", "requests/hour"]),
+    quota(Day.requests(), "requests_per_day", ["requests-per-day", "Daily request quota", "requests/day"]),
     quota(
         Week.requests(),
         "requests_per_week",
-        ["requests-per-week", "Requests each week, from Monday on", "requests/week"],
+        ["requests-per-week", "Weekly request quota. Weeks start on Monday", "requests/week"],
     ),
-    quota(Month.requests(), "requests_per_month", ["requests-per-month", "Requests each month", "requests/month"]),
-    quota(Total.requests(), "requests_total", ["requests-total", "Requests in all", "requests in all"]),
+    quota(Month.requests(), "requests_per_month", ["requests-per-month", "Monthly request quota", "requests/month"]),
+    quota(
+        Total.requests(),
+        "requests_total",
+        ["requests-total", "Lifetime request quota. It never resets", "requests total"],
+    ),
 ];
 
-/// Values of a stored record: those of the table, and the bits of the quotas that only warn.
+/// The number of values in a stored record: one per limit, plus the bit set of soft quotas.
 pub(super) const VALUES: usize = LIMITS.len() + 1;
 
-/// The place of those bits among the values: behind the limits of the first build that had them.
+/// The index of the soft quota bit set among the stored values. It follows the limits that existed when soft quotas
+/// were introduced.
 pub(super) const SOFT_AT: usize = 10;
 
 const fn row(name: &'static str, column: &'static str, field: fn(&mut Limits) -> &mut u64) -> LimitRow {
@@ -150,23 +168,23 @@ const fn quota(kind: QuotaKind, name: &'static str, [option, help, unit]: [&'sta
     LimitRow { name, column: name, field: Field::Quota(kind), option, help, unit }
 }
 
-/// The rows that set quotas, in the order of [`QuotaKind::ALL`].
+/// Returns the rows that define quotas, in the order of [`QuotaKind::ALL`].
 pub fn quota_rows() -> impl Iterator<Item = &'static LimitRow> {
     QuotaKind::ALL.into_iter().map(row_of)
 }
 
-/// The row that sets a quota.
+/// Returns the row that defines this quota.
 pub(super) fn row_of(kind: QuotaKind) -> &'static LimitRow {
     LIMITS.iter().find(|row| row.quota() == Some(kind)).expect("each quota is a limit")
 }
 
 impl LimitRow {
-    /// The quota that it sets, if it sets one.
+    /// Returns the quota that this row defines, if any.
     pub fn quota(&self) -> Option<QuotaKind> {
         if let Field::Quota(kind) = self.field { Some(kind) } else { None }
     }
 
-    /// What this limit allows; 0 is no limit.
+    /// Returns this limit's value in `limits`. 0 means unlimited.
     pub fn of(&self, limits: &Limits) -> u64 {
         *self.value(&mut limits.clone())
     }
@@ -178,17 +196,18 @@ impl LimitRow {
         }
     }
 
-    /// Whether it counts money, in billionths of a US dollar.
+    /// Returns whether the limit is an amount in billionths of a US dollar.
     pub fn is_money(&self) -> bool {
         self.name.ends_with("_nano_usd")
     }
 
-    /// The name under which it is taken in dollars, where it counts money.
+    /// Returns the name under which a monetary limit is accepted in dollars, or `None` for other limits.
     pub fn in_dollars(&self) -> Option<String> {
         self.name.strip_suffix("_nano_usd").map(|name| format!("{name}_usd"))
     }
 
-    /// The value that rules by time set with it; none of what holds for a session from its beginning.
+    /// Returns the kind of scheduled limit that covers this limit. Returns `None` for session limits, which are fixed
+    /// when a session starts.
     pub fn by_time(&self) -> Option<TimedKind> {
         match self.name {
             "rps" | "rpm" | "burst_requests" => Some(TimedKind::Requests),
@@ -200,13 +219,13 @@ impl LimitRow {
         }
     }
 
-    /// Sets what it allows.
+    /// Sets this limit's value in `limits`.
     pub(super) fn set(&self, limits: &mut Limits, value: u64) {
         *self.value(limits) = value;
     }
 }
 
-/// The columns of limits, in the order of [`Limits::values`].
+/// Returns the SQL columns of the limits, in the order of [`Limits::values`].
 pub(super) fn columns() -> [&'static str; VALUES] {
     let mut columns = [""; VALUES];
     for (place, column) in columns.iter_mut().enumerate() {
@@ -215,7 +234,7 @@ pub(super) fn columns() -> [&'static str; VALUES] {
     columns
 }
 
-/// The row whose value stands there in a stored record; none where the bits do.
+/// Returns the row for the value at this index of a stored record, or `None` for the soft quota bit set.
 pub(super) fn row_at(place: usize) -> Option<&'static LimitRow> {
     match place {
         SOFT_AT => None,
@@ -229,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_row_has_a_field_of_its_own_and_stored_values_keep_their_places() {
+    fn each_row_has_a_distinct_field_and_stored_values_keep_their_positions() {
         let mut limits = Limits::default();
         LIMITS.iter().zip(1..).for_each(|(row, value)| row.set(&mut limits, value));
         assert!(LIMITS.iter().map(|row| row.of(&limits)).eq(1..=28));

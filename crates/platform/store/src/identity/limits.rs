@@ -1,7 +1,7 @@
-//! Limits of a key, a user or a team, as people give them, and what they mean to the ledger.
+//! The configured limits of a key, user or team, and their conversion to the ledger's form.
 
 use super::limit_table::{LIMITS, LimitRow, SOFT_AT, VALUES, row_at};
-use super::soft::{SoftQuotas, quota_name};
+use super::soft_quotas::{SoftQuotas, quota_name};
 use super::store::StoreError;
 use super::time_zone::ZoneName;
 use ledger::model::{BucketLimit, QuotaKind, QuotaLimit, Quotas, Rate, Scope, TenantLimits, TimedKind};
@@ -9,71 +9,74 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeSet;
 
-/// Highest value of any limit: far above any real one, far below where arithmetic on it could overflow.
+/// The maximum value of any limit. It is far above any realistic limit and far below values that could overflow in
+/// arithmetic.
 pub const LIMIT_MAX: u64 = 1_000_000_000_000_000;
 
-/// Limits; 0 is no limit, a burst of 0 is its default.
+/// The limits of a key, user or team. A limit of 0 means unlimited, and a burst of 0 selects the default burst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// Requests each second; not together with `rpm`.
+    /// The maximum requests per second. It cannot be combined with `rpm`.
     pub rps: u64,
-    /// Requests each minute.
+    /// The maximum requests per minute.
     pub rpm: u64,
-    /// Requests that may come at once; by default those of one second, at least one.
+    /// The maximum number of requests in a burst. The default is one second's worth and at least one request.
+    /// Per-minute rates also allow a burst for one page load.
     pub burst_requests: u64,
-    /// Tokens each minute.
+    /// The maximum tokens per minute.
     pub tpm: u64,
-    /// Tokens that may come at once; by default those of one minute, since a tenant's request never waits and a
-    /// smaller bucket would refuse ordinary ones for ever.
+    /// The maximum number of tokens in a burst. The default is one minute's worth, because requests never wait for
+    /// tenant limits and a smaller bucket would always reject ordinary requests.
     pub burst_tokens: u64,
-    /// Requests in flight.
+    /// The maximum number of concurrent requests.
     pub concurrency: u64,
-    /// Money for each session, one run of an agent.
+    /// The budget of each session, which is one run of an agent.
     ///
     /// Units: billionths of a US dollar.
     pub session_budget_nano_usd: u64,
-    /// Tokens for each session.
+    /// The token quota of each session.
     pub session_tokens: u64,
-    /// Requests in flight of one session.
+    /// The maximum number of concurrent requests in each session.
     pub session_concurrency: u64,
-    /// Sessions that may begin in a day; 0 is the default.
+    /// The maximum number of new sessions per day. 0 selects the default.
     pub sessions_per_day: u64,
-    /// What a request reserves for hosted tools and files by id, in sessions with a budget.
+    /// The amount that a request reserves for hosted tools and file IDs in a session with a budget.
     ///
     /// Units: billionths of a US dollar.
     pub session_reserve_nano_usd: u64,
-    /// Tokens of prompts each minute.
+    /// The maximum input tokens per minute.
     pub input_tpm: u64,
-    /// Tokens of answers each minute.
+    /// The maximum output tokens per minute.
     pub output_tpm: u64,
-    /// What each quota allows, by its number.
+    /// The value of each quota, indexed by quota number.
     pub quotas: [u64; QuotaKind::ALL.len()],
-    /// The quotas that only warn: requests beyond them pass.
+    /// The soft quotas, which only cause a warning. Requests that exceed them are still admitted.
     pub soft_quotas: SoftQuotas,
-    /// Where its days begin; none: where those of all do.
+    /// The time zone in which quota days start. If it is unset, the gateway-wide time zone applies.
     pub time_zone: ZoneName,
 }
 
-/// What is to change of limits; what is absent stays. Giving a rate each second ends one each minute, and the other way round.
+/// A partial update of limits. Unspecified limits are unchanged. Setting `rps` clears `rpm`, and vice versa.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LimitsChange {
-    /// In the order of [`LIMITS`].
+    /// The new values, in the order of [`LIMITS`].
     values: [Option<u64>; LIMITS.len()],
-    /// The quotas that only warn, all of them.
+    /// The complete new set of soft quotas.
     pub soft_quotas: Option<SoftQuotas>,
-    /// Where its days begin.
+    /// The time zone in which quota days start.
     pub time_zone: Option<ZoneName>,
-    /// Also where a profile sets them: for what somebody has on top for a while, which is noted as that.
+    /// Whether the update also applies to limits that a profile sets. This is used for temporary quota increases, which
+    /// are recorded separately.
     pub(super) beyond_profile: bool,
 }
 
 impl Limits {
-    /// The values as they are stored: each has its place for ever.
+    /// Returns the values in storage order. The index of a value never changes.
     pub(super) fn values(&self) -> [u64; VALUES] {
         std::array::from_fn(|place| row_at(place).map_or(self.soft_quotas.bits(), |row| row.of(self)))
     }
 
-    /// Limits of such values.
+    /// Builds limits from values in storage order.
     pub(super) fn of_values(values: [u64; VALUES]) -> Self {
         let mut limits = Self { soft_quotas: SoftQuotas::of_bits(values[SOFT_AT]), ..Self::default() };
         for (place, value) in values.into_iter().enumerate() {
@@ -82,12 +85,12 @@ impl Limits {
         limits
     }
 
-    /// What is allowed of a quota; 0 is no quota.
+    /// Returns the value of a quota. 0 means that the quota is not set.
     pub fn quota(&self, kind: QuotaKind) -> u64 {
         self.quotas[usize::from(kind.number())]
     }
 
-    /// These limits with another of a quota.
+    /// Returns these limits with one quota replaced.
     #[must_use]
     pub fn with(mut self, kind: QuotaKind, most: u64) -> Self {
         self.quotas[usize::from(kind.number())] = most;
@@ -101,7 +104,7 @@ impl Limits {
         })
     }
 
-    /// What the ledger gets.
+    /// Converts the limits to the ledger's form.
     pub fn tenant(&self, scope: Scope, version: u64) -> TenantLimits {
         let requests = match (self.rps, self.rpm) {
             (0, 0) => None,
@@ -121,31 +124,46 @@ impl Limits {
         }
     }
 
-    /// Says what is wrong with them.
+    /// Validates the limits.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`], naming the first field that is wrong.
+    /// Returns [`StoreError::Invalid`] for the first invalid field.
     pub fn check(&self) -> Result<(), StoreError> {
         if let Some(row) = LIMITS.iter().find(|row| row.of(self) > LIMIT_MAX) {
-            return Err(StoreError::invalid(row.name, format!("must be at most {LIMIT_MAX}")));
+            return Err(StoreError::invalid(
+                row.name,
+                format!("The limit `{}` must be at most {LIMIT_MAX}.", row.name),
+            ));
         }
         if self.rps > 0 && self.rpm > 0 {
-            return Err(StoreError::invalid("rpm", "cannot be set together with rps"));
+            return Err(StoreError::invalid("rpm", "The limits `rpm` and `rps` cannot both be set. Use one of them."));
         }
         if self.burst_requests > 0 && self.rps == 0 && self.rpm == 0 {
-            return Err(StoreError::invalid("burst_requests", "needs rps or rpm"));
+            return Err(StoreError::invalid(
+                "burst_requests",
+                "The limit `burst_requests` requires a request rate limit. Set `rps` or `rpm` as well.",
+            ));
         }
         if self.burst_tokens > 0 && self.tpm == 0 {
-            return Err(StoreError::invalid("burst_tokens", "needs tpm"));
+            return Err(StoreError::invalid(
+                "burst_tokens",
+                "The limit `burst_tokens` requires a token rate limit. Set `tpm` as well.",
+            ));
         }
         if let Some(kind) = self.soft_quotas.iter().find(|&kind| self.quota(kind) == 0) {
-            return Err(StoreError::invalid("soft_quotas", format!("there is no quota {}", quota_name(kind))));
+            return Err(StoreError::invalid(
+                "soft_quotas",
+                format!(
+                    "The quota `{}` cannot be made soft because it is not set. Set the quota first.",
+                    quota_name(kind)
+                ),
+            ));
         }
         Ok(())
     }
 }
 
-/// Shape: the names of [`LIMITS`] with their values.
+/// Serializes the limits as a map from the names in [`LIMITS`] to their values.
 impl Serialize for Limits {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
@@ -159,13 +177,13 @@ impl Serialize for Limits {
 }
 
 impl LimitsChange {
-    /// Sets a limit, by its name in [`LIMITS`].
+    /// Sets the limit that has this name in [`LIMITS`].
     pub fn set(&mut self, name: &str, value: Option<u64>) {
         let rows = LIMITS.iter().zip(&mut self.values);
         rows.filter(|(row, _)| row.name == name).for_each(|(_, known)| *known = value);
     }
 
-    /// The limits that it names, with their values.
+    /// Returns the limits that the update specifies, with their values.
     pub(super) fn named(&self) -> impl Iterator<Item = (&'static LimitRow, u64)> + '_ {
         LIMITS.iter().zip(self.values).filter_map(|(row, value)| Some((row, value?)))
     }
@@ -179,18 +197,19 @@ impl LimitsChange {
         LIMITS.iter().zip(self.values).find(|(row, _)| row.name == name)?.1
     }
 
-    /// The values that it names, as rules by time set them.
+    /// Returns the kinds of scheduled limits that correspond to the limits in this update.
     pub fn by_time(&self) -> BTreeSet<TimedKind> {
         let named = LIMITS.iter().zip(self.values).filter(|(_, value)| value.is_some());
         named.filter_map(|(row, _)| row.by_time()).collect()
     }
 
-    /// Whether it names nothing but quotas.
+    /// Returns whether all limits in this update are quotas.
     pub fn is_of_quotas(&self) -> bool {
         LIMITS.iter().zip(self.values).all(|(row, value)| row.quota().is_some() || value.is_none())
     }
 
-    /// The changed limits. A rate that goes takes its burst with it, and a quota that goes its softness.
+    /// Applies the update and returns the new limits. Removing a rate limit also removes its burst, and removing a
+    /// quota also removes its soft flag.
     pub fn over(&self, now: Limits) -> Limits {
         let mut then = Limits {
             soft_quotas: self.soft_quotas.unwrap_or(now.soft_quotas),
@@ -200,7 +219,8 @@ impl LimitsChange {
         for (row, value) in LIMITS.iter().zip(self.values) {
             value.into_iter().for_each(|value| row.set(&mut then, value));
         }
-        let (rps, rpm) = (self.get("rps"), self.get("rpm"));
+        let rps = self.get("rps");
+        let rpm = self.get("rpm");
         if rps.is_none() && rpm.is_some_and(|rpm| rpm > 0) {
             then.rps = 0;
         }
@@ -242,7 +262,7 @@ mod tests {
     const SCOPE: Scope = Scope { kind: ScopeKind::User, id: [1; 16] };
 
     #[test]
-    fn limits_become_buckets_and_what_is_zero_is_unlimited() {
+    fn limits_become_buckets_and_zero_is_unlimited() {
         let none = Limits::default();
         assert!(none.tenant(SCOPE, 1).is_unlimited());
         let ten = Limits { rps: 10, ..none }.with(QuotaWindow::Day.tokens(), 1_000).tenant(SCOPE, 7);
@@ -259,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_keeps_what_it_does_not_name_and_one_rate_ends_the_other() {
+    fn a_change_keeps_omitted_limits_and_one_rate_unit_replaces_the_other() {
         let now = Limits { rps: 10, burst_requests: 20, tpm: 600, burst_tokens: 700, ..Limits::default() };
         assert_eq!(LimitsChange::default().over(now), now);
         let per_minute = change(&[("rpm", 60)]).over(now);

@@ -1,5 +1,6 @@
-//! Gathers questions to a store into few: while some are out, those that come wait, and go together. So a burst takes a few
-//! connections and a few round trips, and a question that comes alone goes at once.
+//! Batches queries to a store. Queries that arrive while others are in flight wait and are sent together.
+//!
+//! A burst therefore needs only a few connections and round trips, and a single query is sent immediately.
 
 use super::breaker::Down;
 use crate::db::KEY_QUERIES_MAX;
@@ -8,10 +9,10 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
-/// Questions of one batch at the most.
+/// The maximum number of queries in a batch.
 pub(super) const BATCH_MAX: usize = 512;
 
-/// Questions of one kind, and their answers.
+/// A queue that batches queries of type `Q`, each of which has a response of type `A`.
 pub(super) struct Batches<Q, A> {
     state: Mutex<State<Q, A>>,
 }
@@ -36,7 +37,8 @@ impl<Q, A> fmt::Debug for Batches<Q, A> {
 }
 
 impl<Q: Send + 'static, A: Send + 'static> Batches<Q, A> {
-    /// Asks one question; `ask` answers many, each in its place. A batch goes on when those who wait for it leave.
+    /// Submits one query and waits for its response. `ask` runs a whole batch and returns the responses in order. A
+    /// running batch continues even if its waiters are canceled.
     pub(super) async fn ask<F>(
         self: &Arc<Self>,
         question: Q,
@@ -59,7 +61,7 @@ impl<Q: Send + 'static, A: Send + 'static> Batches<Q, A> {
         answer.await.unwrap_or(Err(Down { was_asked: true }))
     }
 
-    /// Adds a question, and gives the right to run a batch where one is free.
+    /// Enqueues a query. Returns a permit to run batches if one is available.
     fn add(self: &Arc<Self>, question: Q, answerer: oneshot::Sender<Result<A, Down>>) -> Option<Turn<Q, A>> {
         let mut state = self.lock();
         state.waiting.push_back((question, answerer));
@@ -75,25 +77,26 @@ impl<Q, A> Batches<Q, A> {
     }
 }
 
-/// Whoever has gone meanwhile needs no answer.
+/// Sends each response to its waiter, ignoring waiters that have been canceled.
 fn send_each<A>(tellers: Vec<oneshot::Sender<A>>, answers: impl Iterator<Item = A>) {
     tellers.into_iter().zip(answers).for_each(|(answerer, answer)| _ = answerer.send(answer));
 }
 
-/// The right to run one batch after the other.
+/// A permit to run batches, one after another.
 struct Turn<Q, A> {
     batches: Arc<Batches<Q, A>>,
     is_over: bool,
 }
 
-/// Questions, and who gets their answers.
+/// The queries of one batch and the channels for their responses.
 type Batch<Q, A> = (Vec<Q>, Vec<oneshot::Sender<Result<A, Down>>>);
 
 impl<Q, A> Turn<Q, A> {
-    /// The next batch. Where nobody waits the turn is over in the same moment, so that who comes then begins one.
+    /// Returns the next batch. If the queue is empty, releases the permit under the same lock, so that the next query
+    /// can acquire it.
     fn next(&mut self) -> Option<Batch<Q, A>> {
         let mut state = self.batches.lock();
-        // Who has left needs no answer.
+        // Skip the queries whose waiters have been canceled.
         state.waiting.retain(|(_, answerer)| !answerer.is_closed());
         let count = state.waiting.len().min(BATCH_MAX);
         if count == 0 {
@@ -108,7 +111,7 @@ impl<Q, A> Turn<Q, A> {
 impl<Q, A> Drop for Turn<Q, A> {
     fn drop(&mut self) {
         if !self.is_over {
-            // It broke off in the middle.
+            // The task was interrupted before it released the permit.
             self.batches.lock().running -= 1;
         }
     }
@@ -120,11 +123,13 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[tokio::test]
-    async fn many_at_once_are_few_questions_and_each_has_its_own_answer() {
-        let (batches, asked) = (Arc::new(Batches::default()), Arc::new(AtomicUsize::new(0)));
+    async fn concurrent_lookups_share_few_queries_and_each_gets_its_own_result() {
+        let batches = Arc::new(Batches::default());
+        let asked = Arc::new(AtomicUsize::new(0));
         let answers: Vec<_> = (0..10_000u32)
             .map(|number| {
-                let (batches, asked) = (Arc::clone(&batches), Arc::clone(&asked));
+                let batches = Arc::clone(&batches);
+                let asked = Arc::clone(&asked);
                 tokio::spawn(async move {
                     let ask = move |numbers: Vec<u32>| {
                         let running = asked.fetch_add(1, Ordering::SeqCst);
@@ -141,13 +146,13 @@ mod tests {
         for (number, answer) in (0..).zip(answers) {
             assert_eq!(answer.await.unwrap(), Ok(number + 1));
         }
-        // Those that came first went alone.
+        // The first queries may each have been sent in a batch of one.
         assert!(asked.load(Ordering::SeqCst) <= 10_000 / BATCH_MAX + 1 + KEY_QUERIES_MAX);
         assert_eq!(batches.lock().running, 0);
     }
 
     #[tokio::test]
-    async fn who_leaves_and_what_breaks_leave_nothing_behind() {
+    async fn cancelled_and_failed_lookups_leak_nothing() {
         let batches = Arc::new(Batches::<u8, u8>::default());
         let never = |_| async { std::future::pending::<Result<Vec<u8>, Down>>().await };
         let hanging = tokio::time::timeout(std::time::Duration::from_millis(5), batches.ask(1, never));

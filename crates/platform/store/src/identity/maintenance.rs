@@ -1,4 +1,4 @@
-//! What keeps the layers in order beside requests: probes of stores that are down, and the snapshot's refresh.
+//! Background maintenance of the lookup layers: store probes and snapshot refreshes.
 
 use super::breaker::Probe;
 use super::layers::{Layers, jittered};
@@ -14,17 +14,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-/// Keys that one query of a refresh reads.
+/// The number of keys that each query of a refresh reads.
 const PAGE: u64 = 2_000;
-/// How soon a refresh that failed is tried again.
+/// The delay before a failed refresh is retried.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// Why a snapshot was not taken.
+/// The reason why a snapshot could not be taken.
 #[derive(Debug, thiserror::Error)]
 enum NotTaken {
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("the snapshot cannot be written: {0}")]
+    #[error("failed to write the API key snapshot: {0}")]
     File(#[from] std::io::Error),
 }
 
@@ -85,7 +85,7 @@ impl Probe for RedisProbe<'_> {
     }
 }
 
-/// The store's last changes when the last two snapshots were begun.
+/// The store's latest change number at the start of each of the last two snapshots.
 type Covered = [Option<u64>; 2];
 
 /// Starts refreshing the snapshot. The interval has jitter, so that nodes do not all read the keys at the same time.
@@ -112,7 +112,8 @@ async fn refresh(layers: &Layers, covered: &mut Covered) -> Result<(), NotTaken>
     let Some(path) = layers.snapshot_path.clone() else { return Ok(()) };
     let taken = wall_us();
     let last_change = Some(layers.durable.last_change().await?);
-    // A change has its number before it is committed, so one snapshot may miss it; the next, minutes later, does not.
+    // A change is numbered before it commits, so one snapshot can miss it. The next snapshot, minutes later, includes
+    // it.
     if *covered == [last_change; 2] {
         layers.snapshot().confirm(taken);
         return Ok(());
@@ -134,7 +135,7 @@ async fn refresh(layers: &Layers, covered: &mut Covered) -> Result<(), NotTaken>
     let snapshot = tokio::task::spawn_blocking(move || builder.write(&path, taken));
     let snapshot = snapshot.await.map_err(std::io::Error::other)??;
     layers.counts.snapshot_refreshes.fetch_add(1, Ordering::Relaxed);
-    tracing::debug!(keys = snapshot.len(), "the snapshot of keys was refreshed");
+    tracing::debug!(keys = snapshot.len(), "refreshed the API key snapshot");
     *layers.snapshot.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
     *covered = [covered[1], last_change];
     Ok(())

@@ -1,10 +1,11 @@
-//! Who may call: API keys, from the presented string to a [`Caller`]. First step of the main path.
+//! Authenticates API keys by resolving the presented string to a [`Caller`]. This is the first step of the request
+//! path.
 //!
-//! Limits are only carried here; the ledger holds their use. Memory is asked first, then the [`layers`] behind it.
+//! This module only carries limits. The ledger tracks usage against them. A lookup checks the in-memory cache first,
+//! then the [`layers`] behind it.
 
 mod access;
 mod admin_settings;
-mod batches;
 mod breaker;
 #[cfg(test)]
 mod bursts_tests;
@@ -13,57 +14,58 @@ mod caller;
 mod counts;
 mod delegation;
 mod directory;
-mod directory_tables;
+mod directory_bulk;
+mod federated;
 mod key;
 mod layers;
 mod limit_table;
 mod limits;
+mod lookup_coalescing;
+mod maintenance;
 mod model_quotas;
 mod money;
+mod owners;
 mod payers;
-mod people;
 mod record;
 mod redis;
-mod reports;
+mod report_queue;
 mod round_trip;
 mod scopes;
 mod secret;
-mod session_terms;
+mod session_limits;
 mod snapshot;
-mod soft;
+mod soft_quotas;
 mod store;
 mod tag;
 mod time_zone;
-mod upkeep;
-mod vouched;
 
 pub use access::{ConsoleSession, SignInSecret, UserTies};
 pub use admin_settings::AdminSettings;
 pub use caller::{Caller, CallerDetails, ModelPatterns, Tier};
 pub use counts::LookupCounts;
 pub use delegation::Delegation;
+pub use federated::{Issuers, KeyExpiry, SignInRejection, Vouched};
 pub use key::{Key, KeyChange, KeyRef, NAME_CHARS_MAX, NewKey, Source};
 pub use layers::Verdicts;
 pub use limit_table::{LIMITS, LimitRow, quota_rows};
 pub use limits::{LIMIT_MAX, Limits, LimitsChange};
 pub use model_quotas::ModelQuotas;
+pub use money::Dollars;
 pub use money::nano_usd;
-pub use money::{Amount, Dollars};
+pub use owners::{MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef};
 pub use payers::{PayerError, TEAM_HEADER};
-pub use people::{MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef};
 pub use scopes::{Role, RouteGroup, Scopes};
 pub use secret::{KeyHash, Secret};
-pub use session_terms::SessionTerms;
-pub use soft::{SoftQuotas, parse_quota, quota_name};
+pub use session_limits::SessionTerms;
+pub use soft_quotas::{SoftQuotas, parse_quota, quota_name};
 pub use store::{
     Actor, AuditEvent, ListPage, ListPriceSetting, Once, PAGE, Profile, StoreError, StoredPrice, Taken, TakenKey,
     TakenOwner,
 };
 pub use time_zone::ZoneName;
-pub use vouched::{Issuers, KeyExpiry, SignInRejection, Vouched};
 
 pub use key::{hashed_origin, parse_id};
-pub use reports::Size;
+pub use report_queue::Size;
 pub use store::{DayUse, Extra, LedgerChange, ModelsOwner, OutboxRow, OutsideChange};
 pub use tag::{TAG_CHARS_MAX, WrongTag, read_tag};
 
@@ -71,6 +73,7 @@ use crate::config::{KeyMode, RedisServers};
 use crate::db::{Database, DatabaseError, Schema};
 use breaker::Breaker;
 use cache::{Cache, CacheVerdict};
+use federated::Tokens;
 use futures_util::future::BoxFuture;
 use jobs::Jobs;
 use layers::{Answer, Layers, jittered};
@@ -84,74 +87,75 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, RwLock};
 use std::time::Duration;
 use store::Store;
-use vouched::Tokens;
 
 const ASK_AGAIN_MAX: usize = 3;
 /// The time for which Redis can be unresponsive before it counts as down. The breaker adds an allowance for the measured round trip.
 const REDIS_MAX: Duration = Duration::from_millis(50);
-/// The same for PostgreSQL.
+/// The time for which PostgreSQL can be unresponsive before it counts as down. The breaker adds an allowance for the
+/// measured round trip.
 const SQL_MAX: Duration = Duration::from_millis(150);
-/// The embedded database is no other machine that could hang; it may only be slow, on a disk that is.
+/// The time for which the embedded database can be unresponsive. It is generous because there is no remote machine that
+/// could hang, only a disk that can be slow.
 const EMBEDDED_MAX: Duration = Duration::from_secs(5);
-/// How long a lookup waits at all, while the stores answer others.
+/// The maximum time that a lookup waits while the stores are still responding to other queries.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 const LOOKUP_STEPS: u32 = 20;
 /// The time for which a result from stale memory or the snapshot is cached before the stores are queried again.
 const UNCONFIRMED_US: u64 = 1_000_000;
 
-/// What a key that nobody can check may use under `fail_open`: of this class, so many tokens in a request and in a day,
-/// and so many requests a second from its client's address.
+/// The tier of an unverified key under `fail_open`. The next constants limit such a key's tokens per request, its
+/// tokens per day, and the requests per second from its client's address.
 const OPEN_TIER: Tier = Tier::External;
 const OPEN_REQUEST_TOKENS: u64 = 100;
 const OPEN_DAY_TOKENS: u64 = 1_000;
 const OPEN_ADDRESS_RPS: u64 = 10;
 pub(crate) const FAIL_OPEN: &str = "identity_fail_open";
 
-/// Why a presented key does not make a caller.
+/// The reason why a presented key could not be authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LookupError {
-    /// No reachable store knows it.
-    #[error("unknown api key")]
+    /// The key was not found in any reachable store.
+    #[error("unknown API key")]
     Unknown,
-    /// It was taken back.
-    #[error("revoked api key")]
+    /// The key has been revoked.
+    #[error("revoked API key")]
     Revoked,
-    /// Its time is over.
-    #[error("expired api key")]
+    /// The key has expired.
+    #[error("expired API key")]
     Expired,
-    /// It is a token that is not believed, and why.
-    #[error("the token is refused: {0}")]
+    /// The credential is a token that was rejected for the given reason.
+    #[error("the token was rejected: {0}")]
     Token(&'static str),
-    /// No store answered, so that nobody can say whether it is good.
-    #[error("no key store can be reached")]
+    /// No store responded, so the key could not be verified.
+    #[error("the key stores are unavailable")]
     StoresDown,
 }
 
-/// What a lookup says.
+/// The result of a key lookup.
 pub type Lookup = Result<Arc<Caller>, LookupError>;
 
-/// Where keys are.
+/// Connection and cache settings for the key stores.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The database: `sqlite:PATH` or `postgres://..`.
+    /// The database URL: `sqlite:PATH` or `postgres://..`.
     pub database_url: String,
-    /// Redis, one server or a cluster; empty for none.
+    /// The URL of a Redis server or cluster. An empty string disables Redis.
     pub redis_url: String,
-    /// The file of the snapshot; none keeps none.
+    /// The path of the snapshot file. `None` disables the snapshot.
     pub snapshot: Option<PathBuf>,
-    /// How often the snapshot is refreshed.
+    /// The interval between snapshot refreshes.
     pub snapshot_refresh: Duration,
-    /// How long memory and Redis believe what the database said.
+    /// The time for which a database result is cached in memory and in Redis.
     pub believed: Duration,
-    /// How many keys memory keeps, those used last.
+    /// The maximum number of keys in the in-memory cache, which keeps the most recently used keys.
     pub keys_in_memory: usize,
-    /// What happens to keys that nobody can check.
+    /// The policy for keys that cannot be verified.
     pub mode: KeyMode,
     /// The job runner that monitors the stores.
     pub jobs: Jobs,
 }
 
-/// Looks up who calls. Clones share everything.
+/// The service that authenticates callers. Clones share all state.
 #[derive(Clone)]
 pub struct Identity {
     inner: Arc<Inner>,
@@ -173,10 +177,10 @@ impl std::fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// Opens a database alone: no Redis, no snapshot.
+    /// Opens the service with only a database, without Redis or a snapshot.
     ///
     /// # Errors
-    /// See [`DatabaseError`].
+    /// Returns a [`DatabaseError`] if the database cannot be opened.
     pub async fn open(database_url: &str) -> Result<Self, DatabaseError> {
         Self::start(Options {
             database_url: database_url.to_owned(),
@@ -191,11 +195,11 @@ impl Identity {
         .await
     }
 
-    /// Opens every layer and keeps them in order from then on. Redis and Postgres may be down; they are asked once they
-    /// answer.
+    /// Opens all layers and starts the background jobs that maintain them. Redis and PostgreSQL may be down, in which
+    /// case they are used as soon as they respond.
     ///
     /// # Errors
-    /// See [`DatabaseError`].
+    /// Returns a [`DatabaseError`] if the Redis URL is invalid or the database cannot be opened.
     pub fn start(options: Options) -> BoxFuture<'static, Result<Self, DatabaseError>> {
         Box::pin(async move {
             let embedded = options.database_url.starts_with("sqlite:");
@@ -206,7 +210,7 @@ impl Identity {
             let snapshot = options.snapshot.as_ref().map(|path| (path, Snapshot::load(path)));
             let snapshot = match snapshot {
                 Some((path, Err(error))) => {
-                    tracing::warn!(path = %path.display(), %error, "the snapshot of keys cannot be used");
+                    tracing::warn!(path = %path.display(), %error, "failed to load the API key snapshot");
                     None
                 }
                 Some((_, Ok(snapshot))) => snapshot,
@@ -227,7 +231,7 @@ impl Identity {
                 reports: Arc::default(),
                 asked: layers::RunningQueries::default(),
             });
-            upkeep::start_probes(&options.jobs, &layers);
+            maintenance::start_probes(&options.jobs, &layers);
             if database.is_prepared() {
                 layers.sql.first_probe().await;
             }
@@ -235,7 +239,7 @@ impl Identity {
                 breaker.first_probe().await;
             }
             if layers.snapshot_path.is_some() {
-                upkeep::start_snapshots(&options.jobs, layers.clone(), options.snapshot_refresh);
+                maintenance::start_snapshots(&options.jobs, layers.clone(), options.snapshot_refresh);
             }
             Ok(Self {
                 inner: Arc::new(Inner {
@@ -255,15 +259,15 @@ impl Identity {
         &self.inner.jobs
     }
 
-    /// Has what the ledger says of keys beat every store from now on.
+    /// Attaches the ledger, whose revocations and limits take precedence over every store from now on.
     pub fn attach(&self, verdicts: Arc<dyn Verdicts>) {
-        // A second ledger would be a mistake of the composition; the first one stays.
+        // Attaching a second ledger would be a wiring mistake, so the first ledger is kept.
         let _ = self.inner.layers.verdicts.set(verdicts);
         self.drop_revoked();
     }
 
-    /// To be called when the ledger has revoked something, or knows newer limits: drops what memory should not believe
-    /// any more.
+    /// Evicts revoked callers from the cache and marks callers with outdated limits as stale. Call this when the ledger
+    /// has a new revocation or newer limits.
     pub fn drop_revoked(&self) {
         let layers = &self.inner.layers;
         self.inner.cache.sift(|hash, caller| {
@@ -283,16 +287,16 @@ impl Identity {
         });
     }
 
-    /// The database, which usage rows go to as well.
+    /// Returns the database, which also stores usage records.
     pub fn database(&self) -> &Database {
         self.inner.layers.durable.database()
     }
 
-    /// Looks in memory only: `None` means that [`Identity::lookup`] has to ask a store.
+    /// Looks up a key in memory only. Returns `None` if [`Identity::lookup`] must query a store.
     pub fn lookup_cached(&self, presented: &str) -> Option<Lookup> {
         let hash = match KeyHash::of_well_formed(presented) {
             Some(hash) => hash,
-            None if vouched::is_token(presented) => match self.inner.tokens.key_of(presented)? {
+            None if federated::is_token(presented) => match self.inner.tokens.key_of(presented)? {
                 Ok(key) => key,
                 Err(why) => return Some(Err(why)),
             },
@@ -301,14 +305,14 @@ impl Identity {
         self.in_memory(&hash)
     }
 
-    /// Finds the caller of a presented key, in memory first. Dropping the future is fine.
+    /// Resolves a presented key to its caller, checking memory first. The future can safely be dropped.
     ///
     /// # Errors
-    /// See [`LookupError`].
+    /// Returns a [`LookupError`] if the key cannot be authenticated.
     pub async fn lookup(&self, presented: &str) -> Lookup {
         let hash = match KeyHash::of_well_formed(presented) {
             Some(hash) => hash,
-            None if vouched::is_token(presented) => match self.inner.tokens.key_of(presented) {
+            None if federated::is_token(presented) => match self.inner.tokens.key_of(presented) {
                 Some(key) => key?,
                 None => return self.lookup_token(presented).await,
             },
@@ -317,10 +321,10 @@ impl Identity {
         self.lookup_hash(hash).await
     }
 
-    /// The same by what the stores keep of a key, for work that goes on without its client.
+    /// Resolves a key hash to its caller, for work that continues after the client has disconnected.
     ///
     /// # Errors
-    /// See [`LookupError`].
+    /// Returns a [`LookupError`] if the key cannot be authenticated.
     pub async fn lookup_hash(&self, hash: KeyHash) -> Lookup {
         if let Some(answer) = self.in_memory(&hash) {
             return answer;
@@ -328,7 +332,7 @@ impl Identity {
         self.look_further(hash).await
     }
 
-    /// Asks for a key that is not in memory.
+    /// Queries the stores for a key that is not in memory.
     fn look_further(&self, hash: KeyHash) -> BoxFuture<'_, Lookup> {
         Box::pin(async move {
             LookupCounts::add(&self.counts().lru_miss);
@@ -346,14 +350,17 @@ impl Identity {
         })
     }
 
-    /// The caller that a key makes which nobody can check: none under `fail_closed`. Counts the request.
+    /// Returns a restricted caller for a key that cannot be verified, or `None` under `fail_closed`. Counts the request
+    /// in the lookup metrics.
     pub fn unchecked(&self, presented: &str, client: Option<IpAddr>) -> Option<Arc<Caller>> {
         if self.inner.mode == KeyMode::FailClosed {
             LookupCounts::add(&self.counts().mode_closed);
             return None;
         }
         LookupCounts::add(&self.counts().mode_open);
-        tracing::warn!("an unknown key is served within the strict allowance: the key stores are down");
+        tracing::warn!(
+            "serving an unverified API key under the fail-open limits because the key stores are unavailable"
+        );
         let tenant = |id, requests, tokens_per_day: Option<u64>| TenantLimits {
             requests,
             quotas: Quotas::default().with(QuotaWindow::Day.tokens(), tokens_per_day.map(QuotaLimit::hard)),
@@ -388,47 +395,48 @@ impl Identity {
         }))
     }
 
-    /// Drops what memory knows of a key, at once and for good: an answer that a store gave before this call is not
-    /// remembered either.
+    /// Evicts a key from memory immediately. Results of store queries that started before this call are not cached
+    /// either.
     pub fn forget(&self, key: &KeyHash) {
         self.inner.cache.forget(key);
     }
 
-    /// How many callers memory knows; with the stores down these can still be served.
+    /// Returns the number of callers in memory. These callers can still be served while the stores are down.
     pub fn remembered(&self) -> usize {
         self.inner.cache.len()
     }
 
-    /// How many keys the snapshot has, and when it was taken, in microseconds of the wall clock.
+    /// Returns the number of keys in the snapshot and the time at which it was taken, in wall-clock microseconds.
     pub fn snapshot_size(&self) -> (usize, u64) {
         let snapshot = self.inner.layers.snapshot();
         (snapshot.len(), snapshot.taken_wall_us())
     }
 
-    /// Whether no store of keys answers.
+    /// Returns whether all key stores are unavailable.
     pub fn stores_are_down(&self) -> bool {
         self.inner.layers.are_down()
     }
 
-    /// Whether the database does not answer.
+    /// Returns whether the database is unavailable.
     pub fn database_is_down(&self) -> bool {
         self.inner.layers.sql.is_open()
     }
 
-    /// Extends the timeout of a database operation by what the measured round trip can cost: a new connection and a transaction.
+    /// Extends the timeout of a database operation by enough measured round trips for a new connection and a
+    /// transaction.
     pub fn allow_for_distance(&self, timeout: Duration) -> Duration {
         self.inner.layers.sql.allow_for_distance(timeout)
     }
 
-    /// Why Redis is of no use now, if it is to be used.
+    /// Returns the reason why Redis is currently unusable, or `None` if it is healthy or not configured.
     pub fn redis_trouble(&self) -> Option<&'static str> {
         self.inner.layers.redis_trouble()
     }
 
-    /// Works with the database for as long as it is up, however long that takes.
+    /// Runs a database operation without a timeout, for as long as the database stays up.
     ///
     /// # Errors
-    /// Those of the work, and [`sqlx::Error::PoolTimedOut`] when the database is down or falls silent.
+    /// Returns the operation's error, or [`sqlx::Error::PoolTimedOut`] if the database is down or stops responding.
     pub async fn while_up<T: Send>(
         &self,
         work: impl Future<Output = Result<T, sqlx::Error>> + Send,
@@ -436,18 +444,18 @@ impl Identity {
         self.inner.layers.sql.while_up(work).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
-    /// What happens to keys that nobody can check.
+    /// Returns the policy for keys that cannot be verified.
     pub fn mode(&self) -> KeyMode {
         self.inner.mode
     }
 
-    /// Whether any key can be served at all.
+    /// Returns whether this node can serve at least some keys.
     pub fn can_serve(&self) -> bool {
         let known = || self.remembered() > 0 || self.snapshot_size().0 > 0;
         !self.stores_are_down() || self.inner.mode == KeyMode::FailOpen || known()
     }
 
-    /// What lookups came to.
+    /// Returns the counters of lookup results.
     pub fn counts(&self) -> &LookupCounts {
         &self.inner.layers.counts
     }
@@ -458,9 +466,11 @@ impl Identity {
         Some(answer)
     }
 
-    /// Asks the stores until no key was forgotten meanwhile, then remembers what they say.
+    /// Queries the stores and caches the result. Repeats the query a limited number of times if a key was invalidated
+    /// in the meantime.
     async fn ask(&self, hash: KeyHash) -> Lookup {
-        let (cache, layers) = (&self.inner.cache, &self.inner.layers);
+        let cache = &self.inner.cache;
+        let layers = &self.inner.layers;
         for _ in 1..ASK_AGAIN_MAX {
             let since = cache.since();
             let Answer { lookup, promote, is_unconfirmed } = layers.ask(&hash, cache, since).await;
@@ -478,7 +488,7 @@ impl Identity {
     }
 }
 
-/// The id of something that no store knows.
+/// Derives an ID for a key or an address that is not in any store.
 fn derived_id(kind: &[u8], of: &[u8]) -> [u8; 16] {
     let digest =
         Sha256::new().chain_update(b"unchecked ").chain_update(kind).chain_update([0]).chain_update(of).finalize();

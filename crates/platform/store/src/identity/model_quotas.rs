@@ -1,23 +1,25 @@
-//! Quotas of a key, a user or a team for one model or a group of them. For the ledger each group is a tenant of its own, which a request takes
-//! from together with all its others (decision 0037).
+//! The quotas of a key, user or team for one model or a group of models.
+//!
+//! The ledger treats each group as a separate tenant. A request is charged to that tenant together with all its other
+//! tenants (decision 0037).
 
 use super::caller::ModelPatterns;
 use super::key::check_models;
 use super::limits::{Limits, LimitsChange};
-use super::soft::{SoftQuotas, parse_quota, quota_name};
+use super::soft_quotas::{SoftQuotas, parse_quota, quota_name};
 use super::store::StoreError;
 use ledger::model::{QuotaKind, Scope, TenantLimits};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
-/// Groups of one key, user or team.
+/// The maximum number of model groups per key, user or team.
 const GROUPS_MAX: usize = 50;
 
 /// The quotas for one group of models.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ModelQuotas {
-    /// Names, or patterns with one `*`, in their order.
+    /// The model names, or patterns with one `*`, in sorted order.
     pub models: Vec<String>,
     quotas: BTreeMap<String, ModelQuota>,
 }
@@ -26,41 +28,42 @@ pub struct ModelQuotas {
 struct ModelQuota {
     most: u64,
     soft: bool,
-    /// When it was first set, in microseconds of the wall clock.
+    /// The time at which the quota was first set, in wall-clock microseconds.
     since: u64,
 }
 
 impl ModelQuotas {
-    /// The tenant that counts for it.
+    /// Returns the scope of the ledger tenant that tracks this group's usage.
     pub fn scope(&self, owner: Scope) -> Scope {
         let digest = Sha256::digest(self.models.join("\n"));
         owner.of_models([digest[0], digest[1], digest[2]])
     }
 
-    /// Its quotas, with no other limit.
+    /// Returns the group's quotas as limits, with all other limits unset.
     pub fn limits(&self) -> Limits {
         let known = || self.quotas.iter().filter_map(|(name, quota)| Some((parse_quota("quota", name).ok()?, quota)));
         let soft_quotas = SoftQuotas::of(known().filter(|(_, quota)| quota.soft).map(|(kind, _)| kind));
         known().fold(Limits { soft_quotas, ..Limits::default() }, |limits, (kind, quota)| limits.with(kind, quota.most))
     }
 
-    /// What the ledger holds it to: in the days of its owner, and of that one's version.
+    /// Returns the group's limits in the ledger's form, with the owner's time zone and version.
     pub fn tenant(&self, owner: &TenantLimits) -> TenantLimits {
         TenantLimits { clock: owner.clock, ..self.limits().tenant(self.scope(owner.scope), owner.version) }
     }
 
-    /// Which models count in it.
+    /// Returns the patterns of the models that count against this group.
     pub fn patterns(&self) -> ModelPatterns {
         ModelPatterns::new(&self.models)
     }
 
-    /// Since when calls count in one of its quotas.
+    /// Returns the time since which requests have counted against one of the group's quotas.
     pub fn since(&self, kind: QuotaKind) -> Option<u64> {
         self.quotas.get(quota_name(kind)).map(|quota| quota.since)
     }
 }
 
-/// Changes the quotas of one group among all of somebody; a group without any goes. Gives its quotas before and after.
+/// Updates the quotas of one of an owner's model groups, and removes the group if no quota remains. Returns the group's
+/// quotas before and after the update.
 pub(super) fn set(
     all: &mut Vec<ModelQuotas>,
     owner: Scope,
@@ -71,7 +74,10 @@ pub(super) fn set(
     let models = normalize(models);
     check_models(&models)?;
     if asked.time_zone.is_some() {
-        return Err(StoreError::invalid("time_zone", "is that of the key, user or team: set it without models"));
+        return Err(StoreError::invalid(
+            "time_zone",
+            "A time zone cannot be set for specific models. Set it on the key, user or team instead.",
+        ));
     }
     let old = all.iter().position(|group| group.models == models).map(|at| all.remove(at)).unwrap_or_default();
     let limits = asked.over(old.limits());
@@ -88,13 +94,16 @@ pub(super) fn set(
         if all.len() >= GROUPS_MAX {
             return Err(StoreError::invalid(
                 "models",
-                format!("may be {GROUPS_MAX} groups at most: name several in one"),
+                format!(
+                    "Per-model quotas are limited to {GROUPS_MAX} model groups. Combine several models into one group."
+                ),
             ));
         }
         if all.iter().any(|other| other.scope(owner) == new.scope(owner)) {
             return Err(StoreError::invalid(
                 "models",
-                "cannot be told from another group: write one of them otherwise",
+                "This model group has the same internal ID as an existing group. Change the model list of one of the \
+                 groups.",
             ));
         }
         all.push(new);
@@ -111,12 +120,12 @@ pub(super) fn normalize(models: &[String]) -> Vec<String> {
     models
 }
 
-/// As a column and a record keep them; none for none.
+/// Encodes model groups for a column or a record. Returns `None` if there are no groups.
 pub(super) fn written(all: &[ModelQuotas]) -> Option<String> {
     (!all.is_empty()).then(|| serde_json::to_string(all).expect("they are plain data"))
 }
 
-/// Reads that; nothing is none.
+/// Decodes model groups from a column or a record. An empty string means no groups.
 pub(super) fn read(text: &str) -> Option<Vec<ModelQuotas>> {
     if text.is_empty() { Some(Vec::new()) } else { serde_json::from_str(text).ok() }
 }

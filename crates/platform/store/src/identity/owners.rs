@@ -1,4 +1,5 @@
-//! Users and teams as people make, change and see them. A team is an owner of keys like a user, and has neither an address nor a role.
+//! Types for creating, updating and displaying users and teams. A team owns keys just as a user does, but has no email
+//! address or role.
 
 use super::admin_settings::{AdminSettings, PROFILE, Restrictions, SUSPENDED};
 use super::key::{PRIORITY_MAX, Source, check_models, check_name, check_tag, parse_id, suspended};
@@ -10,40 +11,40 @@ use crate::config::AllowedIps;
 use crate::config::is_word;
 use ledger::model::{Priority, Scope, ScopeKind};
 
-/// Longest e-mail address (RFC 5321, 4.5.3.1.3).
+/// The maximum length of an email address (RFC 5321, 4.5.3.1.3).
 const EMAIL_CHARS_MAX: usize = 254;
 
-/// Most regions of a team, and most characters of one.
+/// The maximum number of regions per team, and also the maximum length of a region name.
 const REGIONS_MAX: usize = 64;
 
-/// What the keys of a team's members have where nothing else is said of them.
+/// The default settings for the keys of a team's members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberKeys {
-    /// The profile that gives them limits; empty for none.
+    /// The profile that provides the limits of member keys. An empty string means no profile.
     pub profile: String,
-    /// The models that they may use; none means all.
+    /// The models that member keys can use. An empty list allows all models.
     pub models: Vec<String>,
-    /// How urgent their requests are.
+    /// The priority of member keys.
     pub priority: Option<Priority>,
-    /// How many each member may make alone.
+    /// The maximum number of keys that each member can create for themselves.
     pub most: u64,
 }
 
-/// What is to change of [`MemberKeys`]; what is absent stays.
+/// A partial update of [`MemberKeys`]. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct MemberKeysChange {
-    /// The profile; empty for none.
+    /// The new profile. An empty string removes the profile.
     pub profile: Option<String>,
-    /// The models.
+    /// The new list of models.
     pub models: Option<Vec<String>>,
-    /// The priority; `Some(None)` for none.
+    /// The new priority. `Some(None)` removes the priority.
     pub priority: Option<Option<Priority>>,
-    /// How many each member may make.
+    /// The maximum number of keys that each member can create.
     pub most: Option<u64>,
 }
 
 impl MemberKeysChange {
-    /// What it makes of another.
+    /// Returns the settings that result from applying this update to `now`.
     #[must_use]
     pub fn over(&self, now: MemberKeys) -> MemberKeys {
         MemberKeys {
@@ -55,46 +56,46 @@ impl MemberKeysChange {
     }
 }
 
-/// A user or a team as it is kept.
+/// A stored user or team.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// Who it is, as the ledger has it.
+    /// The scope that identifies the user or team in the ledger.
     pub scope: Scope,
-    /// Its name, which no other user, or no other team, has.
+    /// The name, which is unique among users or among teams.
     pub name: String,
-    /// A user's e-mail address, in small letters.
+    /// A user's email address, in lowercase.
     pub email: Option<String>,
-    /// What a user may do on the admin routes.
+    /// A user's role on the admin routes.
     pub role: Role,
     /// A user's team.
     pub team: Option<[u8; 16]>,
-    /// Name of that team.
+    /// The name of a user's team.
     pub team_name: Option<String>,
-    /// The limits of all of its keys together.
+    /// The limits that apply to all of the owner's keys combined.
     pub limits: Limits,
-    /// Raised with every change.
+    /// The version, which increases with every update.
     pub version: u64,
-    /// When it was made, in microseconds of the wall clock.
+    /// The time at which the owner was created, in wall-clock microseconds.
     pub created_at: u64,
-    /// When it was last changed.
+    /// The time at which the owner was last updated.
     pub updated_at: u64,
-    /// When it was removed.
+    /// The time at which the owner was removed.
     pub removed_at: Option<u64>,
-    /// What calls are tagged with that name no tag, and whose key has none.
+    /// The reporting tag that applies if neither the request nor its key has a tag.
     pub tag: Option<String>,
-    /// The profile that gives it limits.
+    /// The profile that provides the owner's limits.
     pub profile: Option<String>,
-    /// Since when its keys are refused, until it is resumed.
+    /// The time at which the owner was suspended. Its keys are rejected until it is resumed.
     pub suspended_at: Option<u64>,
-    /// Where it was taken over from.
+    /// The source from which the owner was imported.
     pub source: Option<Source>,
-    /// What a team gives the keys of its members.
+    /// A team's default settings for its members' keys.
     pub members: MemberKeys,
-    /// The regions that the requests of a team may not leave; none: any.
+    /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub regions: Vec<String>,
-    /// Until when a user's last sign-in counts, where people sign in.
+    /// The time until which a user's last sign-in counts, if sign-in is used.
     pub signed_in_until: Option<u64>,
-    /// Its quotas for some models.
+    /// The owner's per-model quotas.
     pub model_quotas: Vec<ModelQuotas>,
     /// A team's IP allow-list.
     pub allowed_ips: AllowedIps,
@@ -108,68 +109,68 @@ pub struct Owner {
     pub admin_settings: AdminSettings,
 }
 
-/// A user or a team that is to be made.
+/// The settings of a user or team to be created.
 #[derive(Clone, Debug)]
 pub struct NewOwner {
-    /// Which of the two.
+    /// The kind of owner: a user or a team.
     pub kind: ScopeKind,
-    /// Its name.
+    /// The owner's name.
     pub name: String,
-    /// A user's e-mail address.
+    /// A user's email address.
     pub email: Option<String>,
-    /// What a user may do on the admin routes.
+    /// A user's role on the admin routes.
     pub role: Role,
     /// A user's team.
     pub team: Option<[u8; 16]>,
-    /// The limits of all of its keys together.
+    /// The limits that apply to all of the owner's keys combined.
     pub limits: Limits,
-    /// The tag of its calls; empty for none.
+    /// The reporting tag for the owner's requests. An empty string means no tag.
     pub tag: String,
-    /// The profile that gives it limits; empty for none.
+    /// The profile that provides the owner's limits. An empty string means no profile.
     pub profile: String,
-    /// Since when its keys are refused, until it is resumed.
+    /// The time at which the owner was suspended. Its keys are rejected until it is resumed.
     pub suspended_at: Option<u64>,
-    /// What a team gives the keys of its members.
+    /// A team's default settings for its members' keys.
     pub members: MemberKeys,
-    /// The regions that the requests of a team may not leave; none: any.
+    /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub regions: Vec<String>,
     /// A team's IP allow-list.
     pub allowed_ips: AllowedIps,
 }
 
-/// What is to change of a user or a team; what is absent stays.
+/// A partial update of a user or a team. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct OwnerChange {
-    /// Its name.
+    /// The new name.
     pub name: Option<String>,
-    /// A user's e-mail address; `Some(None)` for none.
+    /// A user's new email address. `Some(None)` removes the address.
     pub email: Option<Option<String>>,
     /// A user's role.
     pub role: Option<Role>,
-    /// A user's team; `Some(None)` for none.
+    /// A user's new team. `Some(None)` removes the team.
     pub team: Option<Option<[u8; 16]>>,
-    /// Whether a user who gets another team stays in those that an issuer has named.
+    /// Whether a user whose team changes stays in the teams that an issuer assigned.
     pub keeps_teams: bool,
-    /// Its limits.
+    /// The changes to the owner's limits.
     pub limits: LimitsChange,
-    /// The tag of its calls; empty for none.
+    /// The reporting tag for the owner's requests. An empty string removes the tag.
     pub tag: Option<String>,
-    /// The profile that gives it limits; empty for none.
+    /// The profile that provides the owner's limits. An empty string removes the profile.
     pub profile: Option<String>,
-    /// Whether its keys are refused until it is resumed.
+    /// Whether the owner is suspended. Its keys are rejected until it is resumed.
     pub suspended: Option<bool>,
-    /// What a team gives the keys of its members.
+    /// The changes to a team's default settings for its members' keys.
     pub members: MemberKeysChange,
-    /// The regions that the requests of a team may not leave; none: any.
+    /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub regions: Option<Vec<String>>,
     /// A team's IP allow-list.
     pub allowed_ips: Option<AllowedIps>,
-    /// The version that is to be changed; another one is refused as stale.
+    /// The expected version of the owner. The update is rejected as stale if the current version differs.
     pub version: Option<u64>,
 }
 
 impl NewOwner {
-    /// One of that name, without anything else.
+    /// Returns a user or team with this name and default settings.
     pub fn named(kind: ScopeKind, name: &str) -> Self {
         Self {
             kind,
@@ -196,10 +197,10 @@ impl NewOwner {
         }
     }
 
-    /// Says what is wrong with it, and writes its address as it is kept.
+    /// Validates the settings and normalizes the email address and regions for storage.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`], naming the first field that is wrong.
+    /// Returns [`StoreError::Invalid`] for the first invalid field.
     pub fn checked(mut self) -> Result<Self, StoreError> {
         check_name(&self.name)?;
         self.email = self.email.map(|email| checked_email(&email)).transpose()?;
@@ -208,14 +209,17 @@ impl NewOwner {
         check_models(&self.members.models)?;
         self.regions = checked_regions(&self.regions)?;
         if self.members.priority.is_some_and(|priority| priority.0 > PRIORITY_MAX) {
-            return Err(StoreError::invalid("member_priority", format!("must be from 0 to {PRIORITY_MAX}")));
+            return Err(StoreError::invalid(
+                "member_priority",
+                format!("The priority for member keys must be between 0 and {PRIORITY_MAX}."),
+            ));
         }
         Ok(self)
     }
 }
 
 impl Owner {
-    /// What it would be made of.
+    /// Returns the settings from which this owner could be created.
     pub(super) fn as_new(&self) -> NewOwner {
         NewOwner {
             kind: self.scope.kind,
@@ -262,19 +266,19 @@ impl OwnerChange {
     }
 }
 
-/// How people name a user or a team.
+/// A user-supplied reference to a user or a team.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnerRef {
-    /// Its id, 32 hexadecimal digits.
+    /// The ID, written as 32 hexadecimal digits.
     Id([u8; 16]),
-    /// Its name.
+    /// The name of the user or team.
     Name(String),
-    /// A user's e-mail address.
+    /// A user's email address.
     Email(String),
 }
 
 impl OwnerRef {
-    /// Reads an id, an e-mail address or a name.
+    /// Parses an ID, an email address or a name.
     pub fn parse(text: &str) -> Self {
         match parse_id(text) {
             Some(id) => Self::Id(id),
@@ -289,7 +293,10 @@ fn checked_regions(regions: &[String]) -> Result<Vec<String>, StoreError> {
     let is_one = |region: &String| is_word(region) && region.len() <= REGIONS_MAX && region != "global";
     match regions.len() <= REGIONS_MAX && regions.iter().all(is_one) {
         true => Ok(regions),
-        false => Err(StoreError::invalid("regions", "must be regions as `eu` or `us-east-1`, or none for anywhere")),
+        false => Err(StoreError::invalid(
+            "regions",
+            "Each region must be a name such as `eu` or `us-east-1`. Leave the list empty to allow all regions.",
+        )),
     }
 }
 
@@ -298,7 +305,7 @@ fn checked_email(email: &str) -> Result<String, StoreError> {
         && !email.chars().any(|c| c.is_whitespace() || c.is_control() || ",;:<>()[]\\\"'".contains(c));
     match email.split_once('@') {
         Some((local, domain)) if whole && !local.is_empty() && is_domain(domain) => Ok(email.to_lowercase()),
-        _ => Err(StoreError::invalid("email", "must be like name@example.com")),
+        _ => Err(StoreError::invalid("email", "The email address is invalid. Use the format name@example.com.")),
     }
 }
 
@@ -312,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_kept_in_small_letters_and_a_wrong_one_is_refused() {
+    fn an_email_address_is_lowercased_and_an_invalid_one_is_rejected() {
         assert_eq!(checked_email("Ann.Lee+x@Example.COM").unwrap(), "ann.lee+x@example.com");
         for wrong in ["", "a", "@b.c", "a@", "a b@c.d", "a@b..c", "a@b@c", "a@b.c,d@e.f", "a\n@b.c", "'a'@b.c"] {
             assert!(matches!(checked_email(wrong), Err(StoreError::Invalid { field: "email", .. })), "{wrong:?}");
@@ -321,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn people_are_named_by_id_address_or_name() {
+    fn users_are_referenced_by_id_email_or_name() {
         assert_eq!(OwnerRef::parse(&"0a".repeat(16)), OwnerRef::Id([10; 16]));
         assert_eq!(OwnerRef::parse("A@b.c"), OwnerRef::Email("a@b.c".into()));
         assert_eq!(OwnerRef::parse("ann"), OwnerRef::Name("ann".into()));

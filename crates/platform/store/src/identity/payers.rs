@@ -1,7 +1,8 @@
-//! Who pays for a request where its key does not say it alone: the person whom a chat server names, or another team of the key's user.
+//! Determines who pays for a request when the key alone does not. The payer can be an end user identified by a chat
+//! server, or another team of the key's user.
 //!
-//! Both take the place of the key's own user or team, so that all behind this step knows nothing of them (decision 0038). They have a memory of
-//! their own: a hundred thousand people push no key out.
+//! The payer replaces the key's own user or team, so later steps need no special handling (decision 0038). Payers have
+//! a separate cache, so that a hundred thousand end users do not evict any keys.
 
 use super::delegation::common_models;
 use super::layers::jittered;
@@ -15,38 +16,38 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The header by which somebody who is in several teams says which one pays.
+/// The header with which a member of several teams selects the team to bill.
 pub const TEAM_HEADER: &str = "x-tokligence-team";
 
 const REMEMBERED_MAX: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
-/// The longest name that a request may give: that of an e-mail address.
+/// The maximum length of a name in a request, which equals the maximum length of an email address.
 const NAME_BYTES_MAX: usize = 254;
 /// The maximum time that a request waits for the database. The measured distance to the database is added.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The time for which a missing or failed result is cached.
 const DOUBTED_US: u64 = 1_000_000;
 
-/// Why a request is not served for whom it names.
+/// The reason why a request cannot be served for the end user or team that it specifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayerError {
-    /// The person is suspended, or was removed.
-    #[error("your access to the models is switched off: ask whoever runs this service")]
+    /// The end user is suspended or was removed.
+    #[error("Your access to this service is suspended. Contact your administrator.")]
     PersonRefused,
     /// The name is too long.
-    #[error("the name of a person or a team has {NAME_BYTES_MAX} bytes at most")]
+    #[error("The end-user or team name in the request must be at most {NAME_BYTES_MAX} bytes long.")]
     TooLong,
-    /// The key's user is not in that team, or it is suspended.
-    #[error("X-Tokligence-Team names no team that may pay for this key: `gateway me` shows yours")]
+    /// The key's user is not a member of the team, or the team is suspended.
+    #[error("This API key cannot bill the team in the X-Tokligence-Team header. Run `gateway me` to list your teams.")]
     NotMember,
-    /// The key is for models that the team does not have.
-    #[error("the team that X-Tokligence-Team names has none of this key's models")]
+    /// The team has no access to any of the key's models.
+    #[error("The team in the X-Tokligence-Team header does not have access to any of this API key's models.")]
     NoModels,
-    /// Nobody can say.
-    #[error("the key store does not answer")]
+    /// The payer cannot be verified because the database is unavailable.
+    #[error("The gateway cannot verify the user or team because its key database is unavailable. Try again later.")]
     StoresDown,
 }
 
-/// A user or a team that may pay.
+/// A user or a team that can be billed.
 #[derive(Clone, Debug)]
 struct Payer {
     limits: OwnerLimits,
@@ -79,11 +80,13 @@ impl From<Owner> for Payer {
 struct Remembered {
     payer: Option<Arc<Payer>>,
     fresh_until_boot_us: u64,
-    /// The database has not answered: it is left alone for a moment, whatever the ledger says.
+    /// Whether the database failed to respond. If so, it is not queried again for a short time, even if the ledger
+    /// reports a change.
     is_guess: bool,
 }
 
-/// What memory knows of them: people by their ids, teams by a digest of who named them how.
+/// The cache of payers. End users are keyed by ID. Teams are keyed by a digest of the requesting key and the team name
+/// that it specified.
 pub(super) struct Payers(Mutex<LruCache<[u8; 16], Remembered>>);
 
 impl Default for Payers {
@@ -99,7 +102,7 @@ impl Payers {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has the database asked again about a person.
+    /// Marks a cached end user as stale, so that the user is reloaded from the database.
     pub(super) fn doubt(&self, scope: Scope) {
         if let Some(known) = self.lock().peek_mut(&scope.id) {
             known.fresh_until_boot_us = 0;
@@ -108,12 +111,14 @@ impl Payers {
 }
 
 impl Identity {
-    /// The caller as the person whom its request names, who is made at the first one; as it is, where its key names no people.
+    /// Returns the caller acting as the named end user, who is created on first use. Returns the caller unchanged if
+    /// its key does not identify end users.
     ///
     /// # Errors
-    /// See [`PayerError`].
+    /// Returns a [`PayerError`] if the name is too long, or the end user is suspended or was removed.
     pub async fn as_person(&self, caller: &Arc<Caller>, name: &str) -> Result<Arc<Caller>, PayerError> {
-        let (record, name) = (caller.details.record.as_deref(), name.trim());
+        let record = caller.details.record.as_deref();
+        let name = name.trim();
         let Some((record, people)) = record.and_then(|record| Some((record, record.people.as_ref()?))) else {
             return Ok(caller.clone());
         };
@@ -123,7 +128,7 @@ impl Identity {
         if name.len() > NAME_BYTES_MAX {
             return Err(PayerError::TooLong);
         }
-        // Addresses are the same in any letter case; ids are not.
+        // Email addresses are case-insensitive, but IDs are not.
         let name = if name.contains('@') { name.to_lowercase() } else { name.to_owned() };
         let hash = KeyHash::of(&format!("person {} {name}", hex::encode(record.id)));
         let scope = Scope::named_person(std::array::from_fn(|at| hash.0[at]));
@@ -131,17 +136,18 @@ impl Identity {
         let user = match found.payer {
             Some(payer) if payer.is_refused => return Err(PayerError::PersonRefused),
             Some(payer) => payer.limits.clone(),
-            // Without the database the same id counts, by what new people get. Any version that the ledger knows beats this one.
+            // Without the database, count usage under the same ID with the limits for new end users. Any version in the
+            // ledger takes precedence over these limits.
             None => OwnerLimits { id: scope.id, limits: people.limits, ..OwnerLimits::default() },
         };
         let record = Record { user: Some(user), ..record.clone() };
         self.inner.layers.judged(&hash, &record, caller.degraded).map_err(|_| PayerError::PersonRefused)
     }
 
-    /// The caller as a member of one of its user's teams.
+    /// Returns the caller acting as a member of one of its user's teams.
     ///
     /// # Errors
-    /// See [`PayerError`].
+    /// Returns a [`PayerError`] if the key cannot bill this team.
     pub async fn in_team(&self, caller: &Arc<Caller>, team: &str) -> Result<Arc<Caller>, PayerError> {
         let (Some(record), Some(user)) = (caller.details.record.as_deref(), caller.user) else {
             return Err(PayerError::NotMember);
@@ -149,7 +155,7 @@ impl Identity {
         if team.len() > NAME_BYTES_MAX {
             return Err(PayerError::TooLong);
         }
-        // With the versions: who has left a team is asked about anew.
+        // The cache key includes the versions, so that membership is checked again after the user leaves a team.
         let hash = KeyHash::of(&format!("team {} {:?} {team}", hex::encode(record.id), &caller.versions[..2]));
         let asked = self.store().paying_team(record.id, user, team.trim());
         let found = self.payer(std::array::from_fn(|at| hash.0[at]), ScopeKind::Team, asked).await;
@@ -170,16 +176,19 @@ impl Identity {
         self.inner.layers.judged(&hash, &record, caller.degraded).map_err(|_| PayerError::NotMember)
     }
 
-    /// From memory, unless that is old or the ledger knows of a change; else from the database, if it answers.
+    /// Returns a payer from the cache, unless the entry is stale or the ledger has a newer version. Otherwise, queries
+    /// the database and falls back to the cache if the query fails.
     async fn payer(
         &self,
         place: [u8; 16],
         kind: ScopeKind,
         ask: impl Future<Output = Result<Option<Owner>, StoreError>> + Send,
     ) -> Remembered {
-        let (layers, payers) = (&self.inner.layers, &self.inner.payers);
+        let layers = &self.inner.layers;
+        let payers = &self.inner.payers;
         let is_changed = |payer: &Arc<Payer>| {
-            let (scope, version) = (Scope { kind, id: payer.limits.id }, payer.limits.version);
+            let scope = Scope { kind, id: payer.limits.id };
+            let version = payer.limits.version;
             let newer = layers.verdicts.get().and_then(|verdicts| verdicts.newer_limits(scope, version));
             newer.is_some_and(|limits| limits.store_version() > version)
         };
@@ -194,7 +203,7 @@ impl Identity {
         let (payer, is_guess) = match tokio::time::timeout(within, Box::pin(self.read(ask))).await {
             Ok(Ok(owner)) => (owner.map(|owner| Arc::new(Payer::from(owner))), false),
             Ok(Err(error)) => {
-                tracing::debug!(%error, "who pays for a request is taken from memory");
+                tracing::debug!(%error, "using the cached user and team for a request");
                 (known.and_then(|known| known.payer), true)
             }
             Err(_) => (known.and_then(|known| known.payer), true),

@@ -1,7 +1,7 @@
-//! What the stores say of a key: its row with all that binds it, and the bytes that Redis and the snapshot keep of it.
+//! The stored record of a key with all its restrictions, and the binary encoding used by Redis and the snapshot.
 //!
-//! Shape: `version u8 | hash 32 | fields`, whole numbers in LEB128, texts and lists with their length before them. A
-//! record of another version or a broken one is none: the next layer is asked.
+//! Shape: `version u8 | hash 32 | fields`. Integers use LEB128, and strings and lists are length-prefixed. A corrupt
+//! record or one with an unsupported version counts as a miss, and the next layer is queried.
 
 use super::caller::{Caller, CallerDetails, ModelPatterns, Tier};
 use super::limit_table::VALUES;
@@ -9,25 +9,28 @@ use super::limits::Limits;
 use super::model_quotas::{self, ModelQuotas};
 use super::scopes::{Role, Scopes};
 use super::secret::KeyHash;
-use super::session_terms::SessionTerms;
+use super::session_limits::SessionTerms;
 use super::time_zone::ZoneName;
 use crate::config::AllowedIps;
 use ledger::model::{Priority, Scope, ScopeKind, TenantLimits, Tenants};
 use std::sync::Arc;
 
-/// What is written. Version 3 had no quotas but those of days, months and in all, and version 2 no limits of sessions; bits of limits say
-/// what is there, so that both are read alike.
+/// The default version for new records.
+///
+/// Version 3 has only daily, monthly and lifetime quotas, and version 2 has no session limits. A bit set marks the
+/// limits that are present, so the same code reads both versions.
 const VERSION: u8 = 4;
-/// What is written of a key with quotas for some models, models or regions of its team, or people behind it: builds before must not serve it without.
+/// The version of a record with per-model quotas, team models, team regions or end users. Earlier builds must not serve
+/// such a key without these settings.
 const VERSION_WITH_MORE: u8 = 5;
-/// The version of a record with IP allow-lists, which earlier releases must not serve without.
+/// The version of a record with IP allow-lists. Earlier releases must not serve such a key without these lists.
 const VERSION_WITH_IPS: u8 = 6;
 const OLDEST_VERSION: u8 = 2;
 
-/// The time zone stands behind all values of limits.
+/// The position of the time zone, which follows all limit values.
 const ZONE_AT: usize = VALUES;
 
-/// A key in force, as stores know it.
+/// An active key as it is held in the stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) id: [u8; 16],
@@ -43,7 +46,7 @@ pub(super) struct Record {
     pub(super) role: Option<Role>,
     pub(super) scopes: Scopes,
     pub(super) models: Vec<String>,
-    /// When this secret of the key ends.
+    /// The time at which this secret of the key expires.
     pub(super) expires_at: Option<u64>,
     pub(super) model_quotas: Vec<ModelQuotas>,
     pub(super) people: Option<NamedPeople>,
@@ -51,32 +54,32 @@ pub(super) struct Record {
     pub(super) allowed_ips: Vec<AllowedIps>,
 }
 
-/// The people whom requests of a key name.
+/// The settings for the end users that a key's requests identify.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NamedPeople {
-    /// A header, or `user`.
+    /// The source of the end-user identity: a header name or `user`.
     pub(super) by: String,
-    /// What a new one gets.
+    /// The limits for a new end user.
     pub(super) limits: Limits,
 }
 
-/// A user or a team that a key belongs to.
+/// The limits and restrictions of a key's user or team.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OwnerLimits {
     pub(super) id: [u8; 16],
     pub(super) version: u64,
     pub(super) limits: Limits,
     pub(super) model_quotas: Vec<ModelQuotas>,
-    /// What a team lets keys ask that name no models themselves.
+    /// The models that a team allows for keys without their own model list.
     pub(super) member_models: Vec<String>,
-    /// The regions that the requests of a team may not leave; none: any.
+    /// The regions in which a team's requests must stay. An empty list allows all regions.
     pub(super) regions: Vec<String>,
     /// The non-empty allow-lists of a team and its profile.
     pub(super) allowed_ips: Vec<AllowedIps>,
 }
 
 impl Record {
-    /// The caller that it makes. `degraded` names the mode in which it was found, when the stores are down.
+    /// Builds the caller for this record. `degraded` is the mode in which the record was found if the stores are down.
     pub(super) fn caller(&self, degraded: Option<&'static str>) -> Caller {
         Caller {
             key_id: self.id,
@@ -117,7 +120,7 @@ impl Record {
         self.team.as_ref().map_or(&[], |team| &team.allowed_ips)
     }
 
-    /// The limits of the key, its user and its team; a scope without any limit is left out.
+    /// Returns the limits of the key, its user and its team. Scopes without any limits are omitted.
     fn tenants(&self) -> Tenants {
         let key = Some((ScopeKind::Key, self.id, self.version, self.limits));
         let owner = |kind, owner: &Option<OwnerLimits>| {
@@ -144,13 +147,13 @@ impl Record {
         groups.collect()
     }
 
-    /// What its sessions may use, if anything is said of that.
+    /// Returns the limits for the key's sessions, if any are set.
     fn session(&self) -> Option<SessionTerms> {
         let owners = [&self.user, &self.team].into_iter().flatten().map(|owner| (&owner.limits, owner.version));
         SessionTerms::of([(&self.limits, self.version)].into_iter().chain(owners))
     }
 
-    /// Its bytes.
+    /// Encodes the record.
     pub(super) fn encode(&self, hash: &KeyHash) -> Vec<u8> {
         let mut out = Vec::with_capacity(128);
         out.push(VERSION);
@@ -183,7 +186,7 @@ impl Record {
             }
             return out;
         }
-        // Each of these is a zero where there is none.
+        // Each additional field is encoded as a zero byte if it is absent.
         if more.iter().any(|byte| *byte > 0) {
             out[0] = VERSION_WITH_MORE;
             out.extend(more);
@@ -223,18 +226,21 @@ impl Record {
         Some(())
     }
 
-    /// Reads its bytes; none when they are of another key, of another version, or broken.
+    /// Decodes a record. Returns `None` if the bytes belong to another key, have an unsupported version or are corrupt.
     pub(super) fn decode(hash: &KeyHash, bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields(bytes);
         let form = fields.byte()?;
         if !(OLDEST_VERSION..=VERSION_WITH_IPS).contains(&form) || KeyHash(fields.array()?) != *hash {
             return None;
         }
-        let (id, name, prefix) = (fields.array()?, fields.text()?, fields.text()?);
+        let id = fields.array()?;
+        let name = fields.text()?;
+        let prefix = fields.text()?;
         let [tier, priority, ceiling, role, scopes] = fields.array()?;
         let expires_at = Some(fields.whole()?).filter(|at| *at > 0);
         let (version, limits) = fields.limits()?;
-        let (user, team) = (fields.owner()?, fields.owner()?);
+        let user = fields.owner()?;
+        let team = fields.owner()?;
         let models = (0..fields.whole()?).map(|_| fields.text()).collect::<Option<Vec<_>>>()?;
         let role = match role {
             0 => None,
@@ -335,7 +341,8 @@ impl Fields<'_> {
     }
 
     fn limits(&mut self) -> Option<(u64, Limits)> {
-        let (version, set) = (self.whole()?, self.whole()?);
+        let version = self.whole()?;
+        let set = self.whole()?;
         let mut values = [0; VALUES];
         for (place, value) in values.iter_mut().enumerate() {
             if set & (1 << place) != 0 {
@@ -393,12 +400,13 @@ mod tests {
     const HASH: KeyHash = KeyHash([9; 32]);
 
     #[test]
-    fn what_earlier_builds_told_redis_is_read_whole() {
+    fn redis_records_from_earlier_builds_are_fully_decoded() {
         let mut versions = BTreeSet::new();
         for stored in support::Stored::all().unwrap() {
             for line in stored.text("redis.txt").unwrap().lines() {
                 let (name, value) = line.split_once(' ').unwrap();
-                let (mut hash, bytes) = (KeyHash([0; 32]), hex::decode(value).unwrap());
+                let mut hash = KeyHash([0; 32]);
+                let bytes = hex::decode(value).unwrap();
                 hex::decode_to_slice(name.strip_prefix("tokligence:key:").unwrap(), &mut hash.0).unwrap();
                 let read = Record::decode(&hash, &bytes).unwrap();
                 assert!(read.name != "app" || read.user.is_some() && read.team.is_some(), "{read:?}");
@@ -410,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_reads_back_as_it_was_written() {
+    fn a_record_round_trips() {
         let record = record();
         assert_eq!(Record::decode(&HASH, &record.encode(&HASH)), Some(record.clone()));
         let bare = Record { user: None, team: None, role: None, models: Vec::new(), expires_at: None, ..record };
@@ -424,10 +432,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_key_that_needs_it_has_the_newest_form() {
+    fn only_a_key_that_needs_it_uses_the_newest_format() {
         let mut asked = crate::identity::LimitsChange::default();
         asked.set("budget_nano_usd", Some(5));
-        let (mut groups, owner) = (Vec::new(), Scope { kind: ScopeKind::Key, id: [1; 16] });
+        let mut groups = Vec::new();
+        let owner = Scope { kind: ScopeKind::Key, id: [1; 16] };
         model_quotas::set(&mut groups, owner, &["gpt-*".to_owned()], &asked, 7).unwrap();
         assert_eq!(record().encode(&HASH)[0], VERSION);
         for more in [
@@ -459,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_record_or_one_of_another_key_is_none() {
+    fn a_corrupt_record_or_another_keys_record_decodes_to_none() {
         let bytes = record().encode(&HASH);
         assert_eq!(Record::decode(&KeyHash([8; 32]), &bytes), None);
         for length in 0..bytes.len() {
@@ -471,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_of_key_user_and_team_bind_together_and_those_without_any_are_left_out() {
+    fn key_user_and_team_limits_all_apply_and_unlimited_tenants_are_omitted() {
         let kinds: Vec<_> = record().tenants().iter().map(|tenant| (tenant.scope.kind, tenant.version)).collect();
         assert_eq!(kinds, [(ScopeKind::Key, 300), (ScopeKind::Team, 2)]);
     }

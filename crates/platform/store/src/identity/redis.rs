@@ -1,8 +1,9 @@
-//! Redis, a cache of keys in force between the nodes and the database: one server, or a cluster. What it holds is never the last word
-//! on a key that it lacks, and losing it costs nothing but time.
+//! The Redis cache of active keys between the nodes and the database. It can be a single server or a cluster.
 //!
-//! Shape: `tokligence:key:HASH` (SHA-256 in hexadecimal) holds a record, for a jittered time to live. In a cluster each key is on one of
-//! several servers, so that no command names two.
+//! A cache miss is never authoritative, so losing Redis only adds latency.
+//!
+//! Shape: `tokligence:key:HASH` (SHA-256 in hexadecimal) holds a record with a jittered TTL. In a cluster, keys are
+//! spread across servers, so each command refers to only one key.
 
 use super::record::Record;
 use super::secret::KeyHash;
@@ -20,22 +21,26 @@ use tokio::sync::Mutex;
 
 /// The timeout for opening a connection to a single server, and for its responses. The breaker detects an outage much sooner.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// The same for each server of a cluster. It is shorter, because connecting waits for every server, including dead ones. It still
+/// The connect and response timeout for each server of a cluster.
+///
+/// It is shorter than for a single server, because connecting waits for every server, including dead ones. It still
 /// allows 20 round trips at the largest supported distance (100 ms), and TLS with a password needs five.
 const CLUSTER_MAX: Duration = Duration::from_secs(2);
-/// How often a command is sent again in a cluster: to the server that has its key now, or that takes the place of a dead one.
+/// The maximum number of retries of a cluster command. A retry goes to the server that now owns the key or that
+/// replaces a dead server.
 const CLUSTER_RETRIES: u32 = 4;
-/// How long that waits, in milliseconds.
+/// The minimum and maximum delay before a retry, in milliseconds.
 const CLUSTER_PAUSE_MS: (u64, u64) = (1, 50);
-/// Most keys that a probe asks for.
+/// The maximum number of keys that a probe looks up.
 const UNANSWERED_MAX: usize = 64;
 
-/// A Redis server, or a cluster.
+/// A client for a Redis server or cluster.
 pub(super) struct Redis {
     servers: RedisServers,
-    /// None until it is connected; a probe connects it.
+    /// The connection, which is `None` until a probe opens it.
     connection: Mutex<Option<Connection>>,
-    /// Keys that were asked for without an answer: a cluster whose other servers answer has them no more until they do again.
+    /// The keys whose lookups received no response. Probes repeat these lookups, because a cluster can be unable to
+    /// serve some keys while its other servers respond.
     unanswered: Lock<Vec<KeyHash>>,
 }
 
@@ -45,7 +50,7 @@ enum Connection {
     Cluster(ClusterConnection),
 }
 
-/// A key as it is kept, and for how long.
+/// A key's record and its TTL in Redis.
 pub(super) struct CachedRecord {
     pub(super) hash: KeyHash,
     pub(super) record: Record,
@@ -53,7 +58,7 @@ pub(super) struct CachedRecord {
 }
 
 impl Redis {
-    /// Names the servers, without asking them anything.
+    /// Creates a client for these servers without connecting.
     pub(super) fn new(servers: RedisServers) -> Self {
         Self { servers, connection: Mutex::default(), unanswered: Lock::default() }
     }
@@ -89,7 +94,7 @@ impl Redis {
                 None => Client::open(server.clone())?,
             };
             let mut connection = client.get_multiplexed_async_connection_with_config(&config).await?;
-            // Who may not ask that has no cluster that anybody spoke of.
+            // If the client is not permitted to run `INFO`, assume a single server, since no cluster was configured.
             let about = cmd("INFO").arg("cluster").query_async::<String>(&mut connection).await;
             if !about.is_ok_and(|about| about.contains("cluster_enabled:1")) {
                 return Ok(Connection::Server(connection));
@@ -108,7 +113,7 @@ impl Redis {
         Ok(Connection::Cluster(cluster.build()?.get_async_connection().await?))
     }
 
-    /// The records of these keys, each in its place.
+    /// Returns the records of these keys, in the same order.
     pub(super) async fn get(&self, hashes: &[KeyHash]) -> RedisResult<Vec<Option<Record>>> {
         self.ask(&self.connected().await?, hashes).await
     }
@@ -139,7 +144,7 @@ impl Redis {
         try_join_all(parts).await.map(drop)
     }
 
-    /// Writes something that is gone after a moment.
+    /// Writes a short-lived value to test whether Redis accepts writes.
     pub(super) async fn try_write(&self) -> RedisResult<()> {
         let mut connection = self.connected().await?;
         cmd("SET").arg("tokligence:probe").arg(1).arg("PX").arg(100).query_async(&mut connection).await
@@ -167,7 +172,7 @@ impl fmt::Debug for Redis {
     }
 }
 
-/// A question that is unanswered when it is dropped, for whatever reason, before its end.
+/// A guard that records a lookup as unanswered if it is dropped, for any reason, before `end` is called.
 struct Question<'a> {
     redis: &'a Redis,
     hash: Option<KeyHash>,
@@ -189,7 +194,7 @@ impl Drop for Question<'_> {
 }
 
 impl Connection {
-    /// How many keys a command may name.
+    /// Returns the maximum number of keys per command.
     fn keys_at_once(&self) -> usize {
         match self {
             Self::Server(_) => usize::MAX,

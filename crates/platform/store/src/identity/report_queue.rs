@@ -1,5 +1,7 @@
-//! Reports, exports and long lists: they read much, on connections of their own, and wait for each other there. So however many are
-//! wanted at once, no key, no change and no usage row waits for them, and they are no outage.
+//! Queues reports, exports and long lists, which read many rows on dedicated connections.
+//!
+//! However many reports are requested concurrently, they never delay key lookups, updates or usage records, and they do
+//! not cause an outage.
 
 use super::StoreError;
 use crate::db::Lane;
@@ -9,40 +11,40 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How many run at once: each has a connection.
+/// The maximum number of concurrent reports. Each report uses one connection.
 const RUNNING_MAX: usize = Lane::Reports.connections() as usize;
 
-/// How many of these may be sums over many rows, so that pages go on beside them.
+/// The maximum number of concurrent aggregations over many rows. It leaves one connection for page queries.
 const SUMS_MAX: usize = RUNNING_MAX - 1;
 
-/// How many wait.
+/// The maximum number of queued reports.
 const WAITING_MAX: usize = 100;
 
-/// How long one waits.
+/// The maximum time that a report waits in the queue.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The longest pause that is asked for.
+/// The maximum retry delay that is suggested to a client.
 const AGAIN_MAX: Duration = Duration::from_secs(60);
 
-/// What a report reads.
+/// The amount of data that a report reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// All rows of a time.
+    /// All rows in a time range.
     Sum,
-    /// One page.
+    /// One page of rows.
     Page,
-    /// A page of what has begun already, which waits as long as it takes.
+    /// A further page of a report that has already started. It waits without a timeout.
     NextPage,
 }
 
-/// Who reads, and who waits for that.
+/// The running and queued reports.
 #[derive(Debug)]
 pub(super) struct Reports {
     running: Arc<Semaphore>,
     sums: Arc<Semaphore>,
     waiting: AtomicUsize,
     wait_max: Duration,
-    /// What a sum took lately.
+    /// The moving average of the duration of recent aggregations.
     took_us: AtomicU64,
 }
 
@@ -58,7 +60,7 @@ impl Default for Reports {
     }
 }
 
-/// The right to read, until it is dropped.
+/// A permit to run a report, which is released on drop.
 pub(super) struct Turn {
     reports: Arc<Reports>,
     size: Size,
@@ -66,14 +68,14 @@ pub(super) struct Turn {
     _permits: (Option<OwnedSemaphorePermit>, OwnedSemaphorePermit),
 }
 
-/// One who waits.
+/// A guard that counts a report as waiting until it is dropped.
 struct Waits<'a>(&'a AtomicUsize);
 
 impl Reports {
-    /// Waits for a turn. Whoever leaves gives up the place.
+    /// Waits for a permit to run a report. Dropping the future gives up the place in the queue.
     ///
     /// # Errors
-    /// [`StoreError::Busy`] when too many wait already, or it takes too long.
+    /// Returns [`StoreError::Busy`] if the queue is full or the wait times out.
     pub(super) async fn turn(self: &Arc<Self>, size: Size) -> Result<Turn, StoreError> {
         let before = self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waits = Waits(&self.waiting);
@@ -91,7 +93,7 @@ impl Reports {
         tokio::time::timeout(self.wait_max, turn).await.map_err(|_| self.busy())
     }
 
-    /// Says when there may be room again, by what sums took lately.
+    /// Returns a `Busy` error with a retry delay estimated from the duration of recent aggregations.
     fn busy(&self) -> StoreError {
         let waiting = self.waiting.load(Ordering::Relaxed);
         let took = Duration::from_micros(self.took_us.load(Ordering::Relaxed));
@@ -127,7 +129,7 @@ mod tests {
     use futures_util::FutureExt;
 
     #[tokio::test]
-    async fn sums_wait_for_each_other_pages_go_beside_them_and_too_many_are_told_when_to_come() {
+    async fn reports_run_serially_pages_run_alongside_and_excess_gets_a_retry_time() {
         let reports = Arc::new(Reports { wait_max: Duration::from_secs(2), ..Reports::default() });
         let sums: Vec<_> = (0..SUMS_MAX).map(|_| reports.turn(Size::Sum).now_or_never().unwrap().unwrap()).collect();
         let page = reports.turn(Size::Page).now_or_never().unwrap().unwrap();
@@ -139,7 +141,7 @@ mod tests {
         assert!(
             matches!(refused, StoreError::Busy { running: RUNNING_MAX, retry_after, .. } if retry_after.as_secs() >= 1)
         );
-        // What has begun goes on, and who leaves gives the place to the next.
+        // A report that has started can continue, and a canceled waiter passes its place to the next waiter.
         let next = reports.turn(Size::NextPage);
         drop((page, waiting.remove(0)));
         drop(next.now_or_never().unwrap().unwrap());

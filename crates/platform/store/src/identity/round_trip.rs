@@ -9,7 +9,8 @@ const SAMPLES: usize = 4;
 const ESTIMATE_MAX: Duration = Duration::from_millis(250);
 const UNMEASURED: u64 = u64::MAX;
 
-/// The fastest of the recent probes. Load and pauses only ever add time, so the minimum is the network's share.
+/// A round-trip estimate that uses the fastest recent probe. Load and pauses only add time, so the minimum is the
+/// network's share.
 #[derive(Debug)]
 pub(super) struct RoundTrip {
     samples_us: [AtomicU64; SAMPLES],

@@ -1,34 +1,34 @@
-//! What a key may be used for, by groups of routes, and what its user's role allows on the admin routes.
+//! The route groups that a key can use, and the roles that control access to the admin routes.
 
 use super::store::StoreError;
 use dialects::Route;
-use dialects::kinds::Scope;
+use dialects::endpoints::Scope;
 
-/// Routes that are allowed or not together.
+/// A group of routes that are allowed or denied together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RouteGroup {
-    /// Text from a model, in any dialect.
+    /// Text generation in any API format.
     Chat,
-    /// Embeddings.
+    /// The embedding routes.
     Embeddings,
-    /// Lists of models.
+    /// The model list routes.
     Models,
-    /// The admin routes, as far as the role of the key's user goes.
+    /// The admin routes, to the extent that the role of the key's user allows.
     Admin,
-    /// The keys of whoever it belongs to.
+    /// The routes for managing the keys of this key's owner.
     Own,
-    /// Pictures that are made, and pages that are read.
+    /// Image generation and OCR.
     Images,
-    /// Speech, transcriptions and conversations by voice.
+    /// Speech, transcription and voice conversations.
     Audio,
 }
 
 impl RouteGroup {
-    /// Every group.
+    /// All route groups.
     pub const ALL: [Self; 7] =
         [Self::Chat, Self::Embeddings, Self::Models, Self::Admin, Self::Own, Self::Images, Self::Audio];
 
-    /// The one of a route.
+    /// Returns the group that a route belongs to.
     pub fn of(route: &Route) -> Self {
         let of_wire = if route.wire.is_embedding() { Scope::Embeddings } else { Scope::Chat };
         match route.kind.map_or(of_wire, |kind| kind.scope) {
@@ -39,7 +39,7 @@ impl RouteGroup {
         }
     }
 
-    /// Its name, as in JSON and SQL.
+    /// Returns the group's name as used in JSON and SQL.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Chat => "chat",
@@ -57,31 +57,34 @@ impl RouteGroup {
     }
 }
 
-/// The groups of routes that a key may use. Without any named: models alone, neither admin routes nor keys.
+/// The route groups that a key can use. An empty set allows all model routes, but not the admin or key management
+/// routes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scopes(u8);
 
 impl Scopes {
-    /// Reads names of groups.
+    /// Parses a list of group names.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`] for a name that is none.
+    /// Returns [`StoreError::Invalid`] if a name is unknown.
     pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, StoreError> {
         let mut bits = 0;
         for name in names {
             let group = RouteGroup::ALL.into_iter().find(|group| group.as_str() == name.as_ref());
             let known = RouteGroup::ALL.map(RouteGroup::as_str).join(", ");
-            bits |= group.ok_or_else(|| StoreError::invalid("scopes", format!("each must be one of {known}")))?.bit();
+            bits |= group
+                .ok_or_else(|| StoreError::invalid("scopes", format!("Each scope must be one of: {known}.")))?
+                .bit();
         }
         Ok(Self(bits))
     }
 
-    /// Whether the routes of `group` may be used.
+    /// Returns whether the routes of `group` are allowed.
     pub fn allows(self, group: RouteGroup) -> bool {
         if self.0 == 0 { !matches!(group, RouteGroup::Admin | RouteGroup::Own) } else { self.0 & group.bit() != 0 }
     }
 
-    /// The names.
+    /// Returns the names of the groups in the set.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         RouteGroup::ALL.into_iter().filter(move |group| self.0 & group.bit() != 0).map(RouteGroup::as_str)
     }
@@ -95,29 +98,29 @@ impl Scopes {
     }
 }
 
-/// What a user may do on the admin routes. The order is that of records of keys, and says nothing else.
+/// A user's role on the admin routes. The variant order is stored in key records and does not imply a ranking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Nothing.
+    /// Has no access to the admin routes.
     GatewayUser,
-    /// Users, teams, keys, limits, prices and usage; nobody's role, no key of another admin.
+    /// Manages users, teams, keys, limits, prices and usage, but cannot change roles or another admin's keys.
     GatewayAdmin,
-    /// Everything.
+    /// Has full access.
     RootAdmin,
-    /// People, keys and budgets of the own team.
+    /// Manages the users, keys and budgets of the user's own team.
     TeamLead,
-    /// Sees what admins see, and changes nothing.
+    /// Has read-only access to everything that admins can see.
     Auditor,
-    /// Sees usage, prices and budgets.
+    /// Can view usage, prices and budgets.
     Finance,
 }
 
 impl Role {
-    /// Every role.
+    /// All roles.
     pub const ALL: [Self; 6] =
         [Self::GatewayUser, Self::GatewayAdmin, Self::RootAdmin, Self::TeamLead, Self::Auditor, Self::Finance];
 
-    /// Whether it changes what belongs to everybody, so that only a root admin may touch who has it.
+    /// Returns whether the role can make gateway-wide changes. Only a root admin can modify a user with such a role.
     pub fn is_admin(self) -> bool {
         matches!(self, Self::GatewayAdmin | Self::RootAdmin)
     }
@@ -132,7 +135,7 @@ impl Role {
         }
     }
 
-    /// Its name, as in JSON and SQL.
+    /// Returns the role's name as used in JSON and SQL.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::GatewayUser => "gateway_user",
@@ -144,7 +147,7 @@ impl Role {
         }
     }
 
-    /// The role of that name.
+    /// Parses a role name.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|role| role.as_str() == name)
     }
@@ -155,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_scope_is_every_group_but_admin() {
+    fn empty_scopes_allow_every_group_except_admin() {
         let allowed = |scopes: Scopes| RouteGroup::ALL.map(|group| scopes.allows(group));
         assert_eq!(allowed(Scopes::default()), [true, true, true, false, false, true, true]);
         assert_eq!(allowed(Scopes::parse(["chat", "admin"]).unwrap()), [true, false, false, true, false, false, false]);

@@ -1,4 +1,4 @@
-//! Secrets: how an API key is made, hashed and compared. Nothing in here prints one.
+//! Generates, hashes and compares API key secrets. Nothing in this module prints a secret.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -12,37 +12,37 @@ const RANDOM_BYTES: usize = 32;
 const LENGTH: usize = MARK.len() + (RANDOM_BYTES * 4).div_ceil(3);
 const PREFIX_LENGTH: usize = 12;
 
-/// How a key begins that was taken over from LiteLLM, which refuses any other; who made it may have chosen the rest.
-/// Source: `user_api_key_auth.py` of litellm 1.108.
+/// The prefix of keys imported from LiteLLM, which rejects any other prefix. The key's creator may have chosen the
+/// rest. Source: `user_api_key_auth.py` of litellm 1.108.
 const FOREIGN_MARK: &str = "sk-";
 const FOREIGN_LENGTH_MAX: usize = 256;
 
-/// A key in clear, which exists once: in the answer to the one who made it. Never printed by `Debug`.
+/// A plaintext API key. It appears only once, in the response to its creator. `Debug` never prints it.
 #[derive(Clone)]
 pub struct Secret(String);
 
 impl Secret {
-    /// Makes a key of 32 random bytes.
+    /// Generates a key from 32 random bytes.
     ///
     /// # Errors
-    /// When the system has no randomness to give.
+    /// Returns an error if the system's random number generator fails.
     pub fn generate() -> std::io::Result<Self> {
         let mut random = [0u8; RANDOM_BYTES];
         getrandom::fill(&mut random).map_err(|error| std::io::Error::other(error.to_string()))?;
         Ok(Self(format!("{MARK}{}", URL_SAFE_NO_PAD.encode(random))))
     }
 
-    /// The key in clear.
+    /// Returns the plaintext key.
     pub fn expose(&self) -> &str {
         &self.0
     }
 
-    /// Its first characters, for people.
+    /// Returns the first characters of the key, for display.
     pub fn prefix(&self) -> &str {
         &self.0[..PREFIX_LENGTH]
     }
 
-    /// What the stores keep of it.
+    /// Returns the hash of the key, which is what the stores hold.
     pub fn hash(&self) -> KeyHash {
         KeyHash::of(&self.0)
     }
@@ -54,7 +54,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// SHA-256 of a key.
+/// The SHA-256 hash of a key.
 #[derive(Clone, Copy, Eq)]
 pub struct KeyHash(pub [u8; 32]);
 
@@ -64,8 +64,8 @@ impl KeyHash {
         Self(Sha256::digest(presented.as_bytes()).into())
     }
 
-    /// Hashes what has the shape of our keys, or of those that were taken over; anything else cannot be one, so that no store needs to be
-    /// asked.
+    /// Hashes a string that has the format of a native or imported key. Returns `None` for any other string, so that no
+    /// store needs to be queried.
     pub(crate) fn of_well_formed(presented: &str) -> Option<Self> {
         let well_formed = match (presented.strip_prefix(MARK), presented.strip_prefix(FOREIGN_MARK)) {
             (Some(random), _) => {
@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn a_key_is_long_random_and_recognised() {
-        let (one, two) = (Secret::generate().unwrap(), Secret::generate().unwrap());
+        let one = Secret::generate().unwrap();
+        let two = Secret::generate().unwrap();
         assert_ne!(one.expose(), two.expose());
         assert_eq!(one.expose().len(), LENGTH);
         assert_eq!(one.prefix().len(), 12);
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_shaped_like_a_key_is_none() {
+    fn a_malformed_key_parses_to_none() {
         let good = Secret::generate().unwrap();
         let cut = &good.expose()[..LENGTH - 1];
         let long = format!("{}A", good.expose());
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_litellm_is_one_whoever_chose_it() {
+    fn a_litellm_key_is_recognized_even_if_user_chosen() {
         for presented in ["sk-VDBDa9EK--VQDWZDX7bmEg", "sk-custom-harbour-2026-lantern", "sk-1234"] {
             assert_eq!(KeyHash::of_well_formed(presented), Some(KeyHash::of(presented)));
         }

@@ -1,33 +1,33 @@
-//! What each session of a key may use: one run of an agent, with its sub-agents.
+//! The limits for each session of a key. A session is one run of an agent, including its sub-agents.
 
 use super::limits::Limits;
 use ledger::model::{QuotaLimit, QuotaWindow, Quotas, Scope, TenantLimits};
 
-/// Sessions that a key may begin in a day where nothing is said.
+/// The default number of sessions that a key can start per day.
 const PER_DAY: u64 = 100;
 
-/// Batches that a key may begin in a day whose sessions nobody limits.
+/// The number of batches that a key without session limits can start per day.
 const BATCHES_PER_DAY: u64 = 2_000;
 
-/// What each session of a key may use: the least of what the key, its user and its team say.
+/// The limits for each session of a key. Each limit is the lowest value set on the key, its user or its team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionTerms {
-    /// Money, in nano-USD.
+    /// The budget, in nano-USD.
     pub cost_nano_usd: Option<u64>,
-    /// Tokens.
+    /// The token quota.
     pub tokens: Option<u64>,
-    /// Requests in flight.
+    /// The maximum number of concurrent requests.
     pub concurrent: Option<u64>,
-    /// Sessions that may begin in a day.
+    /// The maximum number of new sessions per day.
     pub per_day: u64,
-    /// What a request reserves for hosted tools and files by id, in nano-USD.
+    /// The amount that a request reserves for hosted tools and file IDs, in nano-USD.
     pub reserve_nano_usd: Option<u64>,
-    /// Grows with each change of them.
+    /// A version that increases whenever these limits change.
     version: u64,
 }
 
 impl SessionTerms {
-    /// The terms that these limits make together, each with its version; none where they limit no session.
+    /// Combines several versioned sets of limits into session limits. Returns `None` if none of them limits sessions.
     pub(super) fn of<'a>(limits: impl Iterator<Item = (&'a Limits, u64)> + Clone) -> Option<Self> {
         let least =
             |value: fn(&Limits) -> u64| limits.clone().map(|(limits, _)| value(limits)).filter(|&n| n > 0).min();
@@ -42,7 +42,8 @@ impl SessionTerms {
         (terms.cost_nano_usd.is_some() || terms.tokens.is_some() || terms.concurrent.is_some()).then_some(terms)
     }
 
-    /// The terms of a batch whose key limits no session: `versions` are those of its key, user and team.
+    /// Returns the limits for a batch whose key has no session limits. `versions` holds the versions of the key, its
+    /// user and its team.
     pub fn of_batch(versions: [u64; 3]) -> Self {
         let version = versions.into_iter().sum();
         Self {
@@ -55,7 +56,7 @@ impl SessionTerms {
         }
     }
 
-    /// What the ledger gets of a session.
+    /// Returns the limits of one session in the ledger's form.
     pub fn limits(&self, scope: Scope) -> TenantLimits {
         let quotas = Quotas::default()
             .with(QuotaWindow::Total.money(), self.cost_nano_usd.map(QuotaLimit::hard))
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_of_key_user_and_team_holds_and_without_a_limit_there_are_no_sessions() {
+    fn the_lowest_key_user_or_team_limit_applies_and_no_limit_means_no_sessions() {
         let key = Limits { session_budget_nano_usd: 5, sessions_per_day: 7, ..Limits::default() };
         let team = Limits { session_budget_nano_usd: 3, session_tokens: 9, ..Limits::default() };
         let terms = SessionTerms::of([(&key, 2), (&team, 3)].into_iter()).unwrap();

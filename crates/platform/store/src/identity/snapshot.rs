@@ -1,7 +1,8 @@
-//! A file with every key in force, for the time when no store answers: hashes and what binds them, no secret.
+//! A file of all active keys, which is used when no store responds. It contains hashes and restrictions, but no
+//! secrets.
 //!
-//! Shape: `TKKEYS01 | taken u64 | count u32 | count x (length u32, record) | crc32 u32`, little endian, the records in
-//! the order of their hashes. It is held in memory as it stands in the file, with one offset of 4 bytes for each key.
+//! Shape: `TKKEYS01 | taken u64 | count u32 | count x (length u32, record) | crc32 u32`, little endian, with the
+//! records sorted by hash. The file's bytes are held in memory unchanged, with an offset of 4 bytes for each key.
 
 use super::record::Record;
 use super::secret::KeyHash;
@@ -12,31 +13,31 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 const MAGIC: &[u8; 8] = b"TKKEYS01";
 const HEAD: usize = 20;
-/// Where a record's hash stands, behind its version.
+/// The position of the hash in a record, after the version byte.
 const HASH: std::ops::Range<usize> = 1..33;
 
-/// Keys in force at one moment.
+/// The keys that were active at one point in time.
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     bytes: Vec<u8>,
-    /// Where each record's length stands, in the order of hashes.
+    /// The offset of each record's length prefix, sorted by hash.
     offsets: Vec<u32>,
-    /// When these were last known to be the keys in force.
+    /// The time at which the snapshot was last known to be current.
     taken_wall_us: AtomicU64,
 }
 
 impl Snapshot {
-    /// Reads the file; none when there is none.
+    /// Loads the snapshot file. Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// When it cannot be read, or is damaged.
+    /// Returns an error if the file cannot be read or is corrupt.
     pub(super) fn load(path: &Path) -> io::Result<Option<Self>> {
         let bytes = match fs::read(path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error),
         };
-        Self::parse(bytes).map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "is damaged"))
+        Self::parse(bytes).map(Some).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file is corrupt"))
     }
 
     fn parse(mut bytes: Vec<u8>) -> Option<Self> {
@@ -58,13 +59,13 @@ impl Snapshot {
         (at == snapshot.bytes.len() && sorted).then_some(snapshot)
     }
 
-    /// The key of that hash.
+    /// Returns the record of the key with this hash.
     pub(super) fn find(&self, hash: &KeyHash) -> Option<Record> {
         let place = self.offsets.binary_search_by(|&at| self.hash(at).cmp(&hash.0[..])).ok()?;
         Record::decode(hash, self.record(self.offsets[place]))
     }
 
-    /// The first key that `is_it` names; reads them all.
+    /// Scans all records and returns the first key that satisfies `is_it`.
     pub(super) fn search(&self, is_it: impl Fn(&Record) -> bool) -> Option<(KeyHash, Record)> {
         let read = |&at: &u32| {
             let hash = KeyHash(*self.hash(at).first_chunk()?);
@@ -73,17 +74,17 @@ impl Snapshot {
         self.offsets.iter().filter_map(read).find(|(_, record)| is_it(record))
     }
 
-    /// How many keys it has.
+    /// Returns the number of keys in the snapshot.
     pub(super) fn len(&self) -> usize {
         self.offsets.len()
     }
 
-    /// When it was taken, or found to be what would be taken.
+    /// Returns the time at which the snapshot was taken or last confirmed to be current.
     pub(super) fn taken_wall_us(&self) -> u64 {
         self.taken_wall_us.load(Ordering::Relaxed)
     }
 
-    /// Says that it would be no different if it were taken then.
+    /// Records that the snapshot was still current at this time.
     pub(super) fn confirm(&self, taken_wall_us: u64) {
         self.taken_wall_us.store(taken_wall_us, Ordering::Relaxed);
     }
@@ -99,7 +100,7 @@ impl Snapshot {
     }
 }
 
-/// A snapshot in the making.
+/// A builder for a snapshot.
 #[derive(Debug, Default)]
 pub(super) struct Builder {
     bytes: Vec<u8>,
@@ -107,17 +108,18 @@ pub(super) struct Builder {
 }
 
 impl Builder {
-    /// Adds a key, in any order.
+    /// Adds a key. Keys can be added in any order.
     pub(super) fn add(&mut self, hash: &KeyHash, record: &Record) {
         let record = record.encode(hash);
-        // Four gigabytes are some thirty million keys; those behind them are left to the stores.
+        // Four gigabytes hold about thirty million keys. Any further keys are available only from the stores.
         let (Ok(at), Ok(length)) = (u32::try_from(self.bytes.len()), u32::try_from(record.len())) else { return };
         self.offsets.push(at);
         self.bytes.extend_from_slice(&length.to_le_bytes());
         self.bytes.extend_from_slice(&record);
     }
 
-    /// Writes the file whole, or leaves the one before it. Blocks.
+    /// Atomically replaces the snapshot file, so that a failed write leaves the previous file intact. This function
+    /// blocks.
     pub(super) fn write(self, path: &Path, taken_wall_us: u64) -> io::Result<Snapshot> {
         let unsorted = Snapshot { bytes: self.bytes, offsets: self.offsets, ..Snapshot::default() };
         let mut order = unsorted.offsets.clone();
@@ -187,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_found_before_and_after_a_restart() {
+    fn written_keys_are_found_before_and_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys.snapshot");
         assert!(Snapshot::load(&path).unwrap().is_none());
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_earlier_builds_wrote_is_read_whole() {
+    fn snapshots_from_earlier_builds_are_fully_decoded() {
         for stored in support::Stored::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
@@ -224,11 +226,12 @@ mod tests {
 
     #[test]
     fn a_million_keys_are_loaded_within_three_seconds() {
-        // Without optimisation a tenth of them takes as long.
+        // An unoptimized build takes as long for a tenth of the keys.
         let keys = if cfg!(debug_assertions) { 100_000 } else { 1_000_000 };
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys.snapshot");
-        let (mut builder, record) = (Builder::default(), record("service 0000001"));
+        let mut builder = Builder::default();
+        let record = record("service 0000001");
         for n in 0..keys as u64 {
             let mut hash = [0; 32];
             hash[..8].copy_from_slice(&n.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
@@ -240,13 +243,13 @@ mod tests {
         let took_us = base::clock::boot_us() - began_us;
         assert_eq!(loaded.len(), keys);
         assert!(took_us < 3_000_000, "{took_us} us");
-        // What docs/performance.md states.
+        // Check the size per key that docs/operations/sizing.md states.
         let bytes = written.bytes.len() + 4 * written.offsets.len();
         assert!((80..100).contains(&(bytes / keys)), "{bytes}");
     }
 
     #[test]
-    fn a_damaged_file_is_refused_wherever_it_is_damaged() {
+    fn a_file_corrupted_at_any_position_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys.snapshot");
         written(&path);

@@ -1,57 +1,58 @@
-//! Which quotas of a key, a user or a team only warn, and what quotas are called.
+//! Quota names, and the set of soft quotas of a key, user or team.
 
 use super::limit_table::row_of;
 use super::store::StoreError;
 use ledger::model::QuotaKind;
 use serde::{Serialize, Serializer};
 
-/// A quota's name, as in JSON: that of the limit which sets it.
+/// Returns a quota's name in JSON, which is the name of the limit that sets the quota.
 pub fn quota_name(kind: QuotaKind) -> &'static str {
     row_of(kind).name
 }
 
-/// The quota of that name.
+/// Parses a quota name.
 ///
 /// # Errors
-/// [`StoreError::Invalid`], naming `field`, for a name that is none.
+/// Returns [`StoreError::Invalid`] for `field` if the name is unknown.
 pub fn parse_quota(field: &'static str, name: &str) -> Result<QuotaKind, StoreError> {
     let known = QuotaKind::ALL.map(quota_name).join(", ");
     let kind = QuotaKind::ALL.into_iter().find(|&kind| quota_name(kind) == name);
-    kind.ok_or_else(|| StoreError::invalid(field, format!("must be one of {known}")))
+    kind.ok_or_else(|| StoreError::invalid(field, format!("Unknown quota \"{name}\". Valid quotas are: {known}.")))
 }
 
-/// The quotas that only warn: requests beyond them pass.
+/// A set of soft quotas, which only cause a warning. Requests that exceed them are still admitted.
 ///
-/// Shape: in SQL a number with a bit for each, in the order of [`QuotaKind::ALL`]; in JSON the list of their names.
+/// Shape: in SQL, an integer with one bit per quota, in the order of [`QuotaKind::ALL`]. In JSON, a list of quota
+/// names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SoftQuotas(u16);
 
 impl SoftQuotas {
-    /// These quotas.
+    /// Creates a set of these quotas.
     pub fn of(kinds: impl IntoIterator<Item = QuotaKind>) -> Self {
         Self(kinds.into_iter().fold(0, |bits, kind| bits | 1 << kind.number()))
     }
 
-    /// Reads names of quotas.
+    /// Parses a list of quota names.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`] for a name that is none.
+    /// Returns [`StoreError::Invalid`] if a name is unknown.
     pub fn parse<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Result<Self, StoreError> {
         let kinds = names.into_iter().map(|name| parse_quota("soft_quotas", name.as_ref()));
         Ok(Self::of(kinds.collect::<Result<Vec<_>, _>>()?))
     }
 
-    /// Whether this quota only warns.
+    /// Returns whether this quota is soft.
     pub fn has(self, kind: QuotaKind) -> bool {
         self.0 & 1 << kind.number() != 0
     }
 
-    /// The quotas that only warn.
+    /// Returns an iterator over the soft quotas.
     pub fn iter(self) -> impl Iterator<Item = QuotaKind> {
         QuotaKind::ALL.into_iter().filter(move |&kind| self.has(kind))
     }
 
-    /// Their names.
+    /// Returns the names of the soft quotas.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         self.iter().map(quota_name)
     }
@@ -76,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotas_go_by_the_names_of_their_limits() {
+    fn quotas_are_named_after_their_limits() {
         let soft = SoftQuotas::parse(["budget_nano_usd", "tokens_per_day"]).unwrap();
         assert_eq!((soft.bits(), SoftQuotas::of_bits(soft.bits())), (9, soft));
         assert_eq!(serde_json::to_string(&soft).unwrap(), r#"["tokens_per_day","budget_nano_usd"]"#);

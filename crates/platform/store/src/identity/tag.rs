@@ -1,16 +1,16 @@
-//! What calls are reported under, as people and their programs write it: of a key, and of a request.
+//! Validates the reporting tags that users and clients set on keys and requests.
 
 use super::key::is_of_name;
 use std::sync::Arc;
 
-/// Longest tag, in characters.
+/// The maximum length of a tag, in characters.
 pub const TAG_CHARS_MAX: usize = 64;
 
-/// A text that cannot be a tag: too long, or with characters that nobody sees or that steer a terminal.
+/// The error for a tag that is too long or contains invisible or terminal control characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WrongTag;
 
-/// Reads a tag; an empty one is none.
+/// Parses a tag. Returns `None` for an empty tag.
 pub fn read_tag(text: &str) -> Result<Option<Arc<str>>, WrongTag> {
     let text = text.trim();
     let is_seen = |c: char| c.is_ascii_graphic() || is_of_name(c);

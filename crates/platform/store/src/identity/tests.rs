@@ -1,4 +1,4 @@
-//! Keys on a real SQLite database.
+//! Tests key management and lookups against a real SQLite database.
 
 use super::*;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ async fn fresh() -> (tempfile::TempDir, Identity) {
 }
 
 #[tokio::test]
-async fn a_new_key_is_found_with_all_that_was_said_of_it() {
+async fn a_new_key_is_found_with_all_its_settings() {
     let (_dir, identity) = fresh().await;
     let mut new = NewKey::named("app");
     new.tier = Tier::Partner;
@@ -47,7 +47,7 @@ async fn keys_survive_a_restart_and_the_database_holds_no_secret() {
 }
 
 #[tokio::test]
-async fn the_snapshot_of_a_store_that_did_not_change_is_confirmed_and_not_taken_again() {
+async fn the_snapshot_of_an_unchanged_store_is_confirmed_and_not_retaken() {
     let dir = tempfile::tempdir().unwrap();
     let options = Options {
         database_url: format!("sqlite:{}/i.db", dir.path().display()),
@@ -64,7 +64,8 @@ async fn the_snapshot_of_a_store_that_did_not_change_is_confirmed_and_not_taken_
     for keys in 1..=2 {
         identity.create_key(&NewKey::named(&format!("app {keys}")), None, &Actor::node()).await.unwrap();
         let confirmed = async {
-            let (mut before, mut at) = (taken(), identity.snapshot_size().1);
+            let mut before = taken();
+            let mut at = identity.snapshot_size().1;
             while identity.snapshot_size().0 < keys || identity.snapshot_size().1 == at || taken() > before {
                 (before, at) = (taken(), identity.snapshot_size().1);
                 tokio::time::sleep(Duration::from_millis(1)).await;
@@ -75,7 +76,7 @@ async fn the_snapshot_of_a_store_that_did_not_change_is_confirmed_and_not_taken_
 }
 
 #[tokio::test]
-async fn a_wrong_key_is_unknown_and_only_asked_for_once_a_second() {
+async fn an_invalid_key_is_unknown_and_looked_up_only_once_per_second() {
     let (_dir, identity) = fresh().await;
     let stranger = Secret::generate().unwrap();
     for presented in ["", "pk-1", stranger.expose()] {
@@ -86,7 +87,7 @@ async fn a_wrong_key_is_unknown_and_only_asked_for_once_a_second() {
 }
 
 #[tokio::test]
-async fn a_revoked_key_is_refused_at_once_and_its_name_is_free_again() {
+async fn a_revoked_key_is_rejected_immediately_and_its_name_is_reusable() {
     let (_dir, identity) = fresh().await;
     let (key, secret) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
     identity.lookup(secret.expose()).await.unwrap();
@@ -101,13 +102,14 @@ async fn a_revoked_key_is_refused_at_once_and_its_name_is_free_again() {
 }
 
 #[tokio::test]
-async fn revocation_beats_lookups_that_run_at_the_same_time() {
+async fn revocation_wins_over_concurrent_lookups() {
     let (_dir, identity) = fresh().await;
     let (key, secret) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
     let id = key.caller.key_id;
     let lookups: Vec<_> = (0..64)
         .map(|n| {
-            let (identity, secret) = (identity.clone(), secret.clone());
+            let identity = identity.clone();
+            let secret = secret.clone();
             tokio::spawn(async move {
                 if n == 30 {
                     identity.revoke_key(&KeyRef::Id(id), &Actor::node()).await.unwrap();
@@ -125,7 +127,7 @@ async fn revocation_beats_lookups_that_run_at_the_same_time() {
 }
 
 #[tokio::test]
-async fn an_expired_key_is_refused_from_memory_too() {
+async fn an_expired_key_is_rejected_even_when_cached() {
     let (_dir, identity) = fresh().await;
     let mut new = NewKey::named("app");
     new.expires_at = Some(base::clock::wall_us() + 300_000);
@@ -139,7 +141,7 @@ async fn an_expired_key_is_refused_from_memory_too() {
 }
 
 #[tokio::test]
-async fn a_name_is_taken_once_and_keys_are_listed_in_pages() {
+async fn names_are_unique_and_keys_are_listed_in_pages() {
     let (_dir, identity) = fresh().await;
     let mut ids = Vec::new();
     for n in 0..3 {

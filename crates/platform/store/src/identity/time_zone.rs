@@ -1,4 +1,4 @@
-//! The time zone in which the days of a key, a user or a team begin, where it has one of its own.
+//! The optional time zone in which the quota days of a key, user or team start.
 
 use super::store::StoreError;
 use jiff::Timestamp;
@@ -8,46 +8,51 @@ use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// Days of all time zones begin with a quarter of an hour.
+/// The seconds in a quarter of an hour. In every time zone, days start on a quarter-hour boundary.
 const QUARTER_S: i64 = 900;
 
-/// Every name, by itself in small letters. Limits are copied often, so a name is a reference that never ends.
+/// All time zone names, keyed by their lowercase form. The names are leaked into static references because limits are
+/// copied often.
 static NAMES: LazyLock<BTreeMap<String, &'static str>> = LazyLock::new(|| {
     let names = jiff::tz::db().available().map(|name| &*name.as_str().to_owned().leak());
     names.map(|name| (name.to_lowercase(), name)).collect()
 });
 
-/// A time zone by its IANA name, or none: then the days of all count.
+/// An optional IANA time zone name. If it is unset, the gateway-wide time zone applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ZoneName(Option<&'static str>);
 
 impl ZoneName {
-    /// The time zone of that name, in letters of any case. Empty is none.
+    /// Parses a time zone name, ignoring case. An empty string means no time zone.
     ///
     /// # Errors
-    /// [`StoreError::Invalid`] when there is none of that name.
+    /// Returns [`StoreError::Invalid`] if the time zone is unknown.
     pub fn parse(name: &str) -> Result<Self, StoreError> {
         let name = name.trim();
         if name.is_empty() {
             return Ok(Self::default());
         }
         let known = NAMES.get(&name.to_lowercase()).copied();
-        let wrong =
-            || StoreError::invalid("time_zone", format!("there is no time zone {name}: write it as Europe/Berlin"));
+        let wrong = || {
+            StoreError::invalid(
+                "time_zone",
+                format!("Unknown time zone \"{name}\". Use an IANA name, e.g. Europe/Berlin."),
+            )
+        };
         known.map(|name| Self(Some(name))).ok_or_else(wrong)
     }
 
-    /// Its name.
+    /// Returns the time zone's name.
     pub fn name(self) -> Option<&'static str> {
         self.0
     }
 
-    /// Whether there is none.
+    /// Returns whether no time zone is set.
     pub fn is_none(&self) -> bool {
         self.0.is_none()
     }
 
-    /// What its clocks show at a moment.
+    /// Returns the time zone's UTC offset at this time, and the time at which that offset took effect.
     pub(super) fn clock(self, wall_us: u64) -> Option<LocalClock> {
         let zone = TimeZone::get(self.0?).ok()?;
         let now = i64::try_from(wall_us).ok().and_then(|us| Timestamp::from_microsecond(us).ok())?;
@@ -73,9 +78,9 @@ mod tests {
     }
 
     #[test]
-    fn clocks_are_ahead_by_what_holds_in_summer_or_winter() {
-        let (summer, winter) =
-            (clock("europe/berlin", "2026-10-25T00:59:59Z"), clock("Europe/Berlin", "2026-10-25T01:00:01Z"));
+    fn utc_offsets_follow_daylight_saving_time() {
+        let summer = clock("europe/berlin", "2026-10-25T00:59:59Z");
+        let winter = clock("Europe/Berlin", "2026-10-25T01:00:01Z");
         assert_eq!((summer.ahead, winter.ahead), (8, 4));
         assert!(winter.since > summer.since, "{winter:?}");
         assert_eq!(clock("America/St_Johns", "2026-01-01T00:00:00Z").ahead, -14);
@@ -83,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_one_of_a_zone_or_none() {
+    fn only_valid_time_zone_names_are_accepted() {
         assert_eq!(ZoneName::parse(" ").unwrap().name(), None);
         assert_eq!(ZoneName::parse("asia/kolkata").unwrap().name(), Some("Asia/Kolkata"));
         assert!(ZoneName::parse("Mars/Olympus").unwrap_err().to_string().contains("Mars/Olympus"));

@@ -43,7 +43,9 @@ fn parse_price(text: &str) -> Option<Price> {
     if text == "free" {
         return Some(Price::free());
     }
-    let (mut price, mut rates, mut images) = (None, Vec::new(), Vec::new());
+    let mut price = None;
+    let mut rates = Vec::new();
+    let mut images = Vec::new();
     for part in text.split(" | ") {
         let words = part.split(' ').map(|word| word.split_once('=')).collect::<Option<HashMap<_, _>>>()?;
         let number = |name: &str, decimals: u8| scaled(words.get(name)?, decimals.into());
@@ -101,7 +103,8 @@ fn write_price(price: &Price) -> String {
 }
 
 fn word(name: &str, value: u64, decimals: u8) -> String {
-    let (unit, width) = (10_u64.pow(decimals.into()), usize::from(decimals));
+    let unit = 10_u64.pow(decimals.into());
+    let width = usize::from(decimals);
     let number = format!("{}.{:0width$}", value / unit, value % unit);
     format!("{name}={}", number.trim_end_matches('0').trim_end_matches('.'))
 }

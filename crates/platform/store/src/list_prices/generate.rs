@@ -25,7 +25,7 @@ const PROVIDERS: [(&str, &str); 14] = [
 /// Returns the contents of `prices.txt`.
 ///
 /// # Errors
-/// Describes why the catalog cannot be read.
+/// Returns an error if the catalog cannot be parsed.
 pub fn generate(catalog: &str, date: &str, source: &str) -> Result<String, String> {
     let catalog = Catalogue::of(catalog)?;
     let mut prices = BTreeMap::new();

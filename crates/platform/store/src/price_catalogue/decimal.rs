@@ -1,6 +1,7 @@
-//! Decimal numbers as JSON has them, read to the last digit: `1.25e-06` is no binary fraction.
+//! Parses JSON decimal numbers exactly. A value such as `1.25e-06` has no exact binary representation.
 
-/// The number times ten to the power of `shift`, to the nearest whole; nothing where that is none, or too large.
+/// Returns the number multiplied by ten to the power of `shift`, rounded to the nearest integer. Returns `None` if the
+/// text is invalid or the result is too large.
 pub(crate) fn scaled(text: &str, shift: i32) -> Option<u64> {
     let (number, exponent) = match text.split_once(['e', 'E']) {
         Some((number, exponent)) => (number, exponent.parse::<i32>().ok()?),
@@ -12,7 +13,7 @@ pub(crate) fn scaled(text: &str, shift: i32) -> Option<u64> {
         return None;
     }
     let digits = digits.trim_start_matches('0');
-    // Where the point stands behind the first digit.
+    // Compute the position of the decimal point, counted from the first significant digit.
     let point = exponent.checked_add(shift)?.checked_sub(i32::try_from(part.len()).ok()?)?;
     let point = i32::try_from(digits.len()).ok()?.checked_add(point)?;
     if digits.is_empty() || point < 0 {

@@ -19,7 +19,7 @@ const FIELDS: [(&str, PriceField); 8] = [
     ("output_cost_per_video_token", |price| &mut price.video_output_nano_usd_per_1k),
 ];
 
-/// Whether a field is a media price, or its variant for a tier, which the gateway derives from the text prices.
+/// Returns whether a field is a media price, or its variant for a tier, which the gateway derives from the text prices.
 pub(super) fn is_read(name: &str) -> bool {
     FIELDS.iter().any(|(field, _)| name.starts_with(field))
 }

@@ -1,10 +1,11 @@
-//! Prices of models that draw, speak, hear, rank and read pages, by the catalogue's `mode`.
+//! Reads the prices of image, speech, transcription, rerank and OCR models, based on the catalog's `mode`.
 
 use super::{Entry, Fields, NANO, PER_1K, media, number, read};
 use crate::prices::Price;
 
-/// What a model of this mode costs; nothing where it names no price that is charged here. Some name their price twice, by tokens and as an
-/// estimate by time: the tokens count then.
+/// Returns the price of a model in this mode, or `None` if it has no price that the gateway charges.
+///
+/// Some models list both a token price and an estimated price by time. The token price then takes precedence.
 pub(super) fn entry(mode: &str, fields: &Fields<'_>) -> Result<Option<Entry>, String> {
     let first = |names: &[&str], shift| {
         let all = names.iter().map(|name| number(fields, name, shift)).collect::<Result<Vec<_>, _>>()?;
@@ -54,7 +55,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn each_mode_has_the_price_that_its_provider_bills_and_no_second_one() {
+    fn each_mode_has_only_the_price_that_its_provider_bills() {
         let file = r#"{
           "whisper": {"mode": "audio_transcription", "input_cost_per_second": 0.0001, "output_cost_per_second": 0.0001},
           "tts": {"mode": "audio_speech", "input_cost_per_character": 1.5e-05},

@@ -1,11 +1,11 @@
-//! Which models of a catalogue a gateway needs.
+//! Selects the catalog prices that a gateway needs.
 
 use super::{Catalogue, Entry};
 use crate::prices::Price;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A model, by its name or pattern.
+/// A served model, identified by its name or pattern.
 #[derive(Clone, Debug, Deserialize)]
 pub struct ServedModel {
     model: String,
@@ -22,24 +22,24 @@ struct Upstream {
     in_catalogue: Vec<String>,
 }
 
-/// What the gateway gets, and what people read.
+/// The prices selected from a catalog, and the details to report to the user.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// By model.
+    /// The selected prices by model.
     pub prices: BTreeMap<String, Price>,
-    /// Served models that the catalogue does not know.
+    /// The served models that are missing from the catalog.
     pub not_found: BTreeSet<String>,
-    /// Those that it has at no cost, which may mean that it is not known.
+    /// The models that the catalog lists at zero cost, which may mean that their price is unknown.
     pub at_nothing: BTreeSet<String>,
-    /// Fields with prices that the gateway has no room for, and how many models have them.
+    /// The price fields that the gateway does not support, with the number of models that use each field.
     pub not_taken: BTreeMap<String, u64>,
 }
 
 impl Selection {
-    /// Takes all that the catalogue has.
+    /// Selects every model in the catalog.
     ///
     /// # Errors
-    /// Names the field that cannot be read.
+    /// Returns an error if a field cannot be parsed. The message contains the field's name.
     pub fn of_all(catalogue: &Catalogue<'_>) -> Result<Self, String> {
         let mut selection = Self::default();
         for name in catalogue.names() {
@@ -50,10 +50,10 @@ impl Selection {
         Ok(selection)
     }
 
-    /// Takes what is served.
+    /// Selects the models that the gateway serves.
     ///
     /// # Errors
-    /// Names the field that cannot be read.
+    /// Returns an error if a field cannot be parsed. The message contains the field's name.
     pub fn of_served(catalogue: &Catalogue<'_>, served: &[ServedModel]) -> Result<Self, String> {
         let mut selection = Self::default();
         let own: BTreeSet<&str> = served.iter().map(|served| served.model.as_str()).collect();
@@ -71,7 +71,7 @@ impl Selection {
         Ok(selection)
     }
 
-    /// Takes all models whose names fit a pattern, but those that are served by a name of their own.
+    /// Selects all models that match a pattern, except for models that are served under their own name.
     fn add_fitting(
         &mut self,
         catalogue: &Catalogue<'_>,
@@ -89,7 +89,7 @@ impl Selection {
         for key in catalogue.names() {
             let without = prefixes.iter().find_map(|prefix| key.strip_prefix(prefix.as_str())?.strip_prefix('/'));
             for (before, behind) in &patterns {
-                // Another provider's model has that provider's name in front.
+                // A model from another provider is prefixed with that provider's name.
                 let name = without.or((!key.contains('/') || before.contains('/')).then_some(key));
                 if let Some(within) = name.and_then(|name| name.strip_prefix(before)?.strip_suffix(behind)) {
                     let key_now = names.entry(format!("{head}{within}{tail}")).or_insert(key);
@@ -109,12 +109,12 @@ impl Selection {
         Ok(found)
     }
 
-    /// Takes the price of the model that answers; of several the dearest, since a budget has to bear it. Targets in clouds and regions get their own
-    /// beside it.
+    /// Selects the price of the upstream model. With several upstreams, the highest price is used because a budget must
+    /// cover it. Targets in clouds and regions also get their own price.
     fn add_dearest(&mut self, catalogue: &Catalogue<'_>, served: &ServedModel) -> Result<bool, String> {
         let mut dearest: Option<Entry> = None;
         for upstream in &served.upstreams {
-            // Where it has a name of its own, as deployments have, the one that it is served by may say which model it is.
+            // If the upstream name is custom, as with deployments, the served name may identify the model.
             let names = upstream.model.iter().chain([&served.model]);
             for key in upstream.in_catalogue.iter().cloned().chain(names.flat_map(|name| upstream.keys(name))) {
                 if let Some(entry) = catalogue.entry(&key)? {
@@ -147,13 +147,13 @@ impl Selection {
 }
 
 impl Upstream {
-    /// The names that a model of its may have in the catalogue, the best first.
+    /// Returns the catalog keys that a model at this upstream may have, best match first.
     fn keys(&self, name: &str) -> Vec<String> {
         let own = self.prefixes().into_iter().map(|prefix| format!("{prefix}/{name}"));
         own.chain([name.to_owned()]).collect()
     }
 
-    /// What may stand in front of its models' names in the catalogue, which knows providers by names of its own.
+    /// Returns the possible catalog prefixes for this upstream's models. The catalog uses its own names for providers.
     fn prefixes(&self) -> Vec<String> {
         let known = [
             ("generativelanguage.googleapis.com", "gemini"),
@@ -163,7 +163,7 @@ impl Upstream {
         if let Some((_, prefix)) = known.iter().find(|(host, _)| self.host.ends_with(host)) {
             return vec![(*prefix).to_owned()];
         }
-        // As in `api.groq.com` and `NAME.openai.azure.com`: the provider stands in front of the last word.
+        // The provider's name precedes the top-level domain, as in `api.groq.com` and `NAME.openai.azure.com`.
         let words = self.host.rsplit('.').skip(1).filter(|word| !word.bytes().all(|byte| byte.is_ascii_digit()));
         let mut prefixes: Vec<String> = words.flat_map(|word| [word.to_owned(), format!("{word}_ai")]).collect();
         if self.dialect == "gemini" {

@@ -1,4 +1,4 @@
-//! Entries as they were published in December 2026, and files that are none.
+//! Tests the parsing of catalog entries as published in December 2026, and of invalid files.
 
 use super::*;
 
@@ -51,10 +51,10 @@ fn every_part_of_a_price_is_read_exactly() {
 }
 
 #[test]
-fn what_a_class_does_not_name_costs_the_usual() {
+fn rates_omitted_by_a_service_tier_default_to_the_standard_rates() {
     let gpt = price("gpt-6");
     let rates = [
-        // The fast mode is a factor on all prices.
+        // Fast mode is a multiplier on all prices.
         Rate::new(ServiceClass::Priority, 0, [20_000_000, 100_000_000, 2_000_000, 0, 0]),
         Rate::new(ServiceClass::Flex, 0, [5_000_000, 25_000_000, 1_000_000, 0, 0]),
         Rate::new(ServiceClass::Ultrafast, 0, [60_000_000, 50_000_000, 1_000_000, 0, 0]),
@@ -70,29 +70,32 @@ fn what_a_class_does_not_name_costs_the_usual() {
 }
 
 #[test]
-fn steps_may_stand_in_a_list() {
+fn price_tiers_can_be_given_as_a_list() {
     let qwen = price("qwen");
     assert_eq!((qwen.input_nano_usd_per_1k, qwen.output_nano_usd_per_1k), (50_000, 400_000));
     assert_eq!(*qwen.rates, [Rate::new(ServiceClass::Standard, 256_000, [250_000, 2_000_000, 0, 0, 0])]);
 }
 
 #[test]
-fn what_has_no_price_for_tokens_is_left_out_and_a_broken_one_is_named() {
+fn entries_without_token_prices_are_skipped_and_invalid_ones_are_reported() {
     let catalogue = Catalogue::of(FILE).unwrap();
     for name in ["sample_spec", "openai/container", "painter", "nobody"] {
         assert_eq!(catalogue.entry(name), Ok(None), "{name}");
     }
-    assert_eq!(catalogue.entry("broken"), Err("`broken`: input_cost_per_token: \"cheap\" is no price".to_owned()));
+    assert_eq!(
+        catalogue.entry("broken"),
+        Err("`broken`: input_cost_per_token: \"cheap\" is not a valid price".to_owned())
+    );
 }
 
 #[test]
-fn a_file_that_is_no_catalogue_is_told_why() {
+fn a_file_that_is_not_a_catalog_is_rejected_with_a_reason() {
     for (text, said) in [
         ("  \n", "is empty"),
-        ("<!DOCTYPE html>", "is not JSON"),
-        (&FILE[..500], "is not JSON"),
-        ("[1, 2]", "must be an object"),
-        (r#"{ "name": "package", "version": "1" }"#, "has no model"),
+        ("<!DOCTYPE html>", "is not valid JSON"),
+        (&FILE[..500], "is not valid JSON"),
+        ("[1, 2]", "must be a JSON object"),
+        (r#"{ "name": "package", "version": "1" }"#, "contains no model"),
     ] {
         let problem = Catalogue::of(text).err().unwrap();
         assert!(problem.contains(said) && problem.contains(NAME), "{problem}");

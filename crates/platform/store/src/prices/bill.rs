@@ -1,15 +1,15 @@
-//! Prices billable items. [`Price::bill`] is the only function that turns usage into money: reservations, charges and corrections all call
-//! it.
+//! Prices billable items. [`Price::bill`] is the only function that converts usage to cost. Reservations, charges and
+//! corrections all call it.
 
 use super::{ImagePrice, Price, Rate, ServiceClass};
 use dialects::chat::{CacheState, Item, ItemUnit, Modality, Usage};
-use dialects::kinds::Kind;
+use dialects::endpoints::Kind;
 use ledger::model::Spend;
 
 /// Costs are added up in this many parts of a nano-USD: token prices are per thousand, and two percentages can apply to them.
 const PARTS: u128 = 1_000 * 100 * 100;
 
-/// The rates for items without a price under a budget. Except for text, none is below any built-in list price. docs/prices.md lists them.
+/// The rates for items without a price under a budget. Except for text, none is below any built-in list price. docs/limits/pricing.md lists them.
 pub(super) mod conservative {
     use dialects::chat::Modality;
 
@@ -39,7 +39,7 @@ pub(super) mod conservative {
     }
 }
 
-/// The facts about a call, other than its usage, that affect its cost.
+/// The properties of a request, other than its usage, that affect its cost.
 #[derive(Clone, Copy, Debug)]
 pub struct Terms {
     /// The provider's usual cost of short and long cache writes, in percent of the input price. It applies if the price omits them.
@@ -65,15 +65,15 @@ pub struct Charge {
     pub is_unpriced: bool,
 }
 
-/// The prices that apply to one call.
+/// The prices that apply to one request.
 struct Tariff<'a> {
     price: &'a Price,
     terms: Terms,
-    /// The text prices for the call's tier and prompt length.
+    /// The text prices for the request's tier and prompt length.
     rate: Rate,
     /// The surcharge on tokens for the tier and the region, in hundredths of a percent.
     surcharge: u128,
-    /// Whether the price says nothing about this endpoint type.
+    /// Whether the price does not cover this endpoint type.
     is_uncovered: bool,
 }
 
@@ -81,7 +81,7 @@ struct Tariff<'a> {
 type Priced<T> = (T, bool);
 
 impl Price {
-    /// Prices the items of `usage`. Its sub-calls are not included, because they have other models' prices.
+    /// Prices the items of `usage`. Sub-requests are not included, because they are charged at other models' prices.
     pub fn bill(&self, usage: &Usage, terms: Terms) -> Charge {
         if self.free {
             return Charge::default();
@@ -112,13 +112,14 @@ impl Price {
         };
         let is_uncovered = match terms.kind.filter(|kind| !kind.is_like_chat()) {
             Some(kind) => !self.covers(kind),
-            // A price per image or per minute says nothing about a chat.
+            // A price per image or per minute does not cover a chat.
             None => !self.goes_by_tokens() && (!self.is_known() || self.replaces_text_prices()),
         };
         let surcharge = u128::from(of_tier) * u128::from(of_region);
         let tariff = Tariff { price: self, terms, rate, surcharge, is_uncovered };
         let lacks_terms = is_uncovered || !has_tier || usage.in_region && self.region_percent.is_none();
-        let (mut parts, mut is_unpriced) = (0_u128, false);
+        let mut parts = 0_u128;
+        let mut is_unpriced = false;
         usage.items(|item| {
             let (cost, is_priced) = tariff.cost(item);
             parts = parts.saturating_add(cost);
@@ -128,19 +129,19 @@ impl Price {
         Charge { nano_usd: u64::try_from(parts.div_ceil(PARTS)).unwrap_or(u64::MAX), is_unpriced }
     }
 
-    /// Returns what a chat with this usage takes from quotas.
+    /// Returns the amount that a chat with this usage counts against quotas.
     pub fn charge(&self, usage: &Usage, cache_write_percent: [u64; 2]) -> Spend {
         let cost_nano_usd = self.bill(usage, Terms { cache_write_percent, ..Terms::default() }).nano_usd;
         Spend { tokens: usage.total(), cost_nano_usd, ..Spend::default() }
     }
 
-    /// Returns what a chat with these text tokens takes from quotas.
+    /// Returns the amount that a chat with these text tokens counts against quotas.
     pub fn spend(&self, prompt: u64, completion: u64) -> Spend {
         self.charge(&Usage { prompt, completion, ..Usage::default() }, [100; 2])
     }
 
-    /// Returns the most that `usage` can cost, whatever the response says about caching, the region and the tier. The ultrafast tier and
-    /// tiers without a price count only if `usage` asks for them.
+    /// Returns the maximum cost of `usage`, whatever caching, region and tier the response reports. The ultrafast tier
+    /// and tiers without a price count only if `usage` requests them.
     pub fn worst(&self, usage: &Usage, terms: Terms) -> u64 {
         if self.free {
             return 0;
@@ -162,7 +163,8 @@ impl Price {
 impl Tariff<'_> {
     /// Returns an item's cost in [`PARTS`].
     fn cost(&self, Item { unit, quantity, .. }: Item) -> Priced<u128> {
-        let (price, quantity) = (self.price, u128::from(quantity));
+        let price = self.price;
+        let quantity = u128::from(quantity);
         let tokens = |(hundredths, is_priced): Priced<u128>| {
             (quantity.saturating_mul(hundredths).saturating_mul(self.surcharge) / 100, is_priced)
         };
@@ -193,7 +195,8 @@ impl Tariff<'_> {
 
     /// Returns the price of a thousand input tokens, in hundredths of a nano-USD.
     fn input(&self, modality: Modality, cache: CacheState) -> Priced<u128> {
-        let (rate, standard) = (&self.rate, self.price.standard());
+        let rate = &self.rate;
+        let standard = self.price.standard();
         let [short, long] = self.terms.cache_write_percent;
         let or_percent = |own: u64, percent: u64| match own {
             0 => u128::from(rate.input_nano_usd_per_1k) * u128::from(percent),
@@ -222,14 +225,15 @@ impl Tariff<'_> {
             (None, None) if modality == Modality::Audio && self.is_chat() => {
                 self.unpriced(text, like_text(conservative::input(modality)))
             }
-            // Providers bill images and video in a prompt as text, unless their price list says otherwise.
+            // Providers bill images and video in a prompt as text, unless their price list specifies otherwise.
             (None, None) => (text, true),
         }
     }
 
     /// Returns the price of a thousand output tokens, in hundredths of a nano-USD.
     fn output(&self, modality: Modality) -> Priced<u128> {
-        let (text, standard) = (hundredths(self.rate.output_nano_usd_per_1k), self.price.standard());
+        let text = hundredths(self.rate.output_nano_usd_per_1k);
+        let standard = self.price.standard();
         if let Some(own) = self.price.media_output(modality) {
             let (now, usual) = match standard.output_nano_usd_per_1k {
                 0 => (hundredths(self.rate.input_nano_usd_per_1k), standard.input_nano_usd_per_1k),

@@ -6,11 +6,11 @@ use super::Price;
 /// The unit of an optional price.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PriceUnit {
-    /// Nano-USD for a thousand tokens.
+    /// Nano-USD per thousand tokens.
     Tokens,
-    /// Nano-USD for a thousand characters.
+    /// Nano-USD per thousand characters.
     Characters,
-    /// Nano-USD for one.
+    /// Nano-USD per item.
     Each,
     /// A percentage of the token prices.
     Percent,
@@ -21,7 +21,7 @@ pub enum PriceUnit {
 pub struct OptionalPrice {
     /// The field's name in JSON and TOML.
     pub name: &'static str,
-    /// The name that people read.
+    /// The human-readable name of the field.
     pub label: &'static str,
     /// The unit of its value.
     pub unit: PriceUnit,

@@ -3,7 +3,7 @@
 use dialects::chat::{ImageOption, ImageOptions};
 use serde::{Deserialize, Serialize};
 
-/// The most entries in one price.
+/// The maximum number of image entries in one price.
 const IMAGE_PRICES_MAX: usize = 100;
 
 /// The price of one image of a size, a quality, or both.
@@ -36,7 +36,8 @@ impl ImagePrice {
         let possible = prices.iter().map(|price| (price.options(), price.nano_usd));
         let possible =
             possible.filter(|(of, _)| may_match(of.size, image.size) && may_match(of.quality, image.quality));
-        let (mut best, mut highest_unsure) = (None, None);
+        let mut best = None;
+        let mut highest_unsure = None;
         for (of, nano_usd) in possible {
             let named = [of.size != ImageOption::Omitted, of.quality != ImageOption::Omitted];
             if named[0] && image.size == ImageOption::Unknown || named[1] && image.quality == ImageOption::Unknown {
@@ -52,18 +53,18 @@ impl ImagePrice {
         }
     }
 
-    /// Describes what is wrong with a list of image prices.
+    /// Validates a list of image prices, and returns a message if the list is invalid.
     pub(super) fn problem(prices: &[Self]) -> Option<&'static str> {
         if prices.len() > IMAGE_PRICES_MAX {
             return Some("must have at most 100 entries");
         }
         let all: Vec<_> = prices.iter().map(Self::options).collect();
         all.iter().enumerate().find_map(|(place, options)| match options {
-            ImageOptions { size: ImageOption::Unknown, .. } => Some("`size` must be like 1024x1024"),
+            ImageOptions { size: ImageOption::Unknown, .. } => Some("has an invalid `size`; use the format 1024x1024"),
             ImageOptions { quality: ImageOption::Unknown, .. } => {
-                Some("`quality` must be one of standard, hd, low, medium, high, xhigh, max")
+                Some("has an invalid `quality`; use standard, hd, low, medium, high, xhigh or max")
             }
-            _ if *options == ImageOptions::default() => Some("each entry needs a `size`, a `quality` or both"),
+            _ if *options == ImageOptions::default() => Some("must set `size`, `quality` or both in each entry"),
             _ => all[..place].contains(options).then_some("has two entries with the same size and quality"),
         })
     }

@@ -1,50 +1,50 @@
-//! What tokens cost in one class of service, from one length of prompt on.
+//! Token prices for one service tier and one range of prompt lengths.
 
 use dialects::chat::BilledAs;
 use serde::{Deserialize, Serialize};
 
-/// What tokens cost in one class of service, in prompts above one length.
+/// The token prices for one service tier and for prompts above a given length.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rate {
-    /// The class of service.
+    /// The service tier.
     pub class: ServiceClass,
-    /// It is for requests whose prompts have more tokens than this.
+    /// The prompt length, in tokens, above which this rate applies.
     pub above_tokens: u64,
-    /// As in [`Price`](super::Price), and so are those that follow.
+    /// The input price. This and the following prices use the same unit as [`Price`](super::Price).
     pub input_nano_usd_per_1k: u64,
-    /// What the model writes.
+    /// The output price.
     pub output_nano_usd_per_1k: u64,
-    /// What it reads from a cache; 0 is the price of any that it reads.
+    /// The price of cached input. 0 means the regular input price.
     pub cached_input_nano_usd_per_1k: u64,
-    /// What goes into a cache for minutes; 0 is what the vendor usually takes.
+    /// The price of cache writes that last minutes. 0 means the provider's usual rate.
     pub cache_write_nano_usd_per_1k: u64,
-    /// What goes there for an hour and longer; 0 is what the vendor usually takes.
+    /// The price of cache writes that last an hour or longer. 0 means the provider's usual rate.
     pub cache_write_1h_nano_usd_per_1k: u64,
 }
 
-/// A class of service by its name.
+/// A provider's service tier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceClass {
-    /// The usual one.
+    /// The default tier.
     #[default]
     Standard,
-    /// Served before others.
+    /// The tier whose requests are served first.
     Priority,
-    /// Served when there is room.
+    /// The tier whose requests are served when capacity is available.
     Flex,
-    /// Served within a day.
+    /// The tier whose requests are served within a day.
     Batch,
-    /// Served at several times the speed.
+    /// The tier whose requests are served several times faster.
     Ultrafast,
 }
 
 impl ServiceClass {
-    /// Each of them.
+    /// All service tiers.
     pub const ALL: [Self; 5] = [Self::Standard, Self::Priority, Self::Flex, Self::Batch, Self::Ultrafast];
 
-    /// Its name.
+    /// Returns the name of the tier.
     pub fn name(self) -> &'static str {
         match self {
             Self::Standard => "standard",
@@ -57,7 +57,7 @@ impl ServiceClass {
 }
 
 impl ServiceClass {
-    /// The class that an answer was billed as; none where that is not known here.
+    /// Returns the tier at which a response was billed, or `None` if the tier is unknown.
     pub(super) fn of(billed_as: BilledAs) -> Option<Self> {
         match billed_as {
             BilledAs::Standard => Some(Self::Standard),
@@ -71,7 +71,7 @@ impl ServiceClass {
 }
 
 impl Rate {
-    /// One with its prices in the order of its fields.
+    /// Creates a rate from prices given in field order.
     pub fn new(class: ServiceClass, above_tokens: u64, nano_usd_per_1k: [u64; 5]) -> Self {
         let [input, output, cached, write, write_1h] = nano_usd_per_1k;
         Self {
@@ -85,7 +85,7 @@ impl Rate {
         }
     }
 
-    /// Returns its prices in the order of its fields.
+    /// Returns the prices in field order.
     pub(crate) fn prices(&self) -> [u64; 5] {
         [
             self.input_nano_usd_per_1k,
@@ -96,17 +96,17 @@ impl Rate {
         ]
     }
 
-    /// Whether anything in it has a price.
+    /// Returns whether any price in this rate is above zero.
     pub(super) fn is_priced(&self) -> bool {
         self.prices().iter().any(|price| *price > 0)
     }
 
-    /// Whether it is for the same requests as another.
+    /// Returns whether this rate applies to the same requests as `other`.
     pub(super) fn is_for(&self, other: &Self) -> bool {
         (self.class, self.above_tokens) == (other.class, other.above_tokens)
     }
 
-    /// Whether it is for a prompt of this length.
+    /// Returns whether this rate applies to a prompt of this length.
     pub(super) fn reaches(&self, prompt: u64) -> bool {
         self.above_tokens == 0 || prompt > self.above_tokens
     }

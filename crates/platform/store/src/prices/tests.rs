@@ -1,15 +1,16 @@
-//! Bills worked out by hand, from what vendors publish.
+//! Tests billing against costs computed by hand from the providers' published prices.
 
 use super::*;
 use dialects::chat::{BilledAs, HostedCalls};
 use dialects::chat::{MediaTokens, ToolKind, Usage};
 use ledger::model::Spend;
 
-/// A dollar for a million tokens, in nano-USD for a thousand.
+/// One USD per million tokens, in nano-USD per thousand tokens.
 const USD: u64 = 1_000_000;
 const VENDORS: [u64; 2] = [125, 200];
 
-/// In thousandths of a dollar for a million tokens: read, written by the model, read from a cache, put there for minutes, for an hour.
+/// Creates a rate from prices in thousandths of a USD per million tokens: input, output, cache read, short cache write
+/// and one-hour cache write.
 fn rate(class: ServiceClass, above_tokens: u64, mills: [u64; 5]) -> Rate {
     Rate::new(class, above_tokens, mills.map(|mills| mills * USD / 1_000))
 }
@@ -18,8 +19,10 @@ fn price(mills: [u64; 5], rates: &[Rate]) -> Price {
     Price::new(mills.map(|mills| mills * USD / 1_000), rates.into())
 }
 
-/// Claude Haiku 5.5: <https://platform.claude.com/docs/en/models/haiku-5-5/overview>. Batches cost half, tokens of requests that are kept in
-/// the US 1.1 times as much, and 1,000 searches 10 dollars: <https://platform.claude.com/docs/en/about-claude/pricing>.
+/// Returns the price of Claude Haiku 5.5, from <https://platform.claude.com/docs/en/models/haiku-5-5/overview>.
+///
+/// Batches cost half, tokens in US-only requests cost 1.1 times as much, and 1,000 searches cost $10. See
+/// <https://platform.claude.com/docs/en/about-claude/pricing>.
 fn haiku() -> Price {
     let price = price(
         [100, 500, 10, 125, 200],
@@ -35,7 +38,7 @@ fn haiku() -> Price {
     Price { region_percent: Some(110), web_search_nano_usd: Some(10_000_000), ..price }
 }
 
-/// GPT-6 Astra: <https://developers.openai.com/api/docs/pricing>.
+/// Returns the price of GPT-6 Astra, from <https://developers.openai.com/api/docs/pricing>.
 fn astra() -> Price {
     let price = price(
         [10_000, 50_000, 1_000, 12_500, 25_000],
@@ -71,7 +74,7 @@ fn cost(price: &Price, usage: Usage) -> u64 {
 }
 
 #[test]
-fn a_bill_of_anthropics_is_met_in_each_of_its_parts() {
+fn costs_match_each_part_of_an_anthropic_bill() {
     let used = Usage {
         prompt: 100_000,
         cached: 90_000,
@@ -80,47 +83,50 @@ fn a_bill_of_anthropics_is_met_in_each_of_its_parts() {
         completion: 500,
         ..Usage::default()
     };
-    // Dollars for a million: 1,000 fresh at 0.10, 90,000 read from the cache at 0.01, 7,000 put there for 5 minutes at 0.125 and 2,000 for an
-    // hour at 0.20, 500 written at 0.50: 0.0001 + 0.0009 + 0.000875 + 0.0004 + 0.00025 = 0.002525.
+    // In USD per million tokens: 1,000 uncached at 0.10, 90,000 cache reads at 0.01, 7,000 five-minute cache writes at
+    // 0.125, 2,000 one-hour cache writes at 0.20, and 500 output at 0.50.
+    // 0.0001 + 0.0009 + 0.000875 + 0.0004 + 0.00025 = 0.002525.
     assert_eq!(cost(&haiku(), used.clone()), 2_525_000);
-    // In the US 1.1 times as much, 0.0027775, and 2 searches at 0.01.
+    // In the US the tokens cost 1.1 times as much (0.0027775), plus 2 searches at 0.01.
     let hosted = HostedCalls { web_searches: 2, ..HostedCalls::default() };
     let kept = Usage { in_region: true, hosted, ..used.clone() };
     assert_eq!(cost(&haiku(), kept.clone()), 22_777_500);
     assert!(!haiku().unknown_part(&kept));
-    // One more token, and all cost what they do above 100,000: 1,001 at 0.50, 90,000 at 0.05, 7,000 at 0.625, 2,000 at 1.00, 500 at 2.50:
+    // With one more token, all tokens cost the rate above 100,000: 1,001 at 0.50, 90,000 at 0.05, 7,000 at 0.625, 2,000
+    // at 1.00, and 500 at 2.50.
     // 0.0005005 + 0.0045 + 0.004375 + 0.002 + 0.00125 = 0.0126255.
     let long = Usage { prompt: 100_001, ..used.clone() };
     assert_eq!(cost(&haiku(), long.clone()), 12_625_500);
-    // Half of each in a batch; parts of a nano-USD are a whole one.
+    // A batch costs half. Fractions of a nano-USD are rounded up.
     assert_eq!(cost(&haiku(), Usage { billed_as: BilledAs::Batch, ..used }), 1_262_500);
     assert_eq!(cost(&haiku(), Usage { billed_as: BilledAs::Batch, ..long }), 6_312_750);
     assert_eq!(cost(&haiku(), Usage { prompt: 1, cached: 1, in_region: true, ..Usage::default() }), 11);
 }
 
 #[test]
-fn a_bill_of_openais_is_met_in_each_class_of_service() {
+fn costs_match_an_openai_bill_in_each_service_tier() {
     let used = Usage { prompt: 10_000, cached: 8_000, cache_written: 1_000, completion: 100, ..Usage::default() };
-    // Dollars for a million: 1,000 fresh at 10, 8,000 cached at 1, 1,000 put into the cache at 12.50, 100 written at 50:
-    // 0.01 + 0.008 + 0.0125 + 0.005 = 0.0355. Twice that served first, half of it served when there is room.
+    // In USD per million tokens: 1,000 uncached at 10, 8,000 cached at 1, 1,000 cache writes at 12.50, and 100 output
+    // at 50.
+    // 0.01 + 0.008 + 0.0125 + 0.005 = 0.0355. The priority tier costs twice as much, and the flex tier half.
     assert_eq!(cost(&astra(), used.clone()), 35_500_000);
     assert_eq!(cost(&astra(), Usage { billed_as: BilledAs::Priority, ..used.clone() }), 71_000_000);
     assert_eq!(cost(&astra(), Usage { billed_as: BilledAs::Flex, ..used.clone() }), 17_750_000);
     assert_eq!(cost(&astra(), Usage { billed_as: BilledAs::Flex, in_region: true, ..used }), 19_525_000);
-    // Served first and above 272,000 tokens: 300,000 at 40 and 100 at 150: 12 + 0.015.
+    // In the priority tier above 272,000 tokens, 300,000 at 40 and 100 at 150 cost 12 + 0.015.
     let long = Usage { prompt: 300_000, completion: 100, billed_as: BilledAs::Priority, ..Usage::default() };
     assert_eq!(cost(&astra(), long), 12_015_000_000);
 }
 
 #[test]
-fn what_has_no_price_is_known_to_be_missing() {
+fn unpriced_items_are_reported_as_missing() {
     let used = Usage { prompt: 10, completion: 10, ..Usage::default() };
     let searched = HostedCalls { file_searches: 1, ..HostedCalls::default() };
     assert!(!astra().unknown_part(&used));
     assert!(astra().unknown_part(&Usage { hosted: searched, ..used.clone() }));
     assert!(haiku().unknown_part(&Usage { billed_as: BilledAs::Priority, ..used.clone() }));
     assert!(price([1; 5], &[]).unknown_part(&Usage { in_region: true, ..used.clone() }));
-    // Flex has a price, and none above 272,000 tokens: they cost what others do there.
+    // Flex has no rate above 272,000 tokens, so the standard rate for that length applies.
     let long = Usage { prompt: 272_001, billed_as: BilledAs::Flex, ..Usage::default() };
     assert!(astra().unknown_part(&long));
     assert_eq!(cost(&astra(), long), 272_001 * 20_000);
@@ -129,19 +135,19 @@ fn what_has_no_price_is_known_to_be_missing() {
 }
 
 #[test]
-fn no_price_is_not_free() {
+fn a_missing_price_does_not_mean_free() {
     assert_eq!((Price::default().is_known(), Price::default().is_free()), (false, false));
     assert_eq!((Price::free().is_known(), Price::free().is_free()), (true, true));
     assert_eq!((haiku().is_known(), haiku().is_free()), (true, false));
     assert_eq!((Price::default().or_free(), haiku().or_free()), (Price::free(), haiku()));
-    // Nothing for tokens, and something for searches.
+    // This price covers searches but not tokens.
     let searches = Price { web_search_nano_usd: Some(5), ..Price::default() }.or_free();
     assert_eq!((searches.is_known(), searches.is_free(), searches.problem()), (true, false, None));
     assert_eq!(Price::free().spend(5, 5), Spend { tokens: 10, ..Spend::default() });
 }
 
 #[test]
-fn an_ultrafast_answer_has_its_own_price_and_one_of_an_unknown_class_the_dearest() {
+fn the_ultrafast_tier_has_its_own_price_and_an_unknown_tier_costs_the_most() {
     let fast = Rate::new(ServiceClass::Ultrafast, 0, [60_000_000, 300_000_000, 0, 0, 0]);
     let price = Price::new([10_000_000, 50_000_000, 0, 0, 0], Arc::new([fast]));
     let used = |billed_as| Usage { prompt: 1_000, completion: 1_000, billed_as, ..Usage::default() };
@@ -153,7 +159,7 @@ fn an_ultrafast_answer_has_its_own_price_and_one_of_an_unknown_class_the_dearest
 }
 
 #[test]
-fn no_answer_costs_more_than_the_worst() {
+fn no_response_costs_more_than_the_worst_case() {
     let classes = [
         BilledAs::Standard,
         BilledAs::Priority,
@@ -183,7 +189,7 @@ fn no_answer_costs_more_than_the_worst() {
 }
 
 #[test]
-fn a_request_costs_what_it_reads_and_writes() {
+fn a_request_is_charged_for_its_input_and_output() {
     let price = Price {
         input_nano_usd_per_1k: 3_000,
         output_nano_usd_per_1k: 10_000,
@@ -192,12 +198,12 @@ fn a_request_costs_what_it_reads_and_writes() {
     };
     assert_eq!(price.spend(7, 5), Spend { tokens: 12, cost_nano_usd: 71, ..Spend::default() });
     assert_eq!(price.spend(u64::MAX, 5), Spend { tokens: u64::MAX, cost_nano_usd: u64::MAX, ..Spend::default() });
-    // Two of seven out of the cache, and a half nano-USD is a whole one.
+    // One of the seven input tokens is cached, and half a nano-USD is rounded up.
     let cached = Usage { prompt: 7, completion: 5, cached: 1, ..Usage::default() };
     assert_eq!(price.charge(&cached, [100; 2]).cost_nano_usd, 70);
     let alike = Price { cached_input_nano_usd_per_1k: 0, ..price.clone() };
     assert_eq!(alike.charge(&cached, [100; 2]).cost_nano_usd, 71);
-    // Fresh, written for minutes, written for hours, read from the cache, and written by the model.
+    // The parts are uncached input, short cache writes, long cache writes, cache reads and output.
     let kept = Usage {
         prompt: 1_000 + 4_000 + 2_000 + 3_000,
         completion: 100,
@@ -210,7 +216,7 @@ fn a_request_costs_what_it_reads_and_writes() {
 }
 
 #[test]
-fn a_price_says_what_contradicts_itself() {
+fn a_price_reports_its_contradictions() {
     let twice = [rate(ServiceClass::Flex, 0, [1; 5]); 2];
     assert_eq!(price([1; 5], &twice).problem().map(|(field, _)| field), Some("rates"));
     let again = [rate(ServiceClass::Standard, 0, [1; 5])];
@@ -261,7 +267,8 @@ fn conservative_rates_are_at_least_every_list_price() {
         usage.hosted.add(tool);
         usages.push(usage);
     }
-    let (text_only, conservative) = (price([1, 1, 0, 0, 0], &[]), Terms { is_conservative: true, ..Terms::default() });
+    let text_only = price([1, 1, 0, 0, 0], &[]);
+    let conservative = Terms { is_conservative: true, ..Terms::default() };
     for (name, listed) in crate::list_prices::all() {
         for usage in &usages {
             let charge = listed.bill(usage, Terms::default());

@@ -1,5 +1,7 @@
-//! The sums of a batch of usage rows. SQLite adds rows to its sums one by one, which takes as long as the rows themselves; where a few keys are
-//! busy, a thousand rows are a handful of sums.
+//! Aggregates a batch of usage records before it is written to SQLite.
+//!
+//! SQLite updates its totals row by row, which takes as long as inserting the records. If a few keys are busy, a
+//! thousand records reduce to a handful of totals.
 
 use super::period::QUARTER_US;
 use super::record::{Intent, Settled, Status};
@@ -8,13 +10,13 @@ use crate::db::Change;
 use crate::db::sql::{Query, sql_of};
 use std::collections::BTreeMap;
 
-/// Most sums of one statement; a power of two.
+/// The maximum number of totals in one statement; a power of two.
 const STATEMENT_MAX: usize = 128;
 
 const COLUMNS: &str = "quarter, day, session_id, key_id, user_id, team_id, model, provider, tag, calls, cut, lost, prompt_tokens, \
                        completion_tokens, charged_tokens, cost_nano_usd, incomplete";
 
-/// What the calls of a sum have in common.
+/// The dimensions by which records are grouped.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Shared<'a> {
     quarter: u64,
@@ -28,14 +30,15 @@ struct Shared<'a> {
     tag: Option<&'a str>,
 }
 
-/// Calls, those cut and lost, tokens of prompts and answers, tokens charged, money, and calls whose cost is not sure.
+/// The counters of a group: attempts, cut attempts, lost attempts, input tokens, output tokens, charged tokens, cost,
+/// and attempts with an incomplete cost.
 type Sum = [u64; 8];
 
-/// What a batch adds to the sums.
+/// The amounts that a batch adds to the totals.
 pub(super) struct Sums<'a>(BTreeMap<Shared<'a>, Sum>);
 
 impl<'a> Sums<'a> {
-    /// Adds up a batch; none where that leaves nearly as many sums as there are rows.
+    /// Aggregates a batch. Returns `None` if there would be more than half as many totals as records.
     pub(super) fn of(rows: &'a [(Intent, Settled)]) -> Option<Self> {
         let mut sums = BTreeMap::new();
         for (intent, settled) in rows {
@@ -68,12 +71,12 @@ impl<'a> Sums<'a> {
         (sums.len() <= rows.len() / 2).then_some(Self(sums))
     }
 
-    /// Adds them to those of the database.
+    /// Adds these amounts to the totals in the database.
     pub(super) async fn add(&self, change: &mut Change) -> Result<(), sqlx::Error> {
         let sums: Vec<_> = self.0.iter().collect();
         let mut rest = &sums[..];
         while !rest.is_empty() {
-            // Powers of two, so that few statements are prepared.
+            // Powers of two keep the number of prepared statements small.
             let (now, later) = rest.split_at((1 << rest.len().ilog2()).min(STATEMENT_MAX));
             change.run(addition(now)).await?;
             rest = later;

@@ -1,11 +1,11 @@
-//! The details of a call's usage that its price depends on, so that a correction can price it again.
+//! The billing details of an attempt, stored so that a correction can reprice it.
 //!
-//! In SQL they are words such as `cached=1200 class=flex`. The journal stores the numbers in [`NAMES`] behind a bit mask, and from version 9
-//! the remaining words as text.
+//! SQL stores the details as words such as `cached=1200 class=flex`. The journal stores the numbers in [`NAMES`] after
+//! a bit mask and, from version 9, the remaining words as text.
 
 use crate::prices::Terms;
 use dialects::chat::{BilledAs, HostedCalls, ImageOptions, MediaTokens, Units, Usage};
-use dialects::kinds::{KINDS, Kind, Unit};
+use dialects::endpoints::{KINDS, Kind, Unit};
 use std::fmt::Write;
 
 const NAMES: [&str; 19] = [
@@ -37,12 +37,12 @@ const CLASSES: [(BilledAs, &str); 6] = [
     (BilledAs::Ultrafast, "ultrafast"),
     (BilledAs::Unknown, "unknown"),
 ];
-/// Where the class stands, behind the others.
+/// The index of the service tier, which follows the named numbers.
 const CLASS: usize = NAMES.len();
-/// Where the number of its kind stands; 0 for a chat or an embedding.
+/// The index of the endpoint type's number. That number is 0 for chat and embeddings.
 const KIND: usize = CLASS + 1;
 
-/// The places of the numbers in the journal: in two parts, each behind its bits.
+/// The order of the numbers in the journal. They form two groups, each preceded by its bit mask.
 pub(super) const IN_JOURNAL: [&[usize]; 2] =
     [&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, CLASS], &[10, 11, 12, 13, 14, 15, 16, 17, 18, KIND]];
 
@@ -55,7 +55,7 @@ const MEDIA_NAMES: [[&str; 3]; 3] = [
 ];
 const OTHER_NAMES: [&str; 6] = ["maps_searches", "size", "quality", "conservative", "served_by", "sub_call"];
 
-/// The terms of one call.
+/// The billing details of one attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Billed {
     pub(super) numbers: [u32; KIND + 1],
@@ -64,7 +64,7 @@ pub struct Billed {
 }
 
 impl Billed {
-    /// Records a call's usage. `is_dealt` means that it has a marketplace price.
+    /// Records an attempt's usage. `is_dealt` means that the attempt has a marketplace price.
     pub fn of(usage: &Usage, terms: Terms, is_dealt: bool) -> Self {
         let [percent, percent_1h] = if usage.cache_written > 0 { terms.cache_write_percent } else { [0; 2] };
         let [cached, written, written_1h, percent, percent_1h] =
@@ -119,13 +119,13 @@ impl Billed {
         self.words.split(' ').filter_map(move |word| word.strip_prefix(name)?.strip_prefix('='))
     }
 
-    /// Records a call of another model, with its input tokens, output tokens and cost.
+    /// Records a sub-request to another model, with its input tokens, output tokens and cost.
     pub fn add_sub_call(&mut self, model: Option<&str>, usage: &Usage, nano_usd: u64) {
         let model = model.unwrap_or("unknown");
         self.add("sub_call", format_args!("{model},{},{},{nano_usd}", usage.prompt, usage.completion));
     }
 
-    /// Returns the part of the cost that is for calls of other models.
+    /// Returns the part of the cost that is for sub-requests to other models.
     pub fn sub_call_nano_usd(&self) -> u64 {
         let costs = self.values("sub_call").filter_map(|call| call.rsplit(',').next()?.parse::<u64>().ok());
         costs.fold(0, u64::saturating_add)
@@ -138,12 +138,12 @@ impl Billed {
         (!affects_cost || self.kind().is_some()).then_some(Self { numbers: self.numbers, words: String::new() })
     }
 
-    /// Its kind, where it was no chat and no embedding.
+    /// Returns the endpoint type, or `None` for chat and embeddings.
     pub fn kind(&self) -> Option<&'static Kind> {
         Kind::numbered(self.numbers[KIND])
     }
 
-    /// What it used beside tokens, as people read it: `seconds=12.5`.
+    /// Formats the usage in units other than tokens, e.g. `seconds=12.5`.
     pub(super) fn units(&self) -> Option<String> {
         let Units { images, milliseconds, characters, pages, requests } = self.usage(0, 0)?.0.units;
         let [images, characters, pages, requests] = [images, characters, pages, requests].map(f64::from);
@@ -158,7 +158,8 @@ impl Billed {
         all.into_iter().find(|(_, amount)| *amount > 0.0).map(|(name, amount)| format!("{name}={amount}"))
     }
 
-    /// Restores the usage without its sub-calls, and the terms. Returns `None` if the call was not charged at the requested model's price.
+    /// Restores the usage without its sub-requests, and the terms. Returns `None` if the attempt was not charged at the
+    /// requested model's price.
     pub fn usage(&self, prompt: u64, completion: u64) -> Option<(Usage, Terms)> {
         let [
             cached,
@@ -220,7 +221,7 @@ impl Billed {
         (dealt == 0 && self.values("served_by").next().is_none()).then_some((usage, terms))
     }
 
-    /// Its column.
+    /// Formats the details for the `billed` column.
     pub fn written(&self) -> String {
         let numbers = NAMES
             .iter()
@@ -236,7 +237,7 @@ impl Billed {
         numbers.chain(class).chain(kind).chain(words).collect::<Vec<_>>().join(" ")
     }
 
-    /// Reads its column; none of what this build does not know all of.
+    /// Parses the `billed` column. Returns `None` if it contains anything that this release does not recognize.
     pub fn parse(text: &str) -> Option<Self> {
         let mut read = Self::default();
         for part in text.split_whitespace() {

@@ -1,21 +1,30 @@
-//! Records of the journal as bytes. No IO lives here.
+//! Encodes and decodes journal records. This module performs no I/O.
 //!
-//! Shape: `length u32 | crc32 u32 | synced u64 | version u8 | kind u8 | fields`, little endian; `length` counts what
-//! follows the checksum, which covers the same. `synced` is how much of the segment was surely on disk when the record
-//! was written: what is bad before that mark is damage, what is bad after it may be a torn tail.
+//! The layout is `length u32 | crc32 u32 | synced u64 | version u8 | kind u8 | fields`, little endian. `length` and the
+//! checksum both cover the bytes after the checksum.
+//!
+//! `synced` is the length of the segment that was known to be on disk when the record was written. Invalid data before
+//! that offset is corruption. Invalid data after it may be a torn write.
 
-use super::billed::{Billed, IN_JOURNAL};
+use super::billing_details::{Billed, IN_JOURNAL};
 use super::decisions::{Decision, FORM};
 use super::record::{CallId, Incomplete, Intent, RequestId, Settled, Status};
 use ledger::model::{Counted, Epoch, Incarnation, Priority, Windows};
 use std::sync::Arc;
 
-/// The newest; all before it are read. Version 1 had intents without their lease, version 2 no money and no windows, version 3 bits for
-/// 16 quotas, version 4 no sessions, version 5 no findings, version 6 neither tags nor quarters of an hour, version 7 neither ids of providers, nor what a call was priced by, nor decisions.
-/// Version 9 adds the words of [`Billed`], and is written only for a record that has any.
+/// The newest record version. All earlier versions remain readable.
+///
+/// - Version 2 added the lease to intents.
+/// - Version 3 added costs and windows, with bits for 16 quotas.
+/// - Version 4 added bits for more quotas.
+/// - Version 5 added sessions.
+/// - Version 6 added guardrail matches.
+/// - Version 7 added tags and quarter hours.
+/// - Version 8 added provider request IDs, billing details and decisions.
+/// - Version 9 added the words of [`Billed`], and is written only for a record that has any.
 const VERSION: u8 = 9;
 const VERSION_WITH_TERMS: u8 = 8;
-/// What is written of a record with neither of these, so that the release before reads it.
+/// The version written for a record that needs neither version 8 nor 9, so that the previous release can read it.
 const VERSION_BEFORE: u8 = 7;
 const HEAD: usize = 8;
 const LENGTH_MIN: usize = 10;
@@ -29,36 +38,36 @@ const KIND_SETTLED: u8 = 2;
 const KIND_VOID: u8 = 3;
 const KIND_DECISION: u8 = 4;
 
-/// What the journal holds.
+/// A decoded journal record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record {
-    /// The first of every segment.
+    /// The first record of every segment.
     Header { segment: u64, boot_id: String },
-    /// A call is about to be made.
+    /// An attempt that is about to be sent.
     Intent(Intent),
-    /// A call has ended; with its intent, so that it makes a row by itself.
+    /// A completed attempt. The record repeats the intent, so that it yields a usage record on its own.
     Settled(Intent, Settled),
-    /// A call was never made: it has no row.
+    /// An attempt that was never sent and has no usage record.
     Void(CallId),
-    /// What was decided of a request, as it was written.
+    /// A decision about a request, in its encoded form.
     Decision(Vec<u8>),
 }
 
-/// What stands at some place of a segment.
+/// The result of decoding the bytes at an offset in a segment.
 #[expect(clippy::large_enum_variant, reason = "one at a time, taken apart at once")]
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// A record.
+    /// A complete, valid record.
     Whole { record: Record, bytes: usize, synced: u64 },
-    /// The beginning of a record, or nothing.
+    /// An incomplete record, or no data.
     Short,
-    /// No record.
+    /// Invalid data, with a description of the problem.
     Bad(&'static str),
-    /// A record of a newer version of this program.
+    /// A record in a newer format version.
     Newer(u8),
 }
 
-/// What is to be written.
+/// A record to encode, which borrows its data.
 #[derive(Clone, Copy)]
 pub(super) enum Write<'a> {
     Header { segment: u64, boot_id: &'a str },
@@ -68,13 +77,13 @@ pub(super) enum Write<'a> {
     Decision(&'a Decision),
 }
 
-/// Replaces `buffer` by one record.
+/// Replaces the content of `buffer` with one encoded record.
 pub(super) fn encode(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
     buffer.clear();
     append(buffer, write, synced);
 }
 
-/// Puts one record behind what is in `buffer`.
+/// Appends one encoded record to `buffer`.
 pub(super) fn append(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
     let begin = buffer.len();
     buffer.extend_from_slice(&[0; HEAD]);
@@ -117,24 +126,24 @@ pub(super) fn append(buffer: &mut Vec<u8>, write: Write<'_>, synced: u64) {
         }
     }
     let buffer = &mut buffer[begin..];
-    // Strings are cut, so that a record is far below 4 GiB.
+    // Strings are truncated, so a record is far smaller than 4 GiB.
     let length = u32::try_from(buffer.len() - HEAD).unwrap_or(u32::MAX);
     let crc = crc32fast::hash(&buffer[HEAD..]);
     buffer[..4].copy_from_slice(&length.to_le_bytes());
     buffer[4..HEAD].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Reads what stands at the beginning of `bytes`.
+/// Decodes the record at the start of `bytes`.
 pub(super) fn decode(bytes: &[u8]) -> Frame {
     let mut head = Fields { rest: bytes, version: VERSION };
     let (Some(length), Some(crc)) = (head.u32(), head.u32()) else { return Frame::Short };
     let length = length as usize;
     if !(LENGTH_MIN..=LENGTH_MAX).contains(&length) {
-        return Frame::Bad("impossible length");
+        return Frame::Bad("invalid record length");
     }
     let Some(body) = head.take(length) else { return Frame::Short };
     if crc32fast::hash(body) != crc {
-        return Frame::Bad("wrong checksum");
+        return Frame::Bad("checksum mismatch");
     }
     let mut fields = Fields { rest: body, version: VERSION };
     let (Some(synced), Some(version), Some(kind)) = (fields.u64(), fields.u8(), fields.u8()) else {
@@ -146,7 +155,7 @@ pub(super) fn decode(bytes: &[u8]) -> Frame {
     fields.version = version;
     match fields.record(kind) {
         Some(record) if fields.rest.is_empty() => Frame::Whole { record, bytes: HEAD + length, synced },
-        _ => Frame::Bad("record of an unknown shape"),
+        _ => Frame::Bad("unknown record format"),
     }
 }
 
@@ -163,7 +172,7 @@ fn put_string(buffer: &mut Vec<u8>, text: &str) {
     buffer.extend_from_slice(&text.as_bytes()[..end]);
 }
 
-/// The numbers of kinds follow those of tokens only where there are any.
+/// Encodes billing details. The second group of numbers is omitted if it is all zero and no words follow.
 fn put_billed(buffer: &mut Vec<u8>, Billed { numbers, words }: &Billed) {
     for (nth, places) in IN_JOURNAL.into_iter().enumerate() {
         let numbers = places.iter().map(|place| numbers[*place]);
@@ -173,11 +182,11 @@ fn put_billed(buffer: &mut Vec<u8>, Billed { numbers, words }: &Billed) {
             buffer.extend(numbers.filter(|number| *number > 0).flat_map(u32::to_le_bytes));
         }
     }
-    // The words end the record. A usage has few sub-calls with short names, so they take less than 2 KiB.
+    // The words end the record. A usage has few sub-requests with short names, so they take less than 2 KiB.
     buffer.extend_from_slice(words.as_bytes());
 }
 
-/// As many findings as fit, each whole.
+/// Encodes as many complete guardrail matches as fit.
 fn put_findings(buffer: &mut Vec<u8>, text: &str) {
     let end = match text.as_bytes().get(..=FINDINGS_MAX) {
         Some(start) => start.iter().rposition(|&byte| byte == b' ').unwrap_or(0),
@@ -221,8 +230,8 @@ fn put_intent(buffer: &mut Vec<u8>, intent: &Intent) {
     put(buffer, intent.counted.windows.quarter);
 }
 
-/// Why a cost is incomplete stands in the bits above that of a stream: builds that do not know of it read the rest of the record, and take
-/// the call for a stream.
+/// The reasons for an incomplete cost, stored in the bits above the streaming flag. Releases that predate these bits
+/// still read the record, but treat the attempt as streamed.
 const INCOMPLETE: [Option<Incomplete>; 4] =
     [None, Some(Incomplete::Unpriced), Some(Incomplete::Estimated), Some(Incomplete::Implausible)];
 
@@ -247,7 +256,7 @@ fn put_settled(buffer: &mut Vec<u8>, settled: &Settled) {
     put(buffer, settled.cost_nano_usd);
 }
 
-/// What is still to be read of a record, and the version that wrote it.
+/// A cursor over the remaining bytes of a record, with the record's version.
 struct Fields<'a> {
     rest: &'a [u8],
     version: u8,
@@ -340,8 +349,11 @@ impl<'a> Fields<'a> {
             2 => Status::Lost,
             _ => return None,
         };
-        let (prompt_tokens, completion_tokens, charged_tokens) = (self.u64()?, self.u64()?, self.u64()?);
-        let (http_status, flags) = (self.u16()?, self.u8()?);
+        let prompt_tokens = self.u64()?;
+        let completion_tokens = self.u64()?;
+        let charged_tokens = self.u64()?;
+        let http_status = self.u16()?;
+        let flags = self.u8()?;
         Some(Settled {
             status,
             prompt_tokens,
@@ -373,12 +385,12 @@ impl<'a> Fields<'a> {
         Some(billed)
     }
 
-    /// Text that may be none: that is empty.
+    /// Reads an optional string, for which an empty string represents `None`.
     fn text(&mut self) -> Option<Option<Arc<str>>> {
         self.string().map(|text| Some(text).filter(|text| !text.is_empty()).map(Arc::from))
     }
 
-    /// A field that versions before this one did not have.
+    /// Reads a field that was added in `version`. Older records yield the default value.
     fn since<T: Default>(&mut self, version: u8, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
         if self.version < version { Some(T::default()) } else { read(self) }
     }
@@ -398,11 +410,12 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn the_terms_of_a_chat_are_written_as_before_there_were_kinds() {
+    fn chat_terms_keep_the_encoding_from_before_endpoint_types() {
         let chat: &[u8] = &[0b1, 0b100, 7, 0, 0, 0, 2, 0, 0, 0];
         let drawn: &[u8] = &[0, 0, 0b100, 0, 3, 0, 0, 0];
         for (said, bytes) in [("cached=7 class=flex", chat), ("images=3", drawn)] {
-            let (billed, mut written) = (Billed::parse(said).unwrap(), Vec::new());
+            let billed = Billed::parse(said).unwrap();
+            let mut written = Vec::new();
             put_billed(&mut written, &billed);
             assert_eq!(written, bytes);
             assert_eq!(Fields { rest: bytes, version: 8 }.billed(), Some(billed));
@@ -472,12 +485,13 @@ mod tests {
     }
 
     #[test]
-    fn journals_of_earlier_builds_are_read_whole() {
+    fn journals_from_earlier_builds_are_fully_decoded() {
         let mut versions = BTreeSet::new();
         for stored in support::Stored::all().unwrap() {
             let dir = tempfile::tempdir().unwrap();
             stored.unpack(dir.path()).unwrap();
-            let (mut ended, mut begun) = (0, 0);
+            let mut ended = 0;
+            let mut begun = 0;
             for segment in ["usage-000000000001.journal", "usage-000000000002.journal"] {
                 let bytes = std::fs::read(dir.path().join("usage").join(segment)).unwrap();
                 let mut rest = &bytes[..];
@@ -499,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn records_round_trip() {
         for record in samples() {
             let bytes = bytes_of(&record);
             let whole = Frame::Whole { record, bytes: bytes.len(), synced: 77 };
@@ -510,7 +524,7 @@ mod tests {
     }
 
     #[test]
-    fn the_release_before_reads_what_has_no_id_of_a_provider() {
+    fn the_previous_release_reads_records_without_a_provider_id() {
         for record in samples() {
             let has_id =
                 matches!(&record, Record::Settled(_, end) if end.id_at_provider.is_some() || end.billed.is_some());
@@ -522,7 +536,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_is_short_and_a_flipped_bit_is_bad() {
+    fn a_truncated_record_is_incomplete_and_a_flipped_bit_is_corruption() {
         for record in samples() {
             let bytes = bytes_of(&record);
             for end in 0..bytes.len() {
@@ -537,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_told_apart_from_damage() {
+    fn a_newer_version_is_distinguished_from_corruption() {
         let mut bytes = bytes_of(&samples()[6]);
         of_version(&mut bytes, VERSION + 1);
         assert_eq!(decode(&bytes), Frame::Newer(VERSION + 1));
@@ -562,7 +576,8 @@ mod tests {
         }
     }
 
-    /// What version 1 wrote of an end, and what later ones added to an intent: 2, then 3, then those since.
+    /// The size of a settlement in version 1. The following constants are the bytes added to an intent in version 2, in
+    /// version 3 and later.
     const SETTLED: usize = 1 + 3 * 8 + 2 + 1 + 2 * 8;
     const LEASE: usize = 2 * 8;
     const MONEY: usize = 3 * 8 + 2;
@@ -575,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn findings_that_do_not_fit_are_left_out_whole() {
+    fn findings_that_do_not_fit_are_omitted_entirely() {
         let text = (0..400).map(|rule| format!("rule_{rule:03}=monitor:1")).collect::<Vec<_>>().join(" ");
         let found = Settled { findings: Some(text.as_str().into()), ..settled(1) };
         let Frame::Whole { record: Record::Settled(_, read), .. } =
@@ -583,12 +598,12 @@ mod tests {
         else {
             panic!("not an end")
         };
-        // 4 KiB hold 215 of them, with a space between each.
+        // 4 KiB holds 215 matches, separated by spaces.
         assert_eq!(read.findings.as_deref(), Some(&text[..215 * 19 - 1]));
     }
 
     #[test]
-    fn a_long_name_is_cut_between_characters() {
+    fn a_long_name_is_truncated_at_a_character_boundary() {
         let mut long = intent(1);
         long.model = "\u{20ac}".repeat(100_000).into();
         let Frame::Whole { record: Record::Intent(read), .. } = decode(&bytes_of(&Record::Intent(long))) else {

@@ -1,4 +1,5 @@
-//! The days and months of the quotas in SQL, so that a database gives a row for each of them, and not one for each quarter of an hour.
+//! SQL expressions for quota days and months, so that the database returns one row per day or month instead of one per
+//! quarter hour.
 
 use super::period::{Period, QUARTER_US};
 use crate::calendar::Calendar;
@@ -7,11 +8,11 @@ use crate::db::sql::sql;
 
 const OF_DAY: u64 = 96;
 
-/// How quarters of an hour become days and months of the quotas, as far as there are any.
+/// A mapping from quarter hours to quota days and months, for the range that has data.
 pub(super) struct Days {
-    /// From a quarter on, a zone's clocks are so many quarters ahead of UTC.
+    /// The time zone's offsets, each as its first quarter hour and the number of quarter hours ahead of UTC.
     ahead: Vec<(u64, i64)>,
-    /// The first days of months.
+    /// The first day of each month.
     pub(super) months: Vec<u64>,
 }
 
@@ -24,7 +25,7 @@ impl Days {
             Some(row) => [row.whole("first")?, row.whole("last")?],
             None => [0, 0],
         };
-        // No more than is asked for, and a day beside it.
+        // Limit the range to the requested period, plus one day on each side.
         let [from, to] = [period.earliest_us(), period.end_us()].map(|us| us / QUARTER_US);
         let last = last.min(to.saturating_add(OF_DAY));
         let first = first.max(from.saturating_sub(OF_DAY)).min(last);
@@ -33,9 +34,11 @@ impl Days {
         let mut before = first;
         while before < last {
             let next = (before + OF_DAY).min(last);
-            let (was, is) = (ahead_at(before), ahead_at(next));
+            let was = ahead_at(before);
+            let is = ahead_at(next);
             if was != is {
-                let (mut low, mut high) = (before, next);
+                let mut low = before;
+                let mut high = next;
                 while high - low > 1 {
                     let middle = low.midpoint(high);
                     if ahead_at(middle) == was { low = middle } else { high = middle }
@@ -44,18 +47,20 @@ impl Days {
             }
             before = next;
         }
-        // A day of the quotas may be one beside that of UTC.
-        let (first, last) = ((first / OF_DAY).saturating_sub(2), last / OF_DAY + 2);
+        // A quota day can differ from the UTC day by one.
+        let first = (first / OF_DAY).saturating_sub(2);
+        let last = last / OF_DAY + 2;
         let month = |day: u64| date(day).get(..7).map(str::to_owned);
         let months = (first..=last).filter(|&day| day == first || month(day) != month(day - 1)).collect();
         Ok(Self { ahead, months })
     }
 
-    /// The day of what has a `day` or, where the ledger did not count it, began in a quarter of an hour.
+    /// Returns the SQL expression for a row's quota day: its `day` column, or the day of the quarter hour `at` if the
+    /// ledger did not count the row.
     pub(super) fn day(&self, at: &str) -> String {
         let mut ahead = self.ahead.iter().rev();
         let last = ahead.next().map_or(0, |(_, ahead)| *ahead);
-        // The latest first: the first condition that holds counts.
+        // List the latest offset first, because `CASE` uses the first matching condition.
         let mut cases = String::new();
         let mut is = last;
         for (place, (_, was)) in self.ahead.iter().enumerate().rev().skip(1) {
@@ -67,14 +72,14 @@ impl Days {
         format!("CASE WHEN day > 0 THEN day ELSE ({at} + {ahead}) / {OF_DAY} END")
     }
 
-    /// The first day of the month of `d`.
+    /// Returns the SQL expression for the first day of the month that contains the day `d`.
     pub(super) fn month(&self) -> String {
         let cases: String = self.months.iter().rev().map(|first| format!("WHEN d >= {first} THEN {first} ")).collect();
         format!("CASE {cases}ELSE d END")
     }
 }
 
-/// A day as people write it.
+/// Formats a number of days since the Unix epoch as a date.
 pub(super) fn date(days: u64) -> String {
     let at = i64::try_from(days).ok().and_then(|days| time::OffsetDateTime::from_unix_timestamp(days * 86_400).ok());
     at.map(|at| at.date().to_string()).unwrap_or_default()

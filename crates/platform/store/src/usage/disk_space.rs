@@ -1,16 +1,16 @@
-//! Whether the disk has room for the usage journal: found out before a request needs it, since it would be refused.
+//! Checks that the disk has space for the usage journal, before a request needs the space and is rejected.
 
 use base::clock::boot_us;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// How long an answer holds.
+/// The time for which the result of a check is cached.
 const HOLDS_US: u64 = 1_000_000;
 
-/// What has to fit.
+/// The size of the test write.
 const BYTES: usize = 64 << 10;
 
-/// The room beside the journal.
+/// A cached check for free space in the journal's directory.
 #[derive(Debug)]
 pub(super) struct Room {
     file: PathBuf,
@@ -22,7 +22,7 @@ impl Room {
         Self { file: dir.join("room"), last: Mutex::new(None) }
     }
 
-    /// Whether something could be written a moment ago.
+    /// Returns whether a recent test write succeeded.
     pub(super) fn is_there(&self) -> bool {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let now = boot_us();
@@ -39,7 +39,7 @@ impl Room {
         if let Err(error) = &written
             && last.is_none_or(|(_, was_there)| was_there)
         {
-            tracing::error!(file = %self.file.display(), %error, "the usage journal has no room, so that no request is served");
+            tracing::error!(file = %self.file.display(), %error, "no disk space is left for the usage journal; all requests will be rejected");
         }
         *last = Some((now, written.is_ok()));
         written.is_ok()

@@ -1,5 +1,6 @@
-//! What was used at another gateway, by the day, so that reports reach back before the move. Such days are sums without rows, under the other
-//! gateway's name as their provider.
+//! Imports daily usage from another gateway, so that reports cover the time before the migration.
+//!
+//! Imported days are stored as totals without usage records, with the other gateway's name as their provider.
 
 use super::month::date_of;
 use super::period::QUARTER_US;
@@ -14,28 +15,28 @@ const QUARTERS_OF_DAY: u64 = 96;
 /// A key's usage of one model on one day.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DayElsewhere {
-    /// Days since 1970-01-01.
+    /// The day, counted from 1970-01-01.
     pub day: u64,
-    /// Id of the key.
+    /// The ID of the key.
     pub key: [u8; 16],
-    /// Id of its user.
+    /// The ID of the key's user.
     pub user: Option<[u8; 16]>,
-    /// Id of its team.
+    /// The ID of the key's team.
     pub team: Option<[u8; 16]>,
-    /// The model that was asked for.
+    /// The requested model.
     pub model: String,
-    /// Calls, and those of them that failed.
+    /// The total number of requests and the number of failed requests.
     pub calls: [u64; 2],
-    /// Tokens of prompts and of answers.
+    /// The input and output token counts.
     pub tokens: [u64; 2],
-    /// What it cost, in billionths of a US dollar.
+    /// The cost, in nano-USD.
     pub cost_nano_usd: u64,
 }
 
-/// Puts these days in the place of all that are known of that gateway.
+/// Replaces all usage imported from the gateway `from` with these days.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn set_days_elsewhere(
     database: &Database,
     from: &str,
@@ -47,7 +48,7 @@ pub async fn set_days_elsewhere(
         let wall_us = date_of(day).and_then(|date| calendar.wall_us(date.at(12, 0, 0, 0)));
         wall_us.map_or(day * QUARTERS_OF_DAY, |wall_us| wall_us / QUARTER_US)
     };
-    // Sums by session know no provider: this one stands for all of them.
+    // Session totals have no provider column, so one synthetic session represents all usage from this gateway.
     let digest = Sha256::new().chain_update(b"used elsewhere ").chain_update(from).finalize();
     let session = &digest[..16];
     let mut change = database.begin().await?;

@@ -1,13 +1,13 @@
-//! The journal as the rest of the node sees it.
+//! The public interface of the usage journal.
 
 use super::codec::{Record, Write};
 use super::decisions::Decision;
+use super::disk_space::Room;
 use super::position;
 use super::record::{CallId, Incomplete, Intent, RequestId, Settled, Status};
-use super::room::Room;
 use super::scan::{self, UnfinishedCall};
 use super::segment::{self, JournalError, Position, Reader};
-use super::shipped::JournalId;
+use super::ship_position::JournalId;
 use super::writer::Writer;
 use ledger::model::{Counted, Epoch, Incarnation, NodeId, Priority};
 use sha2::{Digest, Sha256};
@@ -22,21 +22,21 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::broadcast;
 
-/// Calls that can wait for whoever follows them; of more the oldest are lost.
+/// The number of implausible usage reports that are buffered for subscribers. Beyond that, the oldest are dropped.
 const IMPLAUSIBLE_MAX: usize = 64;
 
-/// How a journal is kept.
+/// The settings of a journal.
 #[derive(Clone, Debug)]
 pub struct JournalOptions {
-    /// The node that it is of.
+    /// The node that owns the journal.
     pub node: NodeId,
-    /// The machine's present boot ([`base::clock::boot_id`]).
+    /// The ID of the machine's current boot ([`base::clock::boot_id`]).
     pub boot_id: String,
-    /// Size at which a segment ends.
+    /// The size at which a new segment is started.
     pub segment_bytes: u64,
-    /// Size of what is kept though it is shipped, so that a database restored from an older dump can have it again.
+    /// The amount of shipped data to retain, so that a database restored from an older dump can receive it again.
     pub keep_bytes: u64,
-    /// Longest time between a record and its sync, without the sync itself.
+    /// The maximum delay between writing a record and starting its sync.
     pub sync_every: Duration,
 }
 
@@ -52,29 +52,31 @@ impl Default for JournalOptions {
     }
 }
 
-/// What is known of the life of the node before this one.
+/// The circumstances of the node's previous run, which determine whether the journal is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastLife {
-    /// Nothing: the journal is new, or its disk was lost.
+    /// Nothing is known, because the journal is new or its disk was lost.
     Unknown,
-    /// It ran in another boot of the machine: its last records may be missing.
+    /// The previous run was before a reboot, so its last records may be missing.
     OtherBoot,
-    /// It ran in this boot: every record is there.
+    /// The previous run was in the current boot, so all its records are present.
     SameBoot,
 }
 
-/// What earlier lives of the node left behind.
+/// The state recovered from the node's earlier runs.
 #[derive(Clone, Debug)]
 pub struct RecoveredCalls {
-    /// How far the journal can be trusted to be whole.
+    /// The circumstances of the previous run.
     pub last_life: LastLife,
-    /// No call can be missing of the lives that are not settled yet: the machine has run on since the first of them.
+    /// Whether the journal has every attempt of the runs that are not settled yet, because the machine has not rebooted
+    /// since the first of those runs.
     pub is_whole: bool,
-    /// Calls whose end nobody wrote down; to be charged in full, then to be passed to [`Journal::write_off`].
+    /// The attempts without a recorded outcome. The caller must charge each in full and then pass it to
+    /// [`Journal::write_off`].
     pub open: Vec<UnfinishedCall>,
 }
 
-/// The node's journal of upstream calls. Clones share it.
+/// The node's journal of upstream attempts. Clones share the journal.
 #[derive(Clone)]
 pub struct Journal {
     inner: Arc<Inner>,
@@ -90,13 +92,12 @@ struct Inner {
     room: Room,
     implausible: broadcast::Sender<(Intent, Settled)>,
     written_off: AtomicU64,
-    /// Locked as long as this process has the journal.
+    /// The lock file, which stays locked while this process has the journal open.
     _in_use: File,
 }
 
 impl Journal {
-    /// Opens the journal in a folder, making it where there is none. A torn end is cut off; see [`JournalError`] for what
-    /// is refused.
+    /// Opens the journal in a directory, creating it if necessary. A torn write at the end is truncated.
     ///
     /// # Errors
     /// See [`JournalError`].
@@ -123,14 +124,16 @@ impl Journal {
             *old.entry(*segment).or_default() += 1;
         }
         let writer = Arc::new(Writer::new(dir, options, old)?);
-        let (of_thread, every) = (Arc::clone(&writer), options.sync_every);
+        let of_thread = Arc::clone(&writer);
+        let every = options.sync_every;
         let syncing = std::thread::Builder::new()
             .name("usage-sync".to_owned())
             .spawn(move || of_thread.sync_in_groups(every))
             .map_err(failed)?;
         let is_whole = last_life == LastLife::SameBoot && !scan.is_unsettled;
         let left = Mutex::new(scan.open);
-        let (syncing, room) = (Some(syncing), Room::new(dir));
+        let syncing = Some(syncing);
+        let room = Room::new(dir);
         let (implausible, _) = broadcast::channel(IMPLAUSIBLE_MAX);
         let written_off = AtomicU64::new(0);
         let inner =
@@ -138,38 +141,41 @@ impl Journal {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Writes down what a call is about to use. Blocks for one `write(2)` into the page cache.
+    /// Records an attempt before it is sent. Blocks for one `write(2)` into the page cache.
     ///
     /// # Errors
-    /// When the disk refuses; then the upstream must not be called.
+    /// Returns an error if the write fails. The upstream must then not be called.
     pub fn intent(&self, intent: Intent) -> io::Result<Open> {
         let segment = self.inner.writer.begin_call(Write::Intent(&intent))?;
         Ok(Open { journal: self.clone(), intent, decision: None, segment, ended: false })
     }
 
-    /// Writes down what was decided of a request for which nobody was called. Blocks for one `write(2)`.
+    /// Records the decision for a request that was not sent upstream. Blocks for one `write(2)`.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Returns an error if the write fails.
     pub fn decided(&self, mut decision: Decision) -> io::Result<()> {
         decision.cut_texts();
         self.inner.writer.note(Write::Decision(&decision))
     }
 
-    /// Hears of calls to come whose provider says more than can be.
+    /// Subscribes to future attempts for which the provider reports implausibly high usage.
     pub fn implausible(&self) -> broadcast::Receiver<(Intent, Settled)> {
         self.inner.implausible.subscribe()
     }
 
-    /// What earlier lives of the node left behind and was not written off yet. To be asked before this life's first call.
+    /// Returns the attempts that earlier runs left open and that are not written off yet. Call this before the first
+    /// attempt of this run.
     pub fn recover(&self) -> RecoveredCalls {
         let mut open: Vec<UnfinishedCall> = self.left().values().map(|(left, _)| left.clone()).collect();
         open.sort_by_key(|left| left.intent.call);
         RecoveredCalls { last_life: self.inner.last_life, is_whole: self.inner.is_whole, open }
     }
 
-    /// Tells every call of an earlier life that is still in the journal, first as begun, then with its end: all of its
-    /// last minute, and maybe more. Reads the whole journal.
+    /// Calls `take` for each attempt of an earlier run that is still in the journal, first with the intent alone and
+    /// then with the outcome.
+    ///
+    /// This covers at least the last minute of that run. It reads the whole journal.
     ///
     /// # Errors
     /// See [`JournalError`].
@@ -193,11 +199,11 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the `lost` end of a call that an earlier life left open: its row, at what was reserved. Once more changes
-    /// nothing. To be called when the ledger has charged it.
+    /// Records an attempt that an earlier run left open as `lost`, charged at its reservation. Call this after the
+    /// ledger has charged the attempt. Repeated calls have no effect.
     ///
     /// # Errors
-    /// When the disk refuses; then the next start finds the call open again.
+    /// Returns an error if the write fails. The next start then finds the attempt open again.
     pub fn write_off(&self, intent: &Intent) -> io::Result<()> {
         let Some((_, segment)) = self.left().get(&intent.call).cloned() else { return Ok(()) };
         let lost = unfinished(Status::Lost, intent, 0);
@@ -206,11 +212,13 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the one `lost` row of what a life of this node held of a pool and no intent explains: the ledger charged it,
-    /// and the journal lost its last records or all of them. However often it is written, it is one row.
+    /// Writes one `lost` record for the pool capacity that a run of this node held and that no intent accounts for.
+    ///
+    /// This happens when the ledger has charged the capacity but the journal lost some or all of its records. Repeated
+    /// calls yield a single usage record.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// Returns an error if the write fails.
     pub fn write_off_rest(&self, incarnation: Incarnation, pool: &str, tokens: u64) -> io::Result<()> {
         let intent = Intent {
             call: lost_call(incarnation, pool),
@@ -236,26 +244,28 @@ impl Journal {
         self.inner.writer.note(Write::Settled(&intent, &unfinished(Status::Lost, &intent, 0)))
     }
 
-    /// Tokens that were charged at this start though nobody knows which calls used them.
+    /// Returns the tokens that were charged at this startup but cannot be attributed to any attempt.
     pub fn written_off(&self) -> u64 {
         self.inner.written_off.load(Ordering::Relaxed)
     }
 
-    /// Whether nothing can be written now, so that no call may be made; the cause was logged.
+    /// Returns whether the journal is currently unwritable, in which case no attempt may be sent. The cause has been
+    /// logged.
     pub fn has_failed(&self) -> bool {
         self.inner.writer.has_failed() || !self.inner.room.is_there()
     }
 
-    /// Room on its disk and the size of that, in bytes.
+    /// Returns the free space and the total size of the journal's disk, in bytes.
     pub fn disk(&self) -> Option<(u64, u64)> {
         let disk = rustix::fs::statvfs(self.inner.writer.dir()).ok()?;
         Some((disk.f_bavail.saturating_mul(disk.f_frsize), disk.f_blocks.saturating_mul(disk.f_frsize)))
     }
 
-    /// What the database has not taken yet.
+    /// Returns the number of bytes that have not been shipped to the database yet.
     pub fn waiting_bytes(&self) -> u64 {
-        let (dir, end, at) =
-            (self.inner.writer.dir(), self.inner.writer.end(), position::load(self.inner.writer.dir()));
+        let dir = self.inner.writer.dir();
+        let end = self.inner.writer.end();
+        let at = position::load(self.inner.writer.dir());
         if at.segment == end.segment {
             return end.offset.saturating_sub(at.offset);
         }
@@ -263,7 +273,7 @@ impl Journal {
         (whole.map(|file| file.len()).sum::<u64>() + end.offset).saturating_sub(at.offset)
     }
 
-    /// Takes nothing any more, as after a sync that failed: for tests of what a node does then.
+    /// Makes all further writes fail, as after a failed sync. Tests use this to check how a node reacts.
     pub fn fail(&self) {
         self.inner.writer.fail();
     }
@@ -298,7 +308,7 @@ impl Drop for Inner {
     }
 }
 
-/// A call between its intent and its end. Dropping it settles it as `cut`, charged in full.
+/// An attempt that has been recorded but not settled. Dropping it settles the attempt as `cut`, charged in full.
 #[derive(Debug)]
 #[must_use]
 pub struct Open {
@@ -310,39 +320,40 @@ pub struct Open {
 }
 
 impl Open {
-    /// What was written down.
+    /// Returns the recorded intent.
     pub fn intent(&self) -> &Intent {
         &self.intent
     }
 
-    /// Has what was decided of the call written with its end, in the same `write(2)`.
+    /// Attaches the decision for this attempt, which is written in the same `write(2)` as the outcome.
     pub fn decided(&mut self, mut decision: Box<Decision>) {
         decision.cut_texts();
         self.decision = Some(decision);
     }
 
-    /// Writes down what the call really used. Blocks for one `write(2)`; to be called before the reply's last byte.
+    /// Records the actual usage of the attempt. Blocks for one `write(2)`. Call this before sending the last byte of
+    /// the response.
     ///
     /// # Errors
-    /// When the disk refuses; a restart then charges the call in full.
+    /// Returns an error if the write fails. A restart then charges the attempt in full.
     pub fn settle(mut self, settled: &Settled) -> io::Result<()> {
         if settled.incomplete == Some(Incomplete::Implausible) {
-            // Nobody may listen.
+            // Sending fails if there are no subscribers, which is fine.
             let _ = self.journal.inner.implausible.send((self.intent.clone(), settled.clone()));
         }
         self.end(settled)
     }
 
-    /// Writes down that the call was never made: it never reached the upstream, so that it has no row.
+    /// Records that the attempt never reached the upstream, so that it produces no usage record.
     ///
     /// # Errors
-    /// When the disk refuses; a restart then charges the call in full.
+    /// Returns an error if the write fails. A restart then charges the attempt in full.
     pub fn void(mut self) -> io::Result<()> {
         self.ended = true;
         self.journal.inner.writer.end_call(Write::Void(self.intent.call), self.decision.as_deref(), self.segment)
     }
 
-    /// Leaves the call as a killed process would: for tests of what the next start makes of it.
+    /// Leaves the attempt open, as a killed process would. Tests use this to check recovery.
     pub fn abandon(mut self) {
         self.ended = true;
     }
@@ -365,12 +376,12 @@ impl Drop for Open {
         let latency_us = base::clock::wall_us().saturating_sub(self.intent.started_wall_us);
         let cut = unfinished(Status::Cut, &self.intent, latency_us);
         if let Err(error) = self.end(&cut) {
-            tracing::error!(request_id = %self.intent.call, %error, "cannot write down how a call ended");
+            tracing::error!(request_id = %self.intent.call, %error, "failed to record the outcome of an upstream request");
         }
     }
 }
 
-/// The end of a call of which nobody knows more than what it reserved.
+/// Returns the outcome for an attempt with unknown usage, charged at its reservation.
 fn unfinished(status: Status, intent: &Intent, latency_us: u64) -> Settled {
     Settled {
         status,
@@ -389,7 +400,8 @@ fn unfinished(status: Status, intent: &Intent, latency_us: u64) -> Settled {
     }
 }
 
-/// The same id whenever the same loss is written down: an incarnation is never used again.
+/// Returns a deterministic ID for a loss, so that recording it twice yields one record. The ID is unique because
+/// incarnations are never reused.
 fn lost_call(incarnation: Incarnation, pool: &str) -> CallId {
     let digest = Sha256::new().chain_update(incarnation.0.to_le_bytes()).chain_update(pool).finalize();
     let mut id = [0u8; 16];

@@ -1,19 +1,24 @@
-//! What was used: a node-local journal of upstream calls, shipped to the database as one row per call, once.
+//! Usage accounting: a node-local journal of upstream attempts, shipped to the database as exactly one record per
+//! attempt.
 //!
-//! Order on the main path: [`Journal::intent`] before the upstream call, [`Open::settle`] before the last byte of the
-//! reply. At the start: [`Journal::open`], [`Journal::recover`], the ledger charges what was left open,
-//! [`Journal::write_off`], then [`Shipper::run`]. Never read for admission: that is the ledger's.
+//! On the request path, [`Journal::intent`] runs before the upstream request, and [`Open::settle`] runs before the last
+//! byte of the response.
+//!
+//! At startup, the node calls [`Journal::open`] and [`Journal::recover`], charges the open attempts in the ledger, and
+//! then calls [`Journal::write_off`] and [`Shipper::start`].
+//!
+//! Admission uses the ledger and never reads usage records.
 
-mod batch;
-mod billed;
-mod closing;
+mod batch_totals;
+mod billing_details;
 mod codec;
 mod days;
 pub mod decisions;
-mod elsewhere;
+mod disk_space;
+mod imported_usage;
 mod journal;
 mod month;
-mod parts;
+mod month_close;
 mod period;
 mod position;
 mod provider_days;
@@ -22,22 +27,22 @@ mod record;
 mod rejections;
 mod report;
 mod retention;
-mod room;
+mod rollups;
 mod rows;
 mod scan;
 mod segment;
-mod shipped;
+mod ship_position;
 mod shipper;
 mod summary;
 mod tags;
 mod verify;
 mod writer;
 
-pub use billed::Billed;
-pub use closing::{CLOSED_AFTER_US, Closed, close_month, closed, lock_books};
-pub use elsewhere::{DayElsewhere, set_days_elsewhere};
+pub use billing_details::Billed;
+pub use imported_usage::{DayElsewhere, set_days_elsewhere};
 pub use journal::{Journal, JournalOptions, LastLife, Open, RecoveredCalls};
 pub use month::{Month, date_of, day_of};
+pub use month_close::{CLOSED_AFTER_US, Closed, close_month, closed, lock_books};
 pub use period::{Bound, Period};
 pub use provider_days::{ProviderDay, provider_day};
 pub use quantities::Quantities;
@@ -48,7 +53,7 @@ pub use retention::{KeptDays, keep_for};
 pub use rows::{LatestQuery, PAGE_MAX, UsagePlace, UsageQuery, UsageRow, latest_usage, usage_page};
 pub use scan::UnfinishedCall;
 pub use segment::JournalError;
-pub use shipped::{Gap, gaps};
+pub use ship_position::{Gap, gaps};
 pub use shipper::{ShipError, Shipper};
 pub(crate) use summary::COST_MAX;
 pub use summary::{By, SummaryError, UsageSum, last_used, usage_sums};
@@ -56,9 +61,9 @@ pub use verify::{ComparisonResult, Difference, compare};
 
 pub use rows::{calls_of, usage_place};
 
-/// How the id of a row begins that is no call, but corrects a month that is closed; and what stands behind the name of its model.
+/// The ID prefix of a usage record that corrects a closed month instead of describing an attempt.
 pub const CORRECTION: &str = "cor_";
-/// See [`CORRECTION`].
+/// The text that follows the model name in a correction record; see [`CORRECTION`].
 pub const CORRECTION_OF: &str = " (correction of ";
 
 #[cfg(test)]

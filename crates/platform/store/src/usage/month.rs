@@ -1,4 +1,4 @@
-//! A month of the quotas.
+//! Calendar months in the quota time zone.
 
 use super::period::{Bound, Period};
 use crate::calendar::Calendar;
@@ -6,38 +6,38 @@ use jiff::ToSpan;
 use jiff::civil::{Date, date};
 use std::fmt;
 
-/// A month of the quotas; written as `2026-12`.
+/// A calendar month in the quota time zone, formatted as `2026-12`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Month {
     first: Date,
-    /// From its first moment to the first behind it.
+    /// The period from the start of this month to the start of the next.
     pub period: Period,
 }
 
 impl Month {
-    /// The one of a moment.
+    /// Returns the month that contains a wall-clock time.
     pub fn at(wall_us: u64, calendar: &Calendar) -> Option<Self> {
         Self::of_day(calendar.windows(wall_us).day, calendar)
     }
 
-    /// The one of a day, by the number of its window.
+    /// Returns the month that contains a day, given the day's window number.
     pub fn of_day(day: u64, calendar: &Calendar) -> Option<Self> {
         Self::from(date_of(day)?.first_of_month(), calendar)
     }
 
-    /// Reads `2026-12`.
+    /// Parses a month in the format `2026-12`.
     pub fn parse(text: &str, calendar: &Calendar) -> Option<Self> {
         Self::from(Date::strptime("%Y-%m-%d", format!("{}-01", text.trim())).ok()?, calendar)
     }
 
-    /// The one so many later, or earlier.
+    /// Returns the month that is `months` later, or earlier if `months` is negative.
     pub fn plus(self, months: i32, calendar: &Calendar) -> Option<Self> {
         Self::from(self.first.checked_add(months.months()).ok()?, calendar)
     }
 
     fn from(first: Date, calendar: &Calendar) -> Option<Self> {
         let begins = |day: Date| {
-            // East of Greenwich 1970 began before the clock did.
+            // East of Greenwich, 1970 starts before the Unix epoch.
             let wall_us = calendar.wall_us(day.at(0, 0, 0, 0)).unwrap_or(0);
             Some(Bound { wall_us, day: Some(day_of(day)?) })
         };
@@ -51,12 +51,12 @@ impl fmt::Display for Month {
     }
 }
 
-/// The date of so many days since 1970-01-01.
+/// Converts a number of days since 1970-01-01 to a date.
 pub fn date_of(day: u64) -> Option<Date> {
     date(1970, 1, 1).checked_add(jiff::Span::new().try_days(i64::try_from(day).ok()?).ok()?).ok()
 }
 
-/// The days since 1970-01-01 of a date.
+/// Converts a date to the number of days since 1970-01-01.
 pub fn day_of(day: Date) -> Option<u64> {
     u64::try_from(day.since(date(1970, 1, 1)).ok()?.get_days()).ok()
 }

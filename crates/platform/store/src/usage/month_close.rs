@@ -1,4 +1,4 @@
-//! Months that are closed: finance has their numbers, so that nothing changes them any more.
+//! Closing of accounting months. The figures of a closed month have gone to finance and never change.
 
 use super::month::Month;
 use super::record::{Intent, Settled};
@@ -6,22 +6,23 @@ use crate::db::sql::{Query, Row, sql};
 use crate::db::{Change, Database};
 use ledger::model::Counted;
 
-/// A month can be closed so long after its end: by then its last calls have ended.
+/// The delay after which an ended month can be closed. Its last requests have completed by then.
 pub const CLOSED_AFTER_US: u64 = 3_600_000_000;
 
-/// The last month that is closed, and with it all before.
+/// The latest closed month. All earlier months are also closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Closed {
-    /// As `2026-11`; none where none is.
+    /// The month, e.g. `2026-11`, or `None` if no month is closed.
     pub month: Option<String>,
     ends_at: u64,
     end_day: u64,
 }
 
 impl Closed {
-    /// Whether a call is of these months, which began then and was counted in that day, or with 0 in none.
+    /// Returns whether an attempt belongs to a closed month. `day` is the quota day in which the attempt was counted,
+    /// or 0 if it was not counted.
     pub fn has(&self, started_at: u64, day: u64) -> bool {
-        // As in reports, the day decides only around midnight.
+        // As in reports, the counted day only matters around midnight.
         if day > 0 && started_at.abs_diff(self.ends_at) < super::period::QUARTER_US {
             day < self.end_day
         } else {
@@ -44,30 +45,32 @@ impl Closed {
     }
 }
 
-/// What is closed now.
+/// Returns the latest closed month.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn closed(database: &Database) -> Result<Closed, sqlx::Error> {
     Closed::of(database.first(Closed::query()).await?)
 }
 
-/// Keeps all others from changing sums or closing months until this change ends; gives what is closed.
+/// Blocks other transactions from changing totals or closing months until this transaction ends. Returns the latest
+/// closed month.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn lock_books(change: &mut Change) -> Result<Closed, sqlx::Error> {
     if let Change::Postgres(_) = change {
-        // The lock of the trigger that sums rows up. In SQLite whoever changes anything has the only one.
+        // This is the lock that the aggregation trigger takes. In SQLite, every writer already holds the only write
+        // lock.
         change.run(sql("SELECT pg_advisory_xact_lock(8102640151), set_config('idle_in_transaction_session_timeout', '10000', true)")).await?;
     }
     Closed::of(change.first(Closed::query()).await?)
 }
 
-/// Closes a month and all before it, for ever.
+/// Permanently closes a month and all earlier months.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn close_month(database: &Database, month: Month) -> Result<(), sqlx::Error> {
     let mut change = database.begin().await?;
     lock_books(&mut change).await?;
@@ -77,7 +80,8 @@ pub async fn close_month(database: &Database, month: Month) -> Result<(), sqlx::
     change.commit().await
 }
 
-/// Calls of a closed month that come late, from a node that was away, stand at the first moment of the open one.
+/// Moves late records of a closed month, such as from a node that was unavailable, to the start of the first open
+/// month.
 pub(super) async fn keep_out(change: &mut Change, rows: &mut [(Intent, Settled)]) -> Result<(), sqlx::Error> {
     let late = base::clock::wall_us().saturating_sub(CLOSED_AFTER_US / 2);
     if rows.iter().all(|(call, _)| call.started_wall_us > late) {

@@ -1,35 +1,39 @@
-//! From when to when rows are read. A day is that of the quotas: a call that the ledger counted in a day is of that day, though its row
-//! may begin a moment before or after midnight.
+//! Time ranges for usage queries.
+//!
+//! Days are quota days. An attempt belongs to the day in which the ledger counted it, even if it started just across
+//! midnight.
 
 use crate::db::sql::Query;
 
-/// Days of all time zones begin with a quarter of an hour.
+/// A quarter hour in microseconds. Days in every time zone start on a quarter hour.
 pub(super) const QUARTER_US: u64 = 900_000_000;
 
-/// How long before or after a midnight a call may have begun that is still counted on the other side: nodes change the day when most
-/// of their clocks have. A quarter of an hour, so that sums by these show what the rows show.
+/// The maximum distance from midnight at which an attempt can still be counted in the adjacent day.
+///
+/// Nodes switch days when a majority of their clocks have passed midnight. The value is one quarter hour, so that
+/// quarter-hour totals agree with the records.
 const SLACK_US: u64 = QUARTER_US;
 
-/// When the calls of rows began.
+/// A range of start times that selects usage records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Period {
-    /// The first moment.
+    /// The inclusive start.
     pub from: Bound,
-    /// The first moment that is left out.
+    /// The exclusive end.
     pub to: Bound,
 }
 
-/// An end of a period.
+/// The start or end of a period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bound {
-    /// In microseconds of the wall clock since the Unix epoch.
+    /// The wall-clock time, in microseconds since the Unix epoch.
     pub wall_us: u64,
-    /// The day that begins then, by the number of its window, where a day is meant.
+    /// The window number of the day that starts at this time, if the bound represents a day boundary.
     pub day: Option<u64>,
 }
 
 impl Bound {
-    /// A moment, whatever the day.
+    /// Creates a bound at an exact time, regardless of quota days.
     pub fn at(wall_us: u64) -> Self {
         Self { wall_us, day: None }
     }
@@ -42,21 +46,23 @@ impl Bound {
         self.wall_us / QUARTER_US
     }
 
-    /// Whether it is within a quarter of an hour. The end of all time is not.
+    /// Returns whether the bound falls inside a quarter hour. An unbounded end does not.
     fn cuts(self) -> bool {
         !self.wall_us.is_multiple_of(QUARTER_US) && self.wall_us != u64::MAX
     }
 }
 
 impl Default for Period {
-    /// All there is.
+    /// Returns the period that covers all time.
     fn default() -> Self {
         Self { from: Bound::at(0), to: Bound::at(u64::MAX) }
     }
 }
 
-/// Says in SQL whether what has a `day` and a place in time is inside, where [`Period::bind`] has bound `$1` to `$6`, or
-/// [`Period::bind_quarters`]; a statement says by itself what an index can: from `$1 - $2` on, and before `$4 + $5`.
+/// Returns a SQL condition that tests whether a row with a `day` column and the time `at` is in a period.
+///
+/// [`Period::bind`] or [`Period::bind_quarters`] must bind `$1` to `$6`. To use an index, the statement must also
+/// restrict the time to at least `$1 - $2` and less than `$4 + $5`.
 pub(super) fn inside(at: &str) -> String {
     format!(
         "({at} >= $1 + $2 OR CASE WHEN day > 0 THEN day >= $3 ELSE {at} >= $1 END) \
@@ -65,12 +71,12 @@ pub(super) fn inside(at: &str) -> String {
 }
 
 impl Period {
-    /// The earliest moment at which a call inside can have begun.
+    /// Returns the earliest start time of an attempt in this period.
     pub(super) fn earliest_us(self) -> u64 {
         self.from.wall_us.saturating_sub(self.from.slack_us())
     }
 
-    /// The first moment at which none can.
+    /// Returns the exclusive upper bound on the start time of an attempt in this period.
     pub(super) fn end_us(self) -> u64 {
         self.to.wall_us.saturating_add(self.to.slack_us())
     }
@@ -79,7 +85,7 @@ impl Period {
         self.bind_in(1, query)
     }
 
-    /// Binds it as numbers of quarters of an hour; to be asked of a period that cuts none.
+    /// Binds the period in units of quarter hours. The period must be aligned to quarter hours.
     pub(super) fn bind_quarters(self, query: Query) -> Query {
         self.bind_in(QUARTER_US, query)
     }
@@ -90,21 +96,21 @@ impl Period {
         })
     }
 
-    /// The quarters of an hour that it cuts, by their numbers: one at each end at most.
+    /// Returns the numbers of the quarter hours that the period covers only in part, at most one at each end.
     pub(super) fn cut_quarters(self) -> Vec<u64> {
         let mut cut: Vec<_> = [self.from, self.to].iter().filter(|bound| bound.cuts()).map(|b| b.quarter()).collect();
         cut.dedup();
         cut
     }
 
-    /// Returns the quarter hours that the period cuts, each as a period. Unsent requests have no finer time, so a report includes all
-    /// unsent requests of these quarter hours.
+    /// Returns the partly covered quarter hours, each as a period. Unsent requests have no finer time, so a report
+    /// includes all unsent requests of these quarter hours.
     pub(super) fn cut_periods(self) -> Vec<Self> {
         let quarters = self.cut_quarters().into_iter().filter(|_| self.from.wall_us < self.to.wall_us);
         quarters.map(|at| Self { from: Bound::at(at * QUARTER_US), to: Bound::at((at + 1) * QUARTER_US) }).collect()
     }
 
-    /// The same without what it has of those.
+    /// Returns the period without its partly covered quarter hours.
     pub(super) fn whole_quarters(self) -> Self {
         let after = Bound::at((self.from.quarter() + 1) * QUARTER_US);
         let before = Bound::at(self.to.quarter() * QUARTER_US);
@@ -114,18 +120,19 @@ impl Period {
         }
     }
 
-    /// The quarters of an hour of which all is inside, whatever day of the quotas a call counts in. The second is the first that is left out.
+    /// Returns the range of quarter hours that are entirely in the period, regardless of the quota day in which an
+    /// attempt was counted. The end is exclusive.
     pub(super) fn sure_quarters(self) -> [u64; 2] {
         let first = (self.from.quarter() + self.from.slack_us() / QUARTER_US).min(self.end_us() / QUARTER_US);
         [first, self.to.quarter().saturating_sub(self.to.slack_us() / QUARTER_US).max(first)]
     }
 
-    /// Whether it begins and ends with a day, or not at all.
+    /// Returns whether each bound is either a day boundary or unbounded.
     pub(super) fn is_of_days(self) -> bool {
         [self.from, self.to].iter().all(|bound| bound.day.is_some() || matches!(bound.wall_us, 0 | u64::MAX))
     }
 
-    /// What it has in common with another.
+    /// Returns the intersection with another period, or `None` if it is empty.
     pub(super) fn within(self, other: Self) -> Option<Self> {
         let from = if self.from.wall_us > other.from.wall_us { self.from } else { other.from };
         let to = if self.to.wall_us < other.to.wall_us { self.to } else { other.to };

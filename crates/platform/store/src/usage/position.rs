@@ -1,6 +1,8 @@
-//! How far the shipper came, in a small file of its own. Losing it costs time, not rows: shipping again adds none.
+//! Stores the shipper's position in a small file. Losing the file only costs time, because shipping again adds no
+//! duplicates.
 //!
-//! Shape: `segment offset crc32` in decimal, the checksum in hexadecimal over what is before it.
+//! The format is `segment offset crc32`. The position is decimal, and the hexadecimal checksum covers the text before
+//! it.
 
 use super::segment::Position;
 use std::fs;
@@ -10,29 +12,31 @@ use std::path::Path;
 const NAME: &str = "shipped";
 const NEW_NAME: &str = "shipped.new";
 
-/// The position in a folder; the very beginning when there is none that can be read.
+/// Loads the position from a directory. Returns the start of the journal if the file is missing or unreadable.
 pub(super) fn load(dir: &Path) -> Position {
     match fs::read_to_string(dir.join(NAME)) {
         Ok(text) => parse(&text).unwrap_or_else(|| {
-            tracing::warn!("the position of the usage journal cannot be read, it is shipped anew");
+            tracing::warn!(
+                "failed to read the usage journal position; resending the journal to the database from the start"
+            );
             Position::default()
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Position::default(),
         Err(error) => {
-            tracing::warn!(%error, "the position of the usage journal cannot be read, it is shipped anew");
+            tracing::warn!(%error, "failed to read the usage journal position; resending the journal to the database from the start");
             Position::default()
         }
     }
 }
 
-/// Replaces the position, in whole or not at all.
+/// Saves the position atomically.
 pub(super) fn save(dir: &Path, at: Position) -> io::Result<()> {
     let place = format!("{} {}", at.segment, at.offset);
     fs::write(dir.join(NEW_NAME), format!("{place} {:08x}\n", crc32fast::hash(place.as_bytes())))?;
     fs::rename(dir.join(NEW_NAME), dir.join(NAME))
 }
 
-/// Begins anew; for a journal that begins anew.
+/// Deletes the saved position when a new journal is created.
 pub(super) fn reset(dir: &Path) -> io::Result<()> {
     match fs::remove_file(dir.join(NAME)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -54,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_is_kept_and_a_damaged_one_is_the_beginning() {
+    fn a_position_is_persisted_and_a_corrupt_one_resets_to_the_start() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(load(dir.path()), Position::default());
         let at = Position { segment: 3, offset: 4_567 };

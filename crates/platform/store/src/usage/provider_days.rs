@@ -1,34 +1,34 @@
-//! Calls as a provider's bill sees them: of one of its days, by model and target.
+//! Daily usage by model and target, grouped for comparison with a provider's invoice.
 
 use super::summary::{COST_MAX, IS_CALL, TOKENS_MAX, capped};
 use crate::db::Database;
 use crate::db::sql::{Row, sql_of};
 
-/// Calls of one day that have all this in common.
+/// The totals of one day's attempts that share a model, target, tier and billing status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProviderDay {
-    /// The model that was asked for.
+    /// The requested model.
     pub model: String,
     /// The target that was called.
     pub provider: String,
-    /// The class of service.
+    /// The service tier.
     pub class: String,
-    /// Something in them had no price.
+    /// Whether the attempts included items without a price.
     pub is_unpriced: bool,
-    /// Their answers broke off, or did not say what was used.
+    /// Whether the responses were interrupted or did not report their usage.
     pub is_broken: bool,
-    /// How many.
+    /// The number of attempts.
     pub calls: u64,
-    /// Their tokens.
+    /// The number of charged tokens.
     pub tokens: u64,
-    /// What they cost, with corrections wherever those are booked.
+    /// The cost, including corrections that were recorded in another month.
     pub cost_nano_usd: i64,
 }
 
-/// The calls that began from one moment to before another.
+/// Returns the totals of the attempts that started at or after `from` and before `to`.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn provider_day(database: &Database, [from, to]: [u64; 2]) -> Result<Vec<ProviderDay>, sqlx::Error> {
     let classes = crate::prices::ServiceClass::ALL
         .map(|class| format!("WHEN billed LIKE '%class={0}' THEN '{0}'", class.name()))

@@ -1,25 +1,25 @@
 //! Usage in units other than tokens: images, audio time, characters, pages and requests.
 
 use crate::db::sql::Row;
-use dialects::kinds::Unit;
+use dialects::endpoints::Unit;
 
 /// The units, in the order of [`COLUMNS`].
 const UNITS: [Unit; 5] = [Unit::Image, Unit::Second, Unit::Character, Unit::Page, Unit::Request];
 /// The columns of `usage_quarters` and `usage_entries_classified`.
 pub(super) const COLUMNS: [&str; 6] = ["images", "milliseconds", "characters", "pages", "requests", "measured"];
 
-/// The total quantities of some calls.
+/// The total quantities of a group of attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quantities {
-    /// Images, milliseconds, characters, pages and requests.
+    /// The numbers of images, milliseconds, characters, pages and requests.
     pub amounts: [u64; 5],
-    /// The number of calls that have a quantity.
+    /// The number of attempts that have a quantity.
     pub measured: u64,
 }
 
 impl Quantities {
-    /// Returns the unit and the amount, if one unit describes all of the calls, of which `succeeded` succeeded. Audio time is in
-    /// milliseconds.
+    /// Returns the unit and the amount, if a single unit describes all `succeeded` successful attempts. Audio time is
+    /// in milliseconds.
     pub fn single(&self, succeeded: u64) -> Option<(Unit, u64)> {
         let mut used = UNITS.into_iter().zip(self.amounts).filter(|(_, amount)| *amount > 0);
         used.next().filter(|_| used.next().is_none() && self.measured >= succeeded)

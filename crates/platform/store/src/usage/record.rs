@@ -1,11 +1,11 @@
-//! The words of the journal: calls, what they hold, how they ended. No IO lives here.
+//! The journal's data types: attempts, their reservations and their outcomes. This module performs no I/O.
 
 use ledger::model::{Counted, Epoch, Incarnation, Priority};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A request of a client; written as `req_` and 32 hexadecimal digits.
+/// The ID of a client request, formatted as `req_` followed by 32 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RequestId(pub [u8; 16]);
 
@@ -17,7 +17,8 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// Gives out request ids: in order of time, unique over processes and nodes, without a system call.
+/// A generator of request IDs that are ordered by time and unique across processes and nodes. It makes no system call
+/// per ID.
 #[derive(Debug)]
 pub struct RequestIds {
     process: [u8; 6],
@@ -25,19 +26,19 @@ pub struct RequestIds {
 }
 
 impl RequestIds {
-    /// Starts with randomness of its own.
+    /// Creates a generator with a random process ID.
     ///
     /// # Errors
-    /// When the system has no randomness to give.
+    /// Returns an error if the system's random number generator fails.
     pub fn new() -> std::io::Result<Self> {
         let mut process = [0u8; 6];
         getrandom::fill(&mut process).map_err(|error| std::io::Error::other(error.to_string()))?;
         Ok(Self { process, next: AtomicU32::new(0) })
     }
 
-    /// The next id.
+    /// Returns the next ID.
     ///
-    /// Shape: 6 bytes of wall milliseconds, 6 of the process, 4 of a counter.
+    /// An ID consists of 6 bytes of wall-clock milliseconds, 6 bytes that identify the process, and a 4-byte counter.
     pub fn next(&self) -> RequestId {
         let mut id = [0u8; 16];
         let millis = base::clock::wall_us() / 1_000;
@@ -48,13 +49,15 @@ impl RequestIds {
     }
 }
 
-/// One upstream call of a request: the first is 0, retries and fallbacks count on. The key of a usage row, written as
-/// the request id, with `.1`, `.2` behind it from the second call on.
+/// The ID of one upstream attempt of a request, which is also the key of its usage record.
+///
+/// The first attempt is number 0, and retries and fallbacks count up. The ID is formatted as the request ID, with the
+/// suffix `.1`, `.2` and so on from the second attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct CallId {
-    /// The client's request.
+    /// The ID of the client's request.
     pub request: RequestId,
-    /// Which of its upstream calls.
+    /// The zero-based number of the attempt.
     pub call: u8,
 }
 
@@ -73,62 +76,60 @@ impl fmt::Display for CallId {
     }
 }
 
-/// What a call is about to use; written before it reaches the upstream.
+/// The description and reservation of an attempt, recorded before the attempt is sent upstream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Intent {
-    /// The call.
+    /// The ID of the attempt.
     pub call: CallId,
-    /// The life of this node that makes it.
+    /// The run of this node that makes the attempt.
     pub incarnation: Incarnation,
-    /// The ledger's number of the reservation that tenants' holds hang on; 0 when there is none.
+    /// The ledger's number for the reservation to which the tenants' holds belong, or 0 if there is none.
     pub reservation: u64,
-    /// The lease that the pool's units are from.
+    /// The epoch of the lease from which the pool's capacity was taken.
     pub epoch: Epoch,
-    /// Tokens of the pool that the node had spent under that lease, with this call's.
+    /// The pool tokens that the node had spent under that lease, including this attempt.
     pub spent: u64,
-    /// Label of the pool whose units it holds.
+    /// The label of the pool whose capacity the attempt reserves.
     pub pool: Arc<str>,
-    /// Model that the client asked for.
+    /// The model that the client requested.
     pub model: Arc<str>,
-    /// Target that is called; the `provider` of the usage row.
+    /// The target that is called, which becomes the `provider` of the usage record.
     pub target: Arc<str>,
-    /// Id of the caller's key.
+    /// The ID of the caller's API key.
     pub key_id: [u8; 16],
     /// The caller's user.
     pub user: Option<[u8; 16]>,
     /// The caller's team.
     pub team: Option<[u8; 16]>,
-    /// The caller's session, where its key has any.
+    /// The caller's session, if the key uses sessions.
     pub session: Option<[u8; 16]>,
-    /// What the request says that it is to be reported under.
+    /// The tag under which the client wants the request to be reported.
     pub tag: Option<Arc<str>>,
-    /// How urgent it is.
+    /// The priority of the request.
     pub priority: Priority,
-    /// Tokens reserved of the pool and of every tenant bucket.
+    /// The tokens reserved from the pool and from every tenant bucket.
     pub tokens_reserved: u64,
-    /// What these cost, by the price when the request came.
+    /// The cost of the reserved tokens, at the price in effect when the request arrived.
     pub cost_reserved_nano_usd: u64,
-    /// The quotas that it counts in.
+    /// The quotas that the attempt counts against.
     pub counted: Counted,
-    /// When the call began.
-    ///
-    /// Units: microseconds of the wall clock since the Unix epoch.
+    /// The wall-clock time at which the attempt started, in microseconds since the Unix epoch.
     pub started_wall_us: u64,
 }
 
-/// How an upstream call ended.
+/// The outcome of an upstream attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Status {
-    /// The upstream's answer was relayed to its end, whatever it said.
+    /// The upstream's response was relayed completely, regardless of its HTTP status.
     Ok,
-    /// The answer broke off, or none came: client gone, upstream gone, deadline.
+    /// The response was interrupted or never arrived, because the client or upstream disconnected or a deadline passed.
     Cut,
-    /// Nobody knows: the process ended in the middle. Charged in full.
+    /// The outcome is unknown because the process exited during the attempt. The attempt is charged in full.
     Lost,
 }
 
 impl Status {
-    /// Its name in SQL and JSON.
+    /// Returns the name used in SQL and JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -138,19 +139,20 @@ impl Status {
     }
 }
 
-/// Why what a call cost here may not be what its provider bills.
+/// The reason why the recorded cost of an attempt may differ from the provider's bill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Incomplete {
-    /// The model has no price, or something else that the call used has none.
+    /// The model, or another item that the attempt used, has no price.
     Unpriced,
-    /// The provider did not say what was used, or not to the end: it was counted here, or charged as reserved.
+    /// The provider reported no usage or only partial usage. The gateway counted the usage itself or charged the
+    /// reservation.
     Estimated,
-    /// The provider said more than can be: the most was charged that can have been used.
+    /// The provider reported impossibly high usage. The gateway charged the maximum possible usage.
     Implausible,
 }
 
 impl Incomplete {
-    /// Its name in SQL and JSON.
+    /// Returns the name used in SQL and JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Unpriced => "unpriced",
@@ -160,33 +162,35 @@ impl Incomplete {
     }
 }
 
-/// What a call really used; written before the last byte of the reply.
+/// The outcome and actual usage of an attempt, recorded before the last byte of the response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settled {
-    /// How it ended.
+    /// The outcome of the attempt.
     pub status: Status,
-    /// Tokens of the prompt.
+    /// The number of input tokens.
     pub prompt_tokens: u64,
-    /// Tokens of the answer.
+    /// The number of output tokens.
     pub completion_tokens: u64,
-    /// Tokens charged to the pool and the tenants.
+    /// The tokens charged to the pool and the tenants.
     pub charged_tokens: u64,
-    /// Money charged to the tenants.
+    /// The cost charged to the tenants.
     pub cost_nano_usd: u64,
-    /// Why that may not be the provider's bill.
+    /// The reason why the cost may differ from the provider's bill.
     pub incomplete: Option<Incomplete>,
-    /// The upstream's status; 0 when none came.
+    /// The upstream's HTTP status, or 0 if none was received.
     pub http_status: u16,
-    /// Whether the answer was streamed.
+    /// Whether the response was streamed.
     pub streamed: bool,
-    /// From the call's begin to its end.
+    /// The duration of the attempt.
     pub latency_us: u64,
-    /// Time that the request waited for admission.
+    /// The time that the request waited for admission.
     pub wait_us: u64,
-    /// What rules found in the request and the answer, as kinds and counts: `email=redact:2`.
+    /// The guardrail matches in the request and the response, as types and counts, e.g. `email=redact:2`.
     pub findings: Option<Arc<str>>,
-    /// What the provider calls the request, by which its makers find it. Only in groups that use the third release.
+    /// The provider's ID for the request, with which the provider can look it up. Only set once the cluster uses the
+    /// third release.
     pub id_at_provider: Option<Arc<str>>,
-    /// What else than its tokens it was priced by; none where its cost is a guess. Only in groups that use the third release.
+    /// The billing details other than token counts, or `None` if the cost is an estimate. Only set once the cluster
+    /// uses the third release.
     pub billed: Option<super::Billed>,
 }

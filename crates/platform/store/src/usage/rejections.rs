@@ -3,7 +3,7 @@
 //! Counting touches only memory. Every two seconds the counts go to the database as one batch with a random ID, so a retry cannot add
 //! them twice. Counts that are still in memory when the process is killed are lost.
 
-use super::closing::lock_books;
+use super::month_close::lock_books;
 use super::period::QUARTER_US;
 use super::tags::{self, OTHER};
 use crate::db::Database;
@@ -169,7 +169,7 @@ impl Batch {
     pub(super) async fn write(&mut self, database: &Database) -> Result<(), sqlx::Error> {
         let now = wall_us();
         if self.in_doubt_since_us.is_some_and(|since| now.saturating_sub(since) > KEPT_US / 2) {
-            tracing::warn!("some counts of rejected requests are dropped, because the database may have them already");
+            tracing::warn!("dropped some counts of rejected requests because they may already be in the database");
             return Ok(());
         }
         let mut change = database.begin().await?;
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn made_up_names_and_long_outages_do_not_grow_the_counts_without_limit() {
+    fn arbitrary_names_and_long_outages_do_not_grow_the_counts_without_limit() {
         let rejections = Rejections::default();
         let size_and_total = || {
             let batch = rejections.take().unwrap().unwrap();

@@ -1,11 +1,12 @@
-//! Reports by several things at once, and of a part of all calls: by month and team, of one tag. They read the same sums as
-//! [`super::summary`], and single rows only where the period cuts a quarter of an hour.
+//! Usage reports with several dimensions and with filters, e.g. by month and team for one tag.
+//!
+//! They read the same totals as [`super::summary`], and read individual records only for partly covered quarter hours.
 
 use super::days::{Days, date};
 use super::month::Month;
-use super::parts::{self, HAS_ANY};
 use super::period::{Period, QUARTER_US, inside};
 use super::quantities::{self, Quantities};
+use super::rollups::{self, HAS_ANY};
 use super::summary::{By, SUMS, SummaryError, UsageSum, added_up, has_rows, read_sum, rows_added_up};
 use crate::calendar::Calendar;
 use crate::db::Database;
@@ -13,30 +14,31 @@ use crate::db::sql::{Query, Row, Value, sql_of};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Rows that a report may have: ten times what a company of a thousand people asks by day.
+/// The maximum number of rows in a report, which is ten times what a company with a thousand users needs for a report
+/// by day.
 pub const REPORT_ROWS_MAX: usize = 300_000;
 
-/// Which calls a report is of; what is none leaves it open.
+/// The filters of a report. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Only {
-    /// The key.
+    /// The ID of the key to filter by.
     pub key: Option<[u8; 16]>,
-    /// The user.
+    /// The ID of the user to filter by.
     pub user: Option<[u8; 16]>,
-    /// The team.
+    /// The ID of the team to filter by.
     pub team: Option<[u8; 16]>,
-    /// The model that was asked for.
+    /// The requested model to filter by.
     pub model: Option<String>,
-    /// The target that was called.
+    /// The target to filter by.
     pub provider: Option<String>,
-    /// The tag.
+    /// The tag to filter by.
     pub tag: Option<String>,
-    /// So many rows, the first ones in the report's order.
+    /// The maximum number of rows, taken from the start of the report's order.
     pub top: Option<usize>,
 }
 
 impl Only {
-    /// The condition in SQL, whose parameters begin with this number, and their values.
+    /// Returns the SQL condition and its values. Parameter numbers start at `first`.
     fn condition(&self, first: usize) -> (String, Vec<Value>) {
         let ids = [("key_id", self.key), ("user_id", self.user), ("team_id", self.team)];
         let texts = [("model", &self.model), ("provider", &self.provider), ("tag", &self.tag)];
@@ -49,20 +51,20 @@ impl Only {
     }
 }
 
-/// What was used by one team in one month, or whatever a report is by.
+/// The usage for one combination of a report's dimensions, such as one team in one month.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReportRow {
-    /// The id, name, day or month for each thing that it is by; empty for calls that have none.
+    /// The ID, name, day or month for each dimension. A value is empty for attempts that have none.
     pub of: Vec<String>,
-    /// The names of keys, users and teams.
+    /// The display name for each dimension that is a key, user or team.
     pub names: Vec<Option<String>>,
-    /// What was used; its own `of` and `name` are empty.
+    /// The usage totals, in which `of` and `name` are empty.
     pub sum: UsageSum,
     /// Usage in units other than tokens. Only [`usage_charges`] fills it.
     pub quantities: Quantities,
 }
 
-/// What was used by several things: days and months in their order, then what cost most.
+/// Returns usage grouped by several dimensions. Rows are sorted by day and month, and then by descending cost.
 ///
 /// # Errors
 /// See [`SummaryError`].
@@ -94,7 +96,8 @@ pub async fn usage_charges(
 #[derive(Clone, Copy)]
 struct Layout<'a> {
     by: &'a [By],
-    /// Requires [`By::Day`], because only the totals of quarter hours have quantities.
+    /// Whether quantities are included. This requires [`By::Day`], because only the quarter-hour totals have
+    /// quantities.
     has_quantities: bool,
 }
 
@@ -108,7 +111,7 @@ async fn report(
     let by = layout.by;
     let days = Days::of(database, period, calendar).await?;
     let cut = period.cut_quarters();
-    // Where one answer has it all, the database leaves the others out.
+    // The database can only apply the row limit if a single query produces the whole report.
     let top = only.top.filter(|_| cut.is_empty() && !by.iter().any(|by| matches!(by, By::Day | By::Month)));
     let whole = of_sums(layout, &Only { top, ..only.clone() }, period.whole_quarters(), &days, calendar);
     let of_cut = cut.iter().map(|&quarter| of_rows(layout, only, period, quarter, &days));
@@ -162,7 +165,7 @@ fn columns(days: &Days, by: &[By]) -> String {
     columns.collect::<Vec<_>>().join(", ")
 }
 
-/// With the names of keys, users and teams, and never more rows than are looked at.
+/// Wraps a query to add the names of keys, users and teams, and to cap the number of rows.
 fn named(by: &[By], sums: &str) -> String {
     let names = by.iter().enumerate().map(|(place, by)| format!(", {} AS n{place}", by.name_of(&format!("w{place}"))));
     format!("SELECT s.*{} FROM ({sums}) AS s LIMIT {}", names.collect::<String>(), REPORT_ROWS_MAX + 1)
@@ -180,7 +183,7 @@ fn of_sums(layout: Layout<'_>, only: &Only, period: Period, days: &Days, calenda
     let numbers = numbers(by);
     let query = |period: Period, parts: String| {
         let (condition, values) = only.condition(7);
-        // Most groups are left out before anything is added up.
+        // Filter the groups before aggregating, which excludes most of them.
         let of_some = if values.is_empty() {
             String::new()
         } else {
@@ -199,7 +202,7 @@ fn of_sums(layout: Layout<'_>, only: &Only, period: Period, days: &Days, calenda
         period.bind_quarters(sql_of(named(by, &text))).bind_all(values)
     };
     let as_of_day = |period: Period, day: u64| {
-        query(period, format!("SELECT p.*, CAST({day} AS BIGINT) AS d FROM ({}) AS p", parts::of(period)))
+        query(period, format!("SELECT p.*, CAST({day} AS BIGINT) AS d FROM ({}) AS p", rollups::of(period)))
     };
     match (by.contains(&By::Day), by.contains(&By::Month)) {
         (false, false) => vec![as_of_day(period, 0)],
@@ -208,7 +211,9 @@ fn of_sums(layout: Layout<'_>, only: &Only, period: Period, days: &Days, calenda
             days.months.iter().filter_map(of_month).collect()
         }
         _ => {
-            let (day, sums, inside) = (days.day("quarter"), sums.join(", "), inside("quarter"));
+            let day = days.day("quarter");
+            let sums = sums.join(", ");
+            let inside = inside("quarter");
             let range = "quarter >= $1 - $2 AND quarter < $4 + $5";
             vec![query(
                 period,
@@ -218,7 +223,7 @@ fn of_sums(layout: Layout<'_>, only: &Only, period: Period, days: &Days, calenda
     }
 }
 
-/// The rows of one quarter of an hour that are in the period.
+/// Builds the query that aggregates the records of one quarter hour that fall within the period.
 fn of_rows(layout: Layout<'_>, only: &Only, period: Period, quarter: u64, days: &Days) -> Query {
     let (condition, values) = only.condition(9);
     let by = layout.by;
@@ -241,7 +246,8 @@ fn read(row: &Row, layout: Layout<'_>) -> Result<ReportRow, sqlx::Error> {
     let quantities = if layout.has_quantities { Quantities::read(row)? } else { Quantities::default() };
     let mut read = ReportRow { sum: read_sum(row)?, quantities, ..ReportRow::default() };
     for (place, by) in layout.by.iter().enumerate() {
-        let (what, name) = (format!("w{place}"), format!("n{place}"));
+        let what = format!("w{place}");
+        let name = format!("n{place}");
         read.of.push(match by {
             By::Key | By::User | By::Team | By::Session => {
                 row.optional_bytes::<16>(&what)?.map(hex::encode).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! How long usage rows are kept, and sums of them.
+//! Enforces the retention periods of usage records and totals.
 
 use crate::db::Database;
 use crate::db::sql::{Query, sql};
@@ -7,20 +7,20 @@ use std::time::Duration;
 
 const DAY_US: u64 = 86_400_000_000;
 const QUARTERS_OF_DAY: u64 = 96;
-/// Rows that one statement removes, so that it holds no lock for long.
+/// The maximum number of rows that one statement deletes, which keeps lock times short.
 const REMOVED_MAX: u64 = 5_000;
-/// For how long a window of a quota may be open: two months.
+/// The maximum time for which a quota window can be open, which is two months.
 const OPEN_DAYS: u64 = 62;
 const LOOK_EVERY: Duration = Duration::from_secs(3_600);
-/// How often all old rows are looked through, for those that came late: once a day.
+/// The number of runs between full scans for old records that arrived late, which makes one full scan per day.
 const LOOKS_FOR_ALL: u64 = 24;
 
-/// For how many days something is kept; 0: for ever.
+/// The retention periods in days. 0 keeps the data permanently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeptDays {
-    /// Usage rows.
+    /// The retention period of usage records.
     pub rows: u64,
-    /// Sums of them.
+    /// The retention period of usage totals.
     pub sums: u64,
 }
 
@@ -63,7 +63,7 @@ impl Retention {
         let from = if self.runs.is_multiple_of(LOOKS_FOR_ALL) { 0 } else { self.checked_wall_us };
         let removed = remove(&self.database, from, before).await?;
         if removed > 0 {
-            tracing::info!(removed, days, "usage rows were removed: they are older than is kept");
+            tracing::info!(removed, days, "deleted usage records older than the retention period");
         }
         self.runs += 1;
         self.checked_wall_us = before;
@@ -71,15 +71,17 @@ impl Retention {
     }
 }
 
-/// Removes what the firewall counted in hours before a time, and what is known of processes that counted nothing since.
+/// Deletes the guardrail counts for hours before `wall_us`, and the rows of processes that have counted nothing since.
 pub(super) async fn remove_counts(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
     let hour = wall_us / 3_600_000_000;
     database.run(sql("DELETE FROM firewall_counts WHERE hour < $1").bind(hour)).await?;
     database.run(sql("DELETE FROM firewall_writers WHERE at < $1").bind(wall_us)).await.map(drop)
 }
 
-/// Removes the rows that began before a time; says how many. Those stay that count in a window which may be open. They may be very many, so
-/// what began before `looked_wall_us` is not looked at again until no window of then is open.
+/// Deletes the records that started before `wall_us`, and returns their number.
+///
+/// Records that count in a possibly open quota window are kept. There can be very many, so records from before
+/// `looked_wall_us` are not scanned again until all their windows have closed.
 pub(super) async fn remove(database: &Database, looked_wall_us: u64, wall_us: u64) -> Result<u64, sqlx::Error> {
     let open = base::clock::wall_us().saturating_sub(OPEN_DAYS * DAY_US);
     let over = sql("DELETE FROM usage_entries WHERE request_id IN (SELECT request_id FROM usage_entries \
@@ -98,7 +100,7 @@ pub(super) async fn remove(database: &Database, looked_wall_us: u64, wall_us: u6
     Ok(removed)
 }
 
-/// Removes the sums of days in UTC that ended before a time, and what is known of groups that had no call since.
+/// Deletes the totals of UTC days that ended before `wall_us`, and the groups that have had no attempts since.
 pub(super) async fn remove_sums(database: &Database, wall_us: u64) -> Result<(), sqlx::Error> {
     let day = wall_us / DAY_US;
     let quarter = day * QUARTERS_OF_DAY;
@@ -124,7 +126,8 @@ pub(super) async fn remove_sums(database: &Database, wall_us: u64) -> Result<(),
     database.run(sql("DELETE FROM usage_groups WHERE last_day < $1").bind(day)).await.map(drop)
 }
 
-/// Runs a statement that removes at most [`REMOVED_MAX`] rows until nothing is left for it; says how many those were.
+/// Repeats a statement that deletes at most [`REMOVED_MAX`] rows until none are left. Returns the number of deleted
+/// rows.
 async fn in_portions(database: &Database, some: Query) -> Result<u64, sqlx::Error> {
     let mut removed = 0;
     loop {

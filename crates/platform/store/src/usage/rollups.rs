@@ -1,12 +1,14 @@
-//! Which sums make up a period: whole years and months in UTC, then days, then quarters of an hour. A month in Berlin is that of UTC, with one hour more at
-//! its beginning and one less at its end, so sums are taken away as well as added.
+//! Splits a period into stored totals: whole UTC years and months, then days, then quarter hours.
+//!
+//! Totals are subtracted as well as added. For example, a month in Berlin is the UTC month plus one hour at its start
+//! and minus one hour at its end.
 
 use super::month::{date_of, day_of};
 use super::period::{Period, inside};
 use super::summary::SUMS;
 
 const OF_DAY: u64 = 96;
-/// Tables of sums, each with its column of time and the quarters of an hour in one unit of that.
+/// The totals tables, each with its time column and the number of quarter hours per unit of that column.
 const TABLES: [(&str, &str, u64); 4] = [
     ("usage_quarters", "quarter", 1),
     ("usage_days", "utc_day", OF_DAY),
@@ -17,10 +19,12 @@ const TABLES: [(&str, &str, u64); 4] = [
 /// Omits the groups whose parts cancel each other out.
 pub(super) const HAS_ANY: &str = "HAVING sum(calls) > 0 OR sum(cost_nano_usd) <> 0 OR sum(rejected + unreachable) > 0";
 
-/// A statement whose rows, `group_id` and [`SUMS`], add up to a period that [`Period::bind_quarters`] has bound.
+/// Returns a statement whose rows (`group_id` and [`SUMS`]) add up to a period. Bind the period with
+/// [`Period::bind_quarters`].
 pub(super) fn of(period: Period) -> String {
     let [first, end] = period.sure_quarters();
-    let (sums, inside) = (SUMS.join(", "), inside("quarter"));
+    let sums = SUMS.join(", ");
+    let inside = inside("quarter");
     let around =
         [format!("quarter >= $1 - $2 AND quarter < {first}"), format!("quarter >= {end} AND quarter < $4 + $5")];
     let around = around.map(|range| format!("SELECT group_id, {sums} FROM usage_quarters WHERE {range} AND {inside}"));
@@ -36,11 +40,14 @@ pub(super) fn of(period: Period) -> String {
     around.into_iter().chain(within).collect::<Vec<_>>().join(" UNION ALL ")
 }
 
-/// The way from one quarter of an hour to another, by the places of tables; a step back takes away.
+/// Returns the steps from one quarter hour to another, each as a table index and a range. A backward range is
+/// subtracted.
 fn steps(mut from: u64, mut to: u64) -> Vec<(usize, u64, u64)> {
-    let (mut steps, mut table) = (Vec::new(), 0);
+    let mut steps = Vec::new();
+    let mut table = 0;
     for nearest in [nearest_day, nearest_month, nearest_year] {
-        let (first, end) = (nearest(from), nearest(to));
+        let first = nearest(from);
+        let end = nearest(to);
         if from.abs_diff(first) + to.abs_diff(end) >= to - from {
             break;
         }
@@ -56,7 +63,7 @@ fn nearest_day(quarter: u64) -> u64 {
     (quarter + OF_DAY / 2) / OF_DAY * OF_DAY
 }
 
-/// Beyond the calendar's end there is nothing to round.
+/// Rounds a quarter hour to the nearest start of a month. A value beyond the end of the calendar is returned unchanged.
 fn nearest_month(quarter: u64) -> u64 {
     date_of(quarter / OF_DAY + 15).and_then(|date| day_of(date.first_of_month())).map_or(quarter, |day| day * OF_DAY)
 }
@@ -70,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_month_in_berlin_is_that_of_utc_with_an_hour_moved() {
+    fn a_berlin_month_is_the_utc_month_shifted_by_an_hour() {
         let [december, january] = [20_788, 20_819].map(|day| day * OF_DAY);
         assert_eq!(
             steps(december - 4, january - 4),

@@ -1,6 +1,6 @@
-//! Usage rows in SQL: writing them in batches, each once, and reading them in pages.
+//! SQL storage for usage records: idempotent batch inserts and paginated reads.
 
-use super::batch::Sums;
+use super::batch_totals::Sums;
 use super::period::{Period, inside};
 use super::record::{Incomplete, Intent, Settled};
 use super::tags;
@@ -9,10 +9,10 @@ use crate::db::{Change, Database};
 use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 
-/// Rows on one page.
+/// The maximum number of records on one page.
 pub const PAGE_MAX: u32 = 1_000;
 
-/// Most rows of one statement; a power of two.
+/// The maximum number of rows in one statement; a power of two.
 const STATEMENT_MAX: usize = 128;
 
 const COLUMNS: &str = "request_id, status, incarnation, key_id, user_id, team_id, pool, model, provider, priority, \
@@ -20,7 +20,7 @@ const COLUMNS: &str = "request_id, status, incarnation, key_id, user_id, team_id
                        latency_us, queue_wait_us, started_at, cost_nano_usd, day, month, counted, session_id, incomplete, \
                        findings, quarter, tag, provider_request_id, billed";
 
-/// The statement for so many rows with numbered parameters.
+/// Returns the insert statement for `rows` records, with numbered parameters.
 fn numbered(rows: usize) -> String {
     let columns = COLUMNS.split(", ").count();
     let row =
@@ -29,25 +29,27 @@ fn numbered(rows: usize) -> String {
     format!("INSERT INTO usage_entries ({COLUMNS}) VALUES {values} ON CONFLICT (request_id) DO NOTHING")
 }
 
-/// The same for SQLite, where rows say whether their sums come with them.
+/// Returns the insert statement for SQLite, which also marks whether the records' totals are written separately.
 fn unnumbered(rows: usize, is_summed: bool) -> String {
     let row = format!("({}, {})", vec!["?"; COLUMNS.split(", ").count()].join(", "), u8::from(is_summed));
     let values = vec![row; rows].join(", ");
     format!("INSERT INTO usage_entries ({COLUMNS}, summed) VALUES {values} ON CONFLICT (request_id) DO NOTHING")
 }
 
-/// Begins a transaction with these rows; those that are there already stay as they are. A call without a tag gets that of its key.
+/// Starts a transaction and inserts these records, leaving existing records unchanged. A record without a tag gets its
+/// key's tag.
 pub(super) async fn begin_with(database: &Database, rows: &mut [(Intent, Settled)]) -> Result<Change, sqlx::Error> {
     let mut change = database.begin().await?;
     tags::add_those_of_keys(&mut change, rows).await?;
-    super::closing::keep_out(&mut change, rows).await?;
+    super::month_close::keep_out(&mut change, rows).await?;
     let sums = if database.is_server() { None } else { Sums::of(rows) };
     if let Some(sums) = sums {
         if insert(&mut change, rows, true).await? == rows.len() as u64 {
             sums.add(&mut change).await?;
             return Ok(change);
         }
-        // Some are there already, and in the sums: which ones, the database knows. What was written now is undone.
+        // Some records already exist and are in the totals, and only the database can identify them. Roll back and let
+        // the database aggregate.
         drop(change);
         change = database.begin().await?;
     }
@@ -55,12 +57,13 @@ pub(super) async fn begin_with(database: &Database, rows: &mut [(Intent, Settled
     Ok(change)
 }
 
-/// Writes rows, which the database adds to its sums unless they are `summed`; says how many were not there.
+/// Inserts records and returns the number of new records. The database adds them to its totals unless `is_summed` is
+/// set.
 async fn insert(change: &mut Change, rows: &[(Intent, Settled)], is_summed: bool) -> Result<u64, sqlx::Error> {
     let mut rest = rows;
     let mut added = 0;
     while !rest.is_empty() {
-        // Powers of two, so that few statements are prepared.
+        // Powers of two keep the number of prepared statements small.
         let count = (1 << rest.len().ilog2()).min(STATEMENT_MAX);
         let (now, later) = rest.split_at(count);
         added += change.run(insertion(now, is_summed)).await?;
@@ -69,7 +72,7 @@ async fn insert(change: &mut Change, rows: &[(Intent, Settled)], is_summed: bool
     Ok(added)
 }
 
-/// The statement for so many rows, written once for each database.
+/// Returns the insert statement for `rows` records. The text for each database is built once and cached.
 fn statement(rows: usize, is_summed: bool) -> Query {
     const STATEMENTS: usize = STATEMENT_MAX.ilog2() as usize + 1;
     static TEXTS: [OnceLock<[String; 3]>; STATEMENTS] = [const { OnceLock::new() }; STATEMENTS];
@@ -114,89 +117,91 @@ fn insertion(rows: &[(Intent, Settled)], is_summed: bool) -> Query {
     })
 }
 
-/// One upstream call, as it is read.
+/// A usage record, which describes one upstream attempt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageRow {
-    /// Id of the request, with `.1` and so on for its later calls.
+    /// The ID of the request, with the suffix `.1` and so on for later attempts.
     pub request_id: String,
-    /// `ok`, `refused` (the upstream said 4xx), `failed` (5xx), `cut` or `lost`; or `correction`, which is no call.
+    /// The status: `ok`, `refused` (upstream 4xx), `failed` (upstream 5xx), `cut` or `lost`. The status `correction`
+    /// marks a record that is not an attempt.
     pub status: String,
-    /// When the call began, in microseconds of the wall clock since the Unix epoch.
+    /// The wall-clock time at which the attempt started, in microseconds since the Unix epoch.
     pub started_at: u64,
-    /// Id of the key, in hexadecimal.
+    /// The ID of the API key, in hexadecimal.
     pub key_id: String,
-    /// Id of the user.
+    /// The ID of the user.
     pub user_id: Option<String>,
-    /// Id of the team.
+    /// The ID of the team.
     pub team_id: Option<String>,
-    /// Label of the pool.
+    /// The label of the pool.
     pub pool: String,
-    /// Model that was asked for.
+    /// The requested model.
     pub model: String,
-    /// Target that was called.
+    /// The target that was called.
     pub provider: String,
-    /// How urgent it was.
+    /// The priority of the request.
     pub priority: u8,
-    /// Tokens reserved.
+    /// The number of reserved tokens.
     pub reserved_tokens: u64,
-    /// Tokens of the prompt.
+    /// The number of input tokens.
     pub prompt_tokens: u64,
-    /// Tokens of the answer.
+    /// The number of output tokens.
     pub completion_tokens: u64,
-    /// Tokens charged.
+    /// The number of charged tokens.
     pub charged_tokens: u64,
-    /// What it cost; absent in rows of the version that knew no prices. Only that of a correction can be below zero.
+    /// The cost, which is absent in records from the release without prices. Only a correction can have a negative
+    /// cost.
     pub cost_nano_usd: Option<i64>,
-    /// The upstream's status; 0 when none came.
+    /// The upstream's HTTP status, or 0 if none was received.
     pub http_status: u16,
-    /// Whether the answer was streamed.
+    /// Whether the response was streamed.
     pub streamed: bool,
-    /// From the call's begin to its end.
+    /// The duration of the attempt.
     pub latency_us: u64,
-    /// Time in the queue.
+    /// The time spent in the queue.
     pub queue_wait_us: u64,
-    /// Id of the session that it was made in, where the key has any.
+    /// The ID of the session, if the key uses sessions.
     #[serde(default)]
     pub session_id: Option<String>,
-    /// Why the cost may not be what the provider bills: `unpriced`, `estimated` or `implausible`.
+    /// The reason why the cost may differ from the provider's bill: `unpriced`, `estimated` or `implausible`.
     #[serde(default)]
     pub incomplete: Option<String>,
-    /// What the firewall's rules found in the request and the answer, by rule and mode: `card=monitor:1 email=redact:2`.
+    /// The guardrail matches in the request and the response, by rule and mode, e.g. `card=monitor:1 email=redact:2`.
     #[serde(default)]
     pub findings: Option<String>,
-    /// What its request or its key was tagged with.
+    /// The tag of the request or of its key.
     #[serde(default)]
     pub tag: Option<String>,
-    /// What the provider called the request in its answer.
+    /// The request ID that the provider returned.
     #[serde(default)]
     pub provider_request_id: Option<String>,
-    /// Its kind, where it was no chat and no embedding: `speech`.
+    /// The endpoint type, e.g. `speech`, or `None` for chat and embeddings.
     #[serde(default)]
     pub kind: Option<String>,
-    /// What it used beside tokens: `seconds=12.5`.
+    /// The usage in units other than tokens, e.g. `seconds=12.5`.
     #[serde(default)]
     pub units: Option<String>,
-    /// The details that its price depends on, such as `cached=1200 web_searches=2`.
+    /// The details that the price depends on, such as `cached=1200 web_searches=2`.
     pub billing_details: Option<String>,
 }
 
-/// Which rows are read.
+/// A query for one page of usage records, oldest first.
 #[derive(Clone, Debug)]
 pub struct UsageQuery {
-    /// When their calls began.
+    /// The period in which the attempts started.
     pub period: Period,
-    /// Behind this row, in the order of time.
+    /// The position after which the page starts.
     pub after: Option<UsagePlace>,
-    /// At most so many, and never more than [`PAGE_MAX`].
+    /// The maximum number of records, capped at [`PAGE_MAX`].
     pub limit: u32,
 }
 
-/// Where a row stands in the order of time. It holds when the row is removed.
+/// The position of a record in chronological order. The position stays valid if the record is deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct UsagePlace {
-    /// When its call began.
+    /// The time at which the attempt started.
     pub started_at: u64,
-    /// Its id.
+    /// The ID of the record.
     pub request_id: String,
 }
 
@@ -206,15 +211,16 @@ impl From<&UsageRow> for UsagePlace {
     }
 }
 
-/// One page of rows in the order of time; a full page may be followed by another. Each page costs what the first does.
+/// Returns one page of records in chronological order. A full page may be followed by another. Later pages are as cheap
+/// to query as the first.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn usage_page(database: &Database, query: &UsageQuery) -> Result<Vec<UsageRow>, sqlx::Error> {
-    // No id is empty, so the first page is behind a place, too.
+    // No ID is empty, so the first page can also start after a position.
     let begin = UsagePlace { started_at: query.period.earliest_us(), request_id: String::new() };
     let after = query.after.as_ref().map_or(&begin, |after| after.max(&begin));
-    // Columns by their names: a statement that is prepared outlives one that a newer build adds.
+    // List the columns explicitly, so that the prepared statement survives when a newer release adds a column.
     let text = format!(
         "SELECT {COLUMNS} FROM usage_entries WHERE (started_at, request_id) > ($7, $8) AND started_at < $4 + $5 AND {} \
          ORDER BY started_at, request_id LIMIT $9",
@@ -224,28 +230,28 @@ pub async fn usage_page(database: &Database, query: &UsageQuery) -> Result<Vec<U
     database.all(rows.bind(u64::from(query.limit.min(PAGE_MAX)))).await?.iter().map(read).collect()
 }
 
-/// The latest rows, of one key or model where they are named.
+/// A query for the most recent usage records, optionally filtered by key or model.
 #[derive(Clone, Debug, Default)]
 pub struct LatestQuery {
-    /// When their calls began.
+    /// The period in which the attempts started.
     pub period: Period,
-    /// Those of this key alone.
+    /// The ID of the key to filter by.
     pub key_id: Option<[u8; 16]>,
-    /// Those of this model alone, by the name that the client gave or the provider knows.
+    /// The model to filter by, which matches the requested name or the label of the pool.
     pub model: Option<String>,
-    /// Before this row, in the order of time.
+    /// The position before which the page starts.
     pub before: Option<UsagePlace>,
-    /// At most so many, and never more than [`PAGE_MAX`].
+    /// The maximum number of records, capped at [`PAGE_MAX`].
     pub limit: u32,
 }
 
-/// So many rows are looked through for one page, so that a page of what is rare costs no more than another.
+/// The maximum number of records scanned for one page, which bounds the cost of a filter that rarely matches.
 const LOOKED_THROUGH_MAX: u64 = 20_000;
 
-/// One page of rows, the latest first, and where it goes on if it does.
+/// Returns one page of records, newest first, and the position of the next page if there may be one.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn latest_usage(
     database: &Database,
     query: &LatestQuery,
@@ -261,7 +267,8 @@ pub async fn latest_usage(
     let limit = u64::from(query.limit.min(PAGE_MAX));
     let is_search = query.key_id.is_some() || query.model.is_some();
     let looked_through = if is_search { LOOKED_THROUGH_MAX } else { limit };
-    let (mut wanted, mut values) = (Vec::new(), Vec::new());
+    let mut wanted = Vec::new();
+    let mut values = Vec::new();
     if let Some(key_id) = &query.key_id {
         values.push(Value::from(&key_id[..]));
         wanted.push("key_id = $11".to_owned());
@@ -281,12 +288,13 @@ pub async fn latest_usage(
         let last = found.last().filter(|_| found.len() as u64 == limit).map(Into::into);
         return Ok((found, last));
     }
-    // Fewer than asked for: either all were looked through, or so many that the next page goes on behind them.
+    // The page is not full. Either all records were scanned, or the scan limit was reached and the next page continues
+    // from there.
     let last = bind(format!("SELECT started_at, request_id {rows} 1 OFFSET $9")).bind(looked_through - 1);
     Ok((found, database.first(last).await?.map(place).transpose()?))
 }
 
-/// Where the row of that id stands, if there is one.
+/// Returns the position of the record with this ID, if the record exists.
 pub async fn usage_place(database: &Database, request_id: &str) -> Result<Option<UsagePlace>, sqlx::Error> {
     let query = sql("SELECT started_at, request_id FROM usage_entries WHERE request_id = $1").bind(request_id);
     database.first(query).await?.map(place).transpose()
@@ -296,12 +304,12 @@ fn place(row: Row) -> Result<UsagePlace, sqlx::Error> {
     Ok(UsagePlace { started_at: row.whole("started_at")?, request_id: row.text("request_id")? })
 }
 
-/// All calls that were made for a request, in their order.
+/// Returns all attempts of a request, in order.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn calls_of(database: &Database, request_id: &str) -> Result<Vec<UsageRow>, sqlx::Error> {
-    // More are never made for one: each has to be admitted by itself, within the time of its request.
+    // No request has more attempts, because each must be admitted separately within the request's timeout.
     const CALLS_MAX: usize = 64;
     let places = (1..=CALLS_MAX).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
     let query = sql_of(format!("SELECT {COLUMNS} FROM usage_entries WHERE request_id IN ({places})"));
@@ -315,8 +323,9 @@ pub async fn calls_of(database: &Database, request_id: &str) -> Result<Vec<Usage
 fn read(row: &Row) -> Result<UsageRow, sqlx::Error> {
     let id = |column: &str| row.optional_bytes::<16>(column).map(|id| id.map(hex::encode));
     let small = |column: &str| row.whole(column).map(|value| u16::try_from(value).unwrap_or(u16::MAX));
-    let (status, http_status) = (row.text("status")?, small("http_status")?);
-    // The column says whether an answer came to its end, whatever it said.
+    let status = row.text("status")?;
+    let http_status = small("http_status")?;
+    // The stored status only shows whether the response completed, so derive upstream errors from the HTTP status.
     let status = match http_status {
         _ if row.text("request_id")?.starts_with(super::CORRECTION) => "correction".to_owned(),
         400..500 if status == "ok" => "refused".to_owned(),

@@ -1,4 +1,4 @@
-//! Reads a journal that an earlier life of the node left behind: which calls it left open, and where its end is torn.
+//! Scans the journal from the node's earlier runs to find open attempts and a torn write at the end.
 
 use super::codec::{self, Frame, Record};
 use super::record::{CallId, Intent};
@@ -7,30 +7,31 @@ use std::collections::HashMap;
 use std::fs::{self, OpenOptions};
 use std::path::Path;
 
-/// What an earlier life of the node left behind.
+/// The result of scanning the journal at startup.
 #[derive(Debug, Default)]
 pub(super) struct Scan {
-    /// Every segment, in order.
+    /// The numbers of all segments, in order.
     pub(super) segments: Vec<u64>,
-    /// Calls without an end, and the segment of their intent.
+    /// The attempts without an outcome, each with the segment that contains its intent.
     pub(super) open: HashMap<CallId, (UnfinishedCall, u64)>,
-    /// The boot in which the last life ran.
+    /// The boot ID of the previous run.
     pub(super) last_boot_id: Option<String>,
-    /// The machine was started anew, and no life since then got so far as to settle what those before had left.
+    /// Whether the machine has rebooted and no run since then has settled what the earlier runs left open.
     pub(super) is_unsettled: bool,
 }
 
-/// A call that an earlier life of the node did not end.
+/// An attempt that an earlier run of the node did not finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnfinishedCall {
-    /// What was written down of it.
+    /// The recorded intent of the attempt.
     pub intent: Intent,
-    /// Whether that life ran in the machine's present boot, so that no later intent of it can be missing.
+    /// Whether that run was in the machine's current boot, in which case none of its later intents can be missing.
     pub same_boot: bool,
 }
 
-/// Reads all segments and cuts a torn end off, so that only whole records remain, and these are on disk. `shipped` is how
-/// far the shipper came: of the segments before it some may be gone already.
+/// Reads all segments, truncates a torn write at the end, and syncs the remaining records to disk.
+///
+/// `shipped` is the shipper's position. Segments before it may already have been deleted.
 pub(super) fn scan(dir: &Path, boot_id: &str, shipped: Position) -> Result<Scan, JournalError> {
     let mut scan = Scan { segments: segment::list(dir)?, ..Scan::default() };
     let segments = scan.segments.clone();
@@ -45,7 +46,7 @@ pub(super) fn scan(dir: &Path, boot_id: &str, shipped: Position) -> Result<Scan,
             scan.segments.pop();
         }
     }
-    // A process that was killed has not synced what it wrote last, and nobody writes to that segment again.
+    // A killed process has not synced its last writes, and that segment is never written again.
     if let Some(&last) = scan.segments.last() {
         let path = segment::path(dir, last);
         let synced = fs::File::open(&path).and_then(|file| file.sync_all());
@@ -54,7 +55,7 @@ pub(super) fn scan(dir: &Path, boot_id: &str, shipped: Position) -> Result<Scan,
     Ok(scan)
 }
 
-/// Reads one segment; false means that not even its header was there and the file is gone now.
+/// Reads one segment. Returns `false` if the segment lacked even a complete header and has been deleted.
 fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) -> Result<bool, JournalError> {
     let mut reader = Reader::open(dir, Position { segment: number, offset: 0 })?;
     let length = reader.length()?;
@@ -74,7 +75,7 @@ fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) 
                 scan.last_boot_id = Some(of_segment);
             }
             Some((Record::Intent(intent), _)) if offset > 0 => {
-                // Reservations are made once that is done.
+                // A run only makes reservations after it has settled the earlier runs.
                 scan.is_unsettled &= !same_boot || intent.reservation == 0;
                 scan.open.insert(intent.call, (UnfinishedCall { intent, same_boot }, number));
             }
@@ -97,21 +98,22 @@ fn read(scan: &mut Scan, dir: &Path, number: u64, boot_id: &str, is_last: bool) 
     }
 }
 
-/// Says whether a crash explains what stands at the reader's place. While the machine runs on, a killed process leaves
-/// at most the beginning of one record. When the machine itself stopped, what was not yet synced may be anything; but
-/// damage before what a later record knows to be synced is damage.
+/// Checks that a crash explains the invalid data at the reader's position.
+///
+/// Without a reboot, a killed process leaves at most one partial record. After a machine failure, unsynced data can
+/// contain anything. Invalid data before an offset that a later record marks as synced is always corruption.
 fn check_torn(reader: &Reader, length: u64, same_boot: bool) -> Result<(), JournalError> {
     let offset = reader.offset();
     let bytes = fs::read(reader.path()).map_err(|source| JournalError::io(reader.path(), source))?;
     let rest = &bytes[usize::try_from(offset.min(length)).unwrap_or(0)..];
     if same_boot && codec::decode(rest) != Frame::Short {
-        return Err(JournalError::damaged(reader.path(), offset, "a record in the middle is damaged"));
+        return Err(JournalError::damaged(reader.path(), offset, "a record in the middle of the file is corrupt"));
     }
     for start in 1..rest.len() {
         if let Frame::Whole { synced, .. } = codec::decode(&rest[start..])
             && (same_boot || synced > offset)
         {
-            return Err(JournalError::damaged(reader.path(), offset, "records behind it are whole"));
+            return Err(JournalError::damaged(reader.path(), offset, "a corrupt record is followed by valid records"));
         }
     }
     Ok(())
@@ -119,7 +121,7 @@ fn check_torn(reader: &Reader, length: u64, same_boot: bool) -> Result<(), Journ
 
 fn cut(dir: &Path, path: &Path, keep: u64, length: u64) -> Result<bool, JournalError> {
     let failed = |source| JournalError::io(path, source);
-    tracing::warn!(file = %path.display(), keep, dropped = length - keep, "cut the torn end off the usage journal");
+    tracing::warn!(file = %path.display(), keep, dropped = length - keep, "removed an incomplete record from the end of the usage journal");
     if keep == 0 {
         fs::remove_file(path).map_err(failed)?;
         segment::sync_dir(dir).map_err(failed)?;

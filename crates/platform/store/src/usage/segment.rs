@@ -1,4 +1,4 @@
-//! Segments: the journal's files, how they are named, made and read. Which records mean what is not known here.
+//! Names, lists and reads segments, which are the journal's files. This module does not interpret records.
 
 use super::codec::{self, Frame, Record};
 use std::fs::{self, File};
@@ -10,36 +10,36 @@ const PREFIX: &str = "usage-";
 const SUFFIX: &str = ".journal";
 const CHUNK: usize = 256 * 1024;
 
-/// Why the journal cannot be read or opened.
+/// An error that occurs while opening or reading the journal.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// Another process has it open.
+    /// Another process has the journal open.
     #[error("{0} is in use by another process")]
     Busy(String),
-    /// The disk refuses.
+    /// A file system operation failed.
     #[error("{path}: {source}")]
     Io {
-        /// Which file or folder.
+        /// The path of the file or directory.
         path: String,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A record is damaged that no crash could have damaged. Nothing was changed.
-    #[error("{file} is damaged at byte {offset}: {problem}")]
+    /// A record is corrupt in a way that a crash cannot explain. The journal was not modified.
+    #[error("{file} is corrupt at byte {offset}: {problem}")]
     Damaged {
-        /// Which file.
+        /// The path of the segment.
         file: String,
-        /// Where.
+        /// The byte offset of the record.
         offset: u64,
-        /// How.
+        /// A description of the corruption.
         problem: &'static str,
     },
-    /// A newer version of this program wrote it. Nothing was changed.
-    #[error("{file} holds a record of version {version} at byte {offset}: use a newer gatewayd")]
+    /// A record was written by a newer release. The journal was not modified.
+    #[error("{file} contains a record with format version {version} at byte {offset}; upgrade gatewayd to read it")]
     Newer {
-        /// Which file.
+        /// The path of the segment.
         file: String,
-        /// Where.
+        /// The byte offset of the record.
         offset: u64,
         /// The record's version.
         version: u8,
@@ -60,19 +60,19 @@ impl JournalError {
     }
 }
 
-/// A place in the journal.
+/// A position in the journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub(super) segment: u64,
     pub(super) offset: u64,
 }
 
-/// The file of a segment.
+/// Returns the path of a segment's file.
 pub(super) fn path(dir: &Path, segment: u64) -> PathBuf {
     dir.join(format!("{PREFIX}{segment:012}{SUFFIX}"))
 }
 
-/// The segments in a folder, in order.
+/// Returns the numbers of the segments in a directory, in order.
 pub(super) fn list(dir: &Path) -> Result<Vec<u64>, JournalError> {
     let mut segments = Vec::new();
     for entry in fs::read_dir(dir).map_err(|source| JournalError::io(dir, source))? {
@@ -85,17 +85,17 @@ pub(super) fn list(dir: &Path) -> Result<Vec<u64>, JournalError> {
     Ok(segments)
 }
 
-/// Makes the names in a folder durable.
+/// Syncs a directory, which makes its entries durable.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Reads one segment from a place to a place.
+/// A buffered reader for a range of one segment.
 pub(super) struct Reader {
     file: File,
     path: PathBuf,
     buffer: Vec<u8>,
-    /// Place in the file of the first byte of `buffer` that was not given out yet.
+    /// The file offset of the first unconsumed byte in `buffer`.
     offset: u64,
     start: usize,
 }
@@ -111,7 +111,7 @@ impl Reader {
         &self.path
     }
 
-    /// Place behind what was given out.
+    /// Returns the offset after the last consumed record.
     pub(super) fn offset(&self) -> u64 {
         self.offset
     }
@@ -120,7 +120,7 @@ impl Reader {
         Ok(self.file.metadata().map_err(|source| JournalError::io(&self.path, source))?.len())
     }
 
-    /// The next record that ends at `limit` or before; `None` exactly at `limit`.
+    /// Returns the next record, which must end at or before `limit`. Returns `None` once `limit` is reached.
     pub(super) fn next(&mut self, limit: u64) -> Result<Option<(Record, u64)>, JournalError> {
         if self.offset >= limit {
             return Ok(None);
@@ -131,13 +131,13 @@ impl Reader {
                 self.offset += bytes as u64;
                 Ok(Some((record, synced)))
             }
-            Frame::Short => Err(JournalError::damaged(&self.path, self.offset, "the record is cut off")),
+            Frame::Short => Err(JournalError::damaged(&self.path, self.offset, "the record is truncated")),
             Frame::Bad(problem) => Err(JournalError::damaged(&self.path, self.offset, problem)),
             Frame::Newer(version) => Err(JournalError::newer(&self.path, self.offset, version)),
         }
     }
 
-    /// What stands next, reading more of the file when the buffer does not say.
+    /// Decodes the next frame without consuming it, refilling the buffer if necessary.
     pub(super) fn peek(&mut self, limit: u64) -> Result<Frame, JournalError> {
         match codec::decode(&self.buffer[self.start..]) {
             Frame::Short => {
@@ -148,7 +148,7 @@ impl Reader {
         }
     }
 
-    /// Reads anew from the present place on.
+    /// Refills the buffer from the current offset.
     fn fill(&mut self, limit: u64) -> Result<(), JournalError> {
         let left = usize::try_from(limit.saturating_sub(self.offset)).unwrap_or(usize::MAX);
         self.buffer.resize(left.min(CHUNK), 0);

@@ -1,7 +1,7 @@
-//! How far a journal is in the database, as the database itself knows it, and what is lost for good.
+//! Stores each journal's shipping position in the database, and records gaps of permanently lost usage.
 //!
-//! The place is written in the transaction of the rows. So a database that comes back from an older dump says itself what
-//! it lacks, and the shipper goes back there.
+//! The position is written in the same transaction as the usage records. A database restored from an older dump
+//! therefore shows what it lacks, and the shipper rewinds to that position.
 
 use super::segment::Position;
 use crate::db::sql::{Row, sql};
@@ -12,25 +12,25 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-/// Which journal, and of which node.
+/// The identity of a journal and of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct JournalId {
     id: [u8; 16],
     pub(super) node: u64,
 }
 
-/// Where a journal's own id stands, in its folder.
+/// The name of the file in the journal's directory that contains the journal's ID.
 const NAME: &str = "id";
 
 impl JournalId {
-    /// The id of the journal in a folder; a new one where the journal is new.
+    /// Loads the ID of the journal in a directory, or generates an ID for a new journal.
     pub(super) fn of(dir: &Path, node: NodeId, is_new: bool) -> io::Result<Self> {
         let path = dir.join(NAME);
         let mut id = [0; 16];
         let known =
             !is_new && fs::read_to_string(&path).is_ok_and(|text| hex::decode_to_slice(text.trim(), &mut id).is_ok());
         if !known {
-            // Under a new id all that is there is shipped anew, which adds no row twice.
+            // With a new ID the whole journal is shipped again, which creates no duplicates.
             getrandom::fill(&mut id).map_err(|error| io::Error::other(error.to_string()))?;
             fs::write(path, hex::encode(id))?;
         }
@@ -38,26 +38,26 @@ impl JournalId {
     }
 }
 
-/// Where the database has come to in a journal.
+/// The position up to which the database contains a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ShipPosition {
     pub(super) at: Position,
-    /// When that was written, by the wall clock.
+    /// The wall-clock time at which the position was written.
     pub(super) wall_us: u64,
 }
 
-/// Rows of a time that neither the database nor a journal has any more.
+/// A period whose usage records are missing from both the database and the journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Gap {
-    /// Whose journal it was.
+    /// The node that owned the journal.
     pub node: u64,
-    /// From when on rows may be missing, in microseconds of the wall clock.
+    /// The start of the period in which records may be missing, in wall-clock microseconds.
     pub from_wall_us: u64,
-    /// Until when.
+    /// The end of that period.
     pub to_wall_us: u64,
 }
 
-/// Reads it; none when the database knows nothing of the journal.
+/// Loads a journal's position. Returns `None` if the database has no position for the journal.
 pub(super) async fn load(database: &Database, journal: JournalId) -> Result<Option<ShipPosition>, sqlx::Error> {
     let query = sql("SELECT segment, position, at FROM usage_shipped WHERE journal = $1").bind(journal.id);
     let read = |row: Row| {
@@ -67,7 +67,7 @@ pub(super) async fn load(database: &Database, journal: JournalId) -> Result<Opti
     database.first(query).await?.map(read).transpose()
 }
 
-/// Goes on from one place to the next; false when the database is somewhere else.
+/// Advances the position from `from` to `to`. Returns `false` if the stored position is not `from`.
 pub(super) async fn advance(
     change: &mut Change,
     journal: JournalId,
@@ -95,7 +95,7 @@ pub(super) async fn advance(
     Ok(change.run(query).await? > 0)
 }
 
-/// Notes a gap; once more changes nothing.
+/// Records a gap. Recording the same gap again has no effect.
 pub(super) async fn note_gap(
     change: &mut Change,
     journal: JournalId,
@@ -112,14 +112,15 @@ pub(super) async fn note_gap(
     change.run(insert).await.map(drop)
 }
 
-/// Every gap, the oldest first.
+/// Returns all gaps, oldest first.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn gaps(database: &Database) -> Result<Vec<Gap>, sqlx::Error> {
     let rows = database.all(sql("SELECT node, from_at, to_at FROM usage_gaps ORDER BY from_at, node")).await?;
     let read = |row: &Row| {
-        let (from_wall_us, to_wall_us) = (row.whole("from_at")?, row.whole("to_at")?);
+        let from_wall_us = row.whole("from_at")?;
+        let to_wall_us = row.whole("to_at")?;
         Ok(Gap { node: row.whole("node")?, from_wall_us, to_wall_us })
     };
     rows.iter().map(read).collect()

@@ -1,7 +1,8 @@
-//! Carries ended calls, and what was decided of requests, from the journal to the database, each once, however often either of them fails.
+//! Ships completed attempts and decisions from the journal to the database exactly once, regardless of failures on
+//! either side.
 //!
-//! A database that comes back from an older dump gets again what it lacks, as far as the journal reaches; what that has
-//! no more is noted as a gap.
+//! A database restored from an older dump receives its missing records again, as far back as the journal reaches.
+//! Anything older is recorded as a gap.
 
 use super::codec::Record;
 use super::decisions::{self, LooseSlots, Packer};
@@ -10,46 +11,48 @@ use super::position;
 use super::record::{Intent, Settled};
 use super::rows;
 use super::segment::{self, JournalError, Position, Reader};
-use super::shipped;
+use super::ship_position;
 use super::tags::TagLimit;
 use crate::db::Database;
 use base::clock::boot_us;
 use jobs::{Job, Jobs, Schedule, blocking};
 use std::time::Duration;
 
-/// Rows of one transaction at the most.
+/// The maximum number of records in one transaction.
 const BATCH_MAX: usize = 4_096;
-/// How long rows gather: a transaction costs more than its rows do.
+/// The time for which records accumulate between runs, because a transaction costs more than its rows.
 const IDLE: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// How often the database is asked where it stands.
+/// The interval between checks of the position stored in the database.
 const LOOK_US: u64 = 2_000_000;
 
-/// Why rows are not shipped now. They stay in the journal.
+/// An error that prevents shipping. The records remain in the journal.
 #[derive(Debug, thiserror::Error)]
 pub enum ShipError {
-    /// The database does not take them.
-    #[error("the database does not take usage rows: {0}")]
+    /// The database write failed.
+    #[error("failed to write usage records to the database: {0}")]
     Database(#[from] sqlx::Error),
     /// The journal cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The database is not where it was: it was replaced by another one. The next try begins where it stands.
-    #[error("the database has gone back")]
+    /// The position in the database changed unexpectedly, because the database was replaced. The next attempt resumes
+    /// from the new position.
+    #[error("the database was rolled back to an earlier state")]
     WentBack,
 }
 
-/// Ships a journal's rows. One for each journal, started once what earlier lives left behind is written off.
+/// The job that ships a journal's records to the database. Each journal has one shipper, which starts after the open
+/// attempts of earlier runs are written off.
 pub struct Shipper {
     journal: Journal,
     database: Database,
-    /// Everything before this is in the database, or lost.
+    /// The position before which every record is either in the database or lost.
     at: Position,
-    /// Where the database stands, as it said when it was asked: nowhere, if it does not know the journal.
+    /// The last known position in the database, or `None` if the database has no position for this journal.
     in_database: Option<Position>,
-    /// When it was asked last; none after a failure.
+    /// The time at which the position in the database was last checked. It is `None` after a failure.
     looked_us: Option<u64>,
-    /// Stands at `at`; none when it has to be opened first.
+    /// A reader positioned at `at`, or `None` if a reader must be opened first.
     reader: Option<Reader>,
     batch: Vec<(Intent, Settled)>,
     decisions: Packer,
@@ -58,11 +61,13 @@ pub struct Shipper {
 }
 
 impl Shipper {
-    /// Goes on where the last one came to.
+    /// Creates a shipper that resumes from the saved position.
     pub fn new(journal: Journal, database: Database) -> Self {
         let at = position::load(journal.writer().dir());
         let batch = Vec::new();
-        let (decisions, loose, tags) = (Packer::default(), LooseSlots::default(), TagLimit::default());
+        let decisions = Packer::default();
+        let loose = LooseSlots::default();
+        let tags = TagLimit::default();
         Self { journal, database, at, in_database: None, looked_us: None, reader: None, batch, decisions, loose, tags }
     }
 
@@ -71,16 +76,16 @@ impl Shipper {
         let schedule = Schedule::every(IDLE).retry(2 * IDLE, BACKOFF_MAX).with_final_run();
         jobs.schedule(Job::new("usage-records").uses_database(), schedule, self, |shipper| {
             Box::pin(async move {
-                shipper.ship().await.map_err(|error| format!("{error}. The records stay in the journal"))?;
+                shipper.ship().await.map_err(|error| format!("{error}; the records remain in the journal"))?;
                 Ok(())
             })
         });
     }
 
-    /// Ships all that the journal holds now; says how many ends of calls that were.
+    /// Ships everything that is currently in the journal, and returns the number of completed attempts shipped.
     ///
     /// # Errors
-    /// See [`ShipError`]; it can be tried again at any time.
+    /// See [`ShipError`]. It is always safe to retry.
     pub async fn ship(&mut self) -> Result<usize, ShipError> {
         let now = boot_us();
         if self.looked_us.is_none_or(|looked| now.saturating_sub(looked) > LOOK_US) {
@@ -96,17 +101,18 @@ impl Shipper {
         shipped
     }
 
-    /// Asks the database where it stands, and goes back there.
+    /// Reads the position from the database and rewinds to it if necessary.
     async fn look(&mut self) -> Result<(), ShipError> {
-        let shipped = shipped::load(&self.database, self.journal.id()).await?;
+        let shipped = ship_position::load(&self.database, self.journal.id()).await?;
         let stands = shipped.map(|shipped| shipped.at);
-        let (is_first, end) = (self.looked_us.is_none() && self.in_database.is_none(), self.journal.writer().end());
+        let is_first = self.looked_us.is_none() && self.in_database.is_none();
+        let end = self.journal.writer().end();
         if stands != self.in_database || is_first {
             let at = stands.unwrap_or_default();
             if at < self.at && self.in_database.is_some() {
-                tracing::warn!("the database is older than it was; usage rows are shipped again");
+                tracing::warn!("the database was rolled back to an earlier state; resending usage records");
             }
-            // A journal that was itself replaced by an older one has nothing for a database that is further.
+            // If the journal itself was replaced by an older copy, the database can be ahead of its end.
             (self.at, self.in_database, self.reader) = (at.min(end), stands, None);
         }
         let dir = self.journal.writer().dir().to_owned();
@@ -117,14 +123,18 @@ impl Shipper {
         Ok(())
     }
 
-    /// Goes on with the first segment there is, and notes that what was before it is lost.
+    /// Skips to the first remaining segment, and records a gap for the lost records before it.
     async fn skip(&mut self, first: u64, from_wall_us: u64) -> Result<(), ShipError> {
         let at = Position { segment: first, offset: 0 };
         let to_wall_us = blocking::in_place(|| self.first_call_from(at))?.unwrap_or_else(base::clock::wall_us);
-        tracing::error!(from_wall_us, to_wall_us, "usage rows of this time are lost: no journal reaches back to it");
+        tracing::error!(
+            from_wall_us,
+            to_wall_us,
+            "usage records for this period are lost because the journal no longer contains them"
+        );
         let mut change = self.database.begin().await?;
-        shipped::note_gap(&mut change, self.journal.id(), from_wall_us, to_wall_us).await?;
-        if !shipped::advance(&mut change, self.journal.id(), self.in_database, at).await? {
+        ship_position::note_gap(&mut change, self.journal.id(), from_wall_us, to_wall_us).await?;
+        if !ship_position::advance(&mut change, self.journal.id(), self.in_database, at).await? {
             return Err(ShipError::WentBack);
         }
         change.commit().await?;
@@ -132,7 +142,7 @@ impl Shipper {
         Ok(())
     }
 
-    /// Returns the start time of the first call in a segment.
+    /// Returns the start time of the first attempt in a segment.
     fn first_call_from(&self, at: Position) -> Result<Option<u64>, JournalError> {
         let mut reader = Reader::open(self.journal.writer().dir(), at)?;
         let limit = reader.length()?;
@@ -145,10 +155,11 @@ impl Shipper {
     }
 
     async fn ship_on(&mut self) -> Result<usize, ShipError> {
-        let (from, end) = (self.at, self.journal.writer().end());
+        let from = self.at;
+        let end = self.journal.writer().end();
         let mut shipped = 0;
         while self.at < end {
-            // Taken out, so that after a failure, or when this future is dropped, reading begins at `at` again.
+            // The reader is moved out of `self`, so that reading restarts from `at` after a failure or cancellation.
             let (next, reader) = blocking::in_place(|| self.read(end))?;
             if !self.batch.is_empty() || self.decisions.count() > 0 {
                 let mut change = match self.batch.is_empty() {
@@ -156,7 +167,7 @@ impl Shipper {
                     false => rows::begin_with(&self.database, &mut self.batch).await?,
                 };
                 let added = decisions::add_decisions(&mut change, self.journal.id().node, &self.decisions).await?;
-                if !shipped::advance(&mut change, self.journal.id(), self.in_database, next).await? {
+                if !ship_position::advance(&mut change, self.journal.id(), self.in_database, next).await? {
                     return Err(ShipError::WentBack);
                 }
                 change.commit().await?;
@@ -174,7 +185,7 @@ impl Shipper {
         Ok(shipped)
     }
 
-    /// Reads a batch; says where it ends, and what goes on reading there.
+    /// Reads one batch. Returns the position after the batch and a reader that continues from there.
     fn read(&mut self, end: Position) -> Result<(Position, Option<Reader>), JournalError> {
         self.batch.clear();
         self.decisions.clear();
@@ -198,7 +209,7 @@ impl Shipper {
         Ok((Position { offset: reader.offset(), ..self.at }, Some(reader)))
     }
 
-    /// Opens the segment of the position, or the first there is behind it.
+    /// Opens the segment at the current position, or the next segment that exists.
     fn open(&mut self) -> Result<Reader, JournalError> {
         let dir = self.journal.writer().dir();
         let there = segment::list(dir)?.into_iter().find(|&segment| segment >= self.at.segment);
@@ -208,7 +219,7 @@ impl Shipper {
         Reader::open(dir, self.at)
     }
 
-    /// What a projection that does not know its rows by their ids would do.
+    /// Injects duplicate records, as a projection that does not deduplicate by ID would.
     #[cfg(feature = "sabotage")]
     async fn repeat(&self) -> Result<(), ShipError> {
         if !base::faults::are_on("repeat-rows") {
@@ -226,10 +237,10 @@ impl Shipper {
     fn acknowledge(&self) {
         let writer = self.journal.writer();
         if let Err(error) = position::save(writer.dir(), self.at) {
-            tracing::warn!(%error, "cannot note how far usage rows are shipped");
+            tracing::warn!(%error, "failed to save the usage journal position");
         }
         if let Err(error) = writer.trim(self.at) {
-            tracing::warn!(%error, "cannot remove a shipped segment of the usage journal");
+            tracing::warn!(%error, "failed to delete a usage journal segment that is already in the database");
         }
     }
 }

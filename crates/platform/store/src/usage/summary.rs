@@ -1,27 +1,29 @@
-//! Reports: what was used in a period by key, user, team, model, provider, tag, session, day or month.
+//! Usage reports for a period, grouped by key, user, team, model, provider, tag, session, day or month.
 //!
-//! The database sums usage rows up as they come (`migrations/*/*_usage_sums*.sql`): by whole quarters of an hour, and by whole days, months and years in UTC.
-//! A report reads these, and single rows only where its period begins or ends within a quarter of an hour.
+//! The database aggregates usage records on insert (`migrations/*/*_usage_sums*.sql`), by quarter hour and by UTC day,
+//! month and year. A report reads these totals, and reads individual records only if its period starts or ends inside a
+//! quarter hour.
 
 use super::days::{Days, date};
-use super::parts::{self, HAS_ANY};
 use super::period::{Period, QUARTER_US, inside};
+use super::rollups::{self, HAS_ANY};
 use crate::calendar::Calendar;
 use crate::db::Database;
 use crate::db::sql::{Query, Row, sql, sql_among, sql_of};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 
-/// Most tokens that a call counts for in sums.
+/// The maximum number of tokens that one attempt adds to the totals.
 pub(super) const TOKENS_MAX: u64 = 1_000_000_000_000;
-/// Ten thousand dollars: ten million tokens of the dearest models cost less.
+/// The maximum cost that one attempt adds to the totals: $10,000, which is more than ten million tokens of the most
+/// expensive models cost.
 pub(crate) const COST_MAX: u64 = 10_000_000_000_000;
 const DAY_US: u64 = 86_400_000_000;
 
-/// Says in SQL whether a row is a call, and no correction.
+/// The SQL condition that selects attempts and excludes corrections.
 pub(super) const IS_CALL: &str = "request_id NOT LIKE 'cor%'";
 
-/// The columns of every table of totals. The number of successful calls is derived from them.
+/// The columns of every table of totals. The number of successful attempts is derived from them.
 pub(super) const SUMS: [&str; 11] = [
     "calls",
     "cut",
@@ -36,21 +38,24 @@ pub(super) const SUMS: [&str; 11] = [
     "unreachable",
 ];
 
-/// Why there is no report.
+/// An error that prevents a report.
 #[derive(Debug, thiserror::Error)]
 pub enum SummaryError {
-    /// The database does not answer.
+    /// The database query failed.
     #[error(transparent)]
     Database(#[from] sqlx::Error),
-    /// The period cuts a quarter of an hour whose rows are gone.
-    #[error("cuts a quarter of an hour of which only the sum is kept: name a whole one, as 10:00 or 10:15")]
+    /// The period covers part of a quarter hour whose records have been deleted.
+    #[error(
+        "Only 15-minute totals are kept for this period. Start and end the time range on a quarter hour, e.g. 10:00 \
+         or 10:15."
+    )]
     OnlySum,
-    /// There would be more rows than anybody reads.
-    #[error("the report would have more than {max} rows: name a shorter time, or fewer things in `by`", max = super::report::REPORT_ROWS_MAX)]
+    /// The report would exceed the maximum number of rows.
+    #[error("The report would have more than {max} rows. Choose a shorter time range or group by fewer fields.", max = super::report::REPORT_ROWS_MAX)]
     TooLong,
 }
 
-/// What rows are summed by.
+/// A dimension by which usage is grouped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum By {
     /// The API key.
@@ -59,22 +64,22 @@ pub enum By {
     User,
     /// The team.
     Team,
-    /// The model that was asked for.
+    /// The requested model.
     Model,
     /// The target that was called.
     Provider,
-    /// What the request or its key was tagged with.
+    /// The tag of the request or of its key.
     Tag,
-    /// The session, where the key has any.
+    /// The session, if the key uses sessions.
     Session,
-    /// The day of the quotas in which the call counts.
+    /// The quota day in which the attempt was counted.
     Day,
-    /// The month of that day.
+    /// The month of the quota day.
     Month,
 }
 
 impl By {
-    /// Every way.
+    /// All dimensions.
     pub const ALL: [Self; 9] = [
         Self::Key,
         Self::User,
@@ -87,7 +92,7 @@ impl By {
         Self::Month,
     ];
 
-    /// Its name, as in addresses.
+    /// Returns the name of the dimension, as used in URLs.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Key => "key",
@@ -102,14 +107,15 @@ impl By {
         }
     }
 
-    /// The way of that name.
+    /// Parses the name of a dimension.
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|by| by.as_str() == name)
     }
 
-    /// What it is in a usage row and in a sum, where `at` says when that began, in quarters of an hour.
+    /// Returns the SQL expression for this dimension in a usage record or a total. `at` is the expression for the row's
+    /// start time in quarter hours.
     pub(super) fn column(self, at: &str) -> String {
-        // Sums have an empty id for none.
+        // The totals tables represent a missing ID as an empty ID.
         let id = |column| format!("CASE WHEN length({column}) = 16 THEN {column} END");
         match self {
             Self::Key => id("key_id"),
@@ -119,12 +125,13 @@ impl By {
             Self::Provider => "provider".to_owned(),
             Self::Tag => "coalesce(tag, '')".to_owned(),
             Self::Session => id("session_id"),
-            // Where the ledger counted it, else the quarter of an hour in which it began: zones differ by these.
+            // Use the day in which the ledger counted the row. Otherwise use its quarter hour, because time zone
+            // offsets are multiples of a quarter hour.
             Self::Day | Self::Month => format!("CASE WHEN day > 0 THEN day ELSE {at} * {QUARTER_US} END"),
         }
     }
 
-    /// The name of what has its id in this column.
+    /// Returns the SQL expression that looks up the name for the ID in the column `what`.
     pub(super) fn name_of(self, what: &str) -> String {
         match self {
             Self::Key => format!("(SELECT name FROM api_keys WHERE id = {what})"),
@@ -134,59 +141,61 @@ impl By {
         }
     }
 
-    /// Whether the largest come first, rather than the earliest.
+    /// Returns whether results are sorted by descending size instead of by time.
     fn is_by_size(self) -> bool {
         !matches!(self, Self::Day | Self::Month)
     }
 }
 
-/// The sum of some rows.
+/// The totals of a group of usage records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageSum {
-    /// The id of the key, user, team or session, else the name, day or month; empty for calls that have none.
+    /// The ID of the key, user, team or session, or else the name, day or month. It is empty for attempts that have no
+    /// such value.
     pub of: String,
-    /// The name of that key, user or team.
+    /// The name of the key, user or team.
     pub name: Option<String>,
-    /// Upstream calls.
+    /// The number of upstream attempts.
     pub calls: u64,
-    /// Calls that succeeded.
+    /// The number of successful attempts.
     pub ok: u64,
-    /// Those that broke off.
+    /// The number of attempts that were cut off.
     pub cut: u64,
-    /// Those of which nobody knows the end.
+    /// The number of attempts with an unknown outcome.
     pub lost: u64,
-    /// Tokens of prompts.
+    /// The number of input tokens.
     pub prompt_tokens: u64,
-    /// Tokens of answers.
+    /// The number of output tokens.
     pub completion_tokens: u64,
-    /// Tokens charged.
+    /// The number of charged tokens.
     pub charged_tokens: u64,
-    /// What they cost, as far as prices were known. Corrections of a closed month may be below zero.
+    /// The cost of the usage that had a price. Corrections of a closed month can make it negative.
     pub cost_nano_usd: i64,
-    /// Calls whose cost may not be what their provider bills.
+    /// The number of attempts whose cost may differ from the provider's bill.
     #[serde(default)]
     pub incomplete: u64,
-    /// Calls that the provider answered with a 4xx or 5xx status.
+    /// The number of attempts for which the provider returned a 4xx or 5xx status.
     #[serde(default)]
     pub provider_errors: u64,
     /// The sum of `cut` and `lost`.
     #[serde(default)]
     pub interrupted: u64,
-    /// Requests that the gateway rejected. They are not part of `calls`.
+    /// The number of requests that the gateway rejected. They are not part of `calls`.
     #[serde(default)]
     pub rejected: u64,
-    /// Requests that failed because the gateway could not connect to a provider. They are not part of `calls`.
+    /// The number of requests that failed because the gateway could not connect to a provider. They are not part of
+    /// `calls`.
     #[serde(default)]
     pub unreachable: u64,
 }
 
 impl UsageSum {
-    /// Nothing yet, of the same.
+    /// Returns empty totals for the same group as `other`.
     fn of(other: &Self) -> Self {
         Self { of: other.of.clone(), name: other.name.clone(), ..Self::default() }
     }
 
-    /// Returns whether the total includes a call or a correction, and not only unsent requests.
+    /// Returns whether the total includes an attempt or a correction, and not only unsent requests.
     pub fn has_usage(&self) -> bool {
         self.calls > 0 || self.cost_nano_usd != 0
     }
@@ -219,7 +228,8 @@ impl UsageSum {
     }
 }
 
-/// What was used in a period: the largest first, days and months in their order.
+/// Returns the usage in a period, grouped by one dimension. Days and months are sorted by time, and other groups by
+/// descending size.
 ///
 /// # Errors
 /// See [`SummaryError`].
@@ -254,7 +264,7 @@ pub async fn usage_sums(
             }
         }
     }
-    // Asked last: rows that are there now were there before.
+    // Check this last. Records that still exist now also existed during the queries above.
     for quarter in cut {
         if !has_rows(database, quarter).await? {
             return Err(SummaryError::OnlySum);
@@ -267,9 +277,10 @@ pub async fn usage_sums(
     Ok(sums)
 }
 
-/// Sums of sessions have all calls, in the order of time.
+/// Builds a query on the session totals, which cover all attempts and are ordered by time.
 fn of_sessions(what: &str, columns: &str, period: Period) -> Query {
-    let (inside, added_up) = (inside("quarter"), added_up(&SUMS));
+    let inside = inside("quarter");
+    let added_up = added_up(&SUMS);
     period.bind_quarters(sql_of(format!(
         "SELECT {what} AS what, {added_up}, NULL AS name FROM (SELECT {columns}, {added_up} FROM usage_sessions \
          WHERE quarter >= $1 - $2 AND quarter < $4 + $5 AND {inside} GROUP BY {columns}) AS s GROUP BY 1"
@@ -277,7 +288,8 @@ fn of_sessions(what: &str, columns: &str, period: Period) -> Query {
 }
 
 fn of_groups(by: By, period: Period) -> Query {
-    let (parts, added_up) = (parts::of(period), added_up(&SUMS));
+    let parts = rollups::of(period);
+    let added_up = added_up(&SUMS);
     let text = format!(
         "SELECT s.*, {name} AS name FROM (SELECT {what} AS what, {added_up} FROM (SELECT group_id, {added_up} FROM ({parts}) AS parts \
          GROUP BY group_id {HAS_ANY}) AS g JOIN usage_groups ON id = group_id GROUP BY 1) AS s",
@@ -287,7 +299,7 @@ fn of_groups(by: By, period: Period) -> Query {
     period.bind_quarters(sql_of(text))
 }
 
-/// The rows of one quarter of an hour that are in the period.
+/// Builds the query that aggregates the records of one quarter hour that fall within the period.
 fn of_rows(by: By, period: Period, quarter: u64) -> Query {
     let text = format!(
         "SELECT s.*, {name} AS name FROM (SELECT {what} AS what, {sums} \
@@ -301,7 +313,7 @@ fn of_rows(by: By, period: Period, quarter: u64) -> Query {
     period.bind(sql_of(text)).bind(from).bind(period.end_us().min((quarter + 1) * QUARTER_US))
 }
 
-/// Whether a quarter of an hour still has all rows that were summed up.
+/// Returns whether all records that were aggregated for a quarter hour still exist.
 pub(super) async fn has_rows(database: &Database, quarter: u64) -> Result<bool, sqlx::Error> {
     let query = sql("SELECT (SELECT count(*) FROM usage_entries WHERE started_at >= $1 AND started_at < $2) AS kept, \
                      (SELECT CAST(coalesce(sum(calls), 0) AS BIGINT) FROM usage_sessions WHERE quarter = $3) AS summed")
@@ -331,7 +343,8 @@ pub(super) fn rows_added_up() -> String {
     )
 }
 
-/// The sum of a column. An amount that only a lying upstream can report counts for so much that the sum cannot overflow.
+/// Returns the SQL that sums a column, capping each attempt at `most` so that a false report from an upstream cannot
+/// overflow the sum.
 pub(super) fn capped(column: &str, most: u64) -> String {
     format!(
         "CAST(coalesce(sum(CASE WHEN {column} > {most} AND {IS_CALL} THEN {most} ELSE {column} END), 0) AS BIGINT) AS {column}"
@@ -351,7 +364,7 @@ fn read(row: &Row, by: By, calendar: &Calendar) -> Result<UsageSum, sqlx::Error>
         }
         By::Model | By::Provider | By::Tag => row.text("what")?,
         By::Day => date(day()?),
-        // Without the day.
+        // Strip the day from the date.
         By::Month => date(day()?).rsplit_once('-').map(|(month, _)| month.to_owned()).unwrap_or_default(),
     };
     let name = match by {
@@ -361,7 +374,7 @@ fn read(row: &Row, by: By, calendar: &Calendar) -> Result<UsageSum, sqlx::Error>
     Ok(UsageSum { of, name, ..read_sum(row)? })
 }
 
-/// What a row has of [`SUMS`].
+/// Reads the [`SUMS`] columns from a row.
 pub(super) fn read_sum(row: &Row) -> Result<UsageSum, sqlx::Error> {
     let calls = row.whole("calls")?;
     let cut = row.whole("cut")?;
@@ -387,10 +400,10 @@ pub(super) fn read_sum(row: &Row) -> Result<UsageSum, sqlx::Error> {
     })
 }
 
-/// Returns the start of the quarter hour in which each of these keys last made a call, in microseconds of the wall clock.
+/// Returns the start of the quarter hour of each key's last attempt, in wall-clock microseconds.
 ///
 /// # Errors
-/// Fails if the database is unavailable.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn last_used(database: &Database, keys: &[[u8; 16]]) -> Result<HashMap<[u8; 16], u64>, sqlx::Error> {
     if keys.is_empty() {
         return Ok(HashMap::new());

@@ -1,5 +1,7 @@
-//! The tags of calls. Clients choose them, and each has sums of its own, so that a key has only so many different ones in a day. A call
-//! without one has that of its key.
+//! Limits and defaults for usage tags.
+//!
+//! Clients choose tags and each tag gets its own totals, so the number of distinct tags per key and day is limited. An
+//! attempt without a tag gets its key's tag.
 
 use super::record::{Intent, Settled};
 use crate::db::Change;
@@ -7,16 +9,16 @@ use crate::db::sql::sql_of;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-/// What calls are tagged with that come with too many others.
+/// The tag that replaces tags beyond the limit.
 pub(super) const OTHER: &str = "other";
 const OF_KEY_MAX: usize = 100;
-/// Of all keys together, so that many keys with many tags take no more than some megabytes.
+/// The maximum number of tags across all keys, which bounds memory use to a few megabytes.
 const ALL_MAX: usize = 50_000;
-/// Most keys of one query; a power of two.
+/// The maximum number of keys in one query; a power of two.
 const KEYS_MAX: usize = 1_024;
 const DAY_US: u64 = 86_400_000_000;
 
-/// The tags that the calls of a day came with, as far as this process has seen them.
+/// The distinct tags that this process has seen on the current day, by key.
 #[derive(Debug, Default)]
 pub(super) struct TagLimit {
     day: u64,
@@ -25,7 +27,7 @@ pub(super) struct TagLimit {
 }
 
 impl TagLimit {
-    /// Replaces the tag of a call that has one too many.
+    /// Replaces the tag of an attempt with [`OTHER`] if the tag would exceed a limit.
     pub(super) fn hold(&mut self, intent: &mut Intent) {
         let Some(tag) = &mut intent.tag else { return };
         let day = intent.started_wall_us / DAY_US;
@@ -45,7 +47,8 @@ impl TagLimit {
     }
 }
 
-/// Gives calls without a tag that of their key. Each key is looked up once: many rows are of few keys.
+/// Assigns the key's tag to each record without a tag. Each key is looked up only once, because many records share a
+/// few keys.
 pub(super) async fn add_those_of_keys(change: &mut Change, rows: &mut [(Intent, Settled)]) -> Result<(), sqlx::Error> {
     let without = rows.iter().map(|(intent, _)| intent).filter(|intent| intent.tag.is_none());
     let keys = without.map(|intent| intent.key_id).collect();
@@ -66,10 +69,10 @@ pub(super) async fn of_keys(
     let keys: Vec<[u8; 16]> = keys.into_iter().collect();
     let mut tags = HashMap::<[u8; 16], Arc<str>>::new();
     for keys in keys.chunks(KEYS_MAX) {
-        // A power of two, so that few statements are prepared: the last key is asked for more than once.
+        // Pad to a power of two by repeating the last key, which keeps the number of prepared statements small.
         let count = keys.len().next_power_of_two();
         let places = (1..=count).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
-        // A key without one has that of its user, or of its team.
+        // A key without a tag inherits the tag of its user or its team.
         let query = sql_of(format!(
             "SELECT k.id, coalesce(k.tag, u.tag, t.tag) AS tag FROM api_keys AS k LEFT JOIN users AS u ON u.id = k.user_id \
              LEFT JOIN teams AS t ON t.id = coalesce(k.team_id, u.team_id) WHERE k.id IN ({places}) \
@@ -88,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_has_so_many_different_tags_in_a_day_and_then_others() {
+    fn distinct_tags_beyond_a_keys_daily_limit_count_as_other() {
         let mut limit = TagLimit::default();
         let mut tagged = |number: usize, key: u8, day: u64| {
             let mut call = intent(1);

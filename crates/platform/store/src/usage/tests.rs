@@ -1,4 +1,4 @@
-//! The journal against crashes, and its rows in a real SQLite database.
+//! Tests the journal's crash recovery, and its records in a real SQLite database.
 
 use super::segment::{self, Position};
 use super::*;
@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// An intent whose fields follow from its number.
+/// Returns an intent whose fields are derived from `number`.
 pub(crate) fn intent(number: u8) -> Intent {
     let mut id = [0; 16];
     id[15] = number;
@@ -35,7 +35,7 @@ pub(crate) fn intent(number: u8) -> Intent {
     }
 }
 
-/// An end of a call that charges so much.
+/// Returns a successful outcome that charges `charged_tokens`.
 pub(crate) fn settled(charged_tokens: u64) -> Settled {
     Settled {
         status: Status::Ok,
@@ -70,13 +70,13 @@ fn last_segment(dir: &Path) -> PathBuf {
     segment::path(dir, *segment::list(dir).unwrap().last().unwrap())
 }
 
-/// Ends without anything that a clean end does: as after `kill -9`.
+/// Drops the journal without settling the attempts, as `kill -9` would.
 fn killed(journal: Journal, calls: Vec<Open>) {
     calls.into_iter().for_each(Open::abandon);
     drop(journal);
 }
 
-/// A folder like another at this moment, as a machine would find it that stopped now.
+/// Copies a directory, to capture the state that a machine failure at this moment would leave.
 fn copy(dir: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     for file in fs::read_dir(dir).unwrap() {
@@ -94,7 +94,7 @@ mod sums;
 mod volume;
 
 #[test]
-fn request_ids_are_ordered_and_unique_and_calls_are_numbered() {
+fn request_ids_are_ordered_and_unique_and_attempts_are_numbered() {
     let ids = RequestIds::new().unwrap();
     let made: Vec<_> = (0..1_000).map(|_| ids.next()).collect();
     assert!(made.windows(2).all(|pair| pair[0] < pair[1]));
@@ -103,7 +103,7 @@ fn request_ids_are_ordered_and_unique_and_calls_are_numbered() {
     assert_eq!(CallId { call: 2, ..call }.to_string(), format!("{call}.2"));
 }
 
-/// Writes calls as a node does.
+/// Writes usage records in the same way as a node.
 pub(crate) async fn write_rows(database: &crate::db::Database, calls: &[(Intent, Settled)]) {
     sums::write(database, calls).await;
 }

@@ -1,7 +1,7 @@
-//! Usage rows held against the ledger: what the rows of a window sum up to, and what the ledger counted in it.
+//! Compares the usage records in each quota window with the amount that the ledger counted.
 //!
-//! The ledger counts where a key, a user or a team has a quota, be it one that only warns; rows name the quotas and the
-//! windows that they were counted in.
+//! The ledger counts usage for every key, user or team that has a quota, including quotas that only warn. Each record
+//! lists the quotas and windows in which it was counted.
 
 use crate::db::Database;
 use crate::db::sql::sql_of;
@@ -9,39 +9,42 @@ use ledger::model::{Counted, LocalClock, QuotaKind, QuotaUnit, QuotaWindow, Scop
 use ledger::state::QuotaTotal;
 use std::collections::BTreeMap;
 
-/// What rows and ledger were compared in, and where they differ.
+/// The result of comparing usage records with the ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ComparisonResult {
-    /// Quotas and windows.
+    /// The number of quota windows that were compared.
     pub windows: usize,
-    /// Where they differ.
+    /// The windows that differ.
     pub differences: Vec<Difference>,
 }
 
-/// A window of a quota in which rows and ledger differ.
+/// A quota window in which the usage records and the ledger differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Whose quota.
+    /// The owner of the quota.
     pub scope: Scope,
-    /// Which.
+    /// The type of quota.
     pub kind: QuotaKind,
     /// The window's number.
     pub window: u64,
-    /// What the ledger counted of requests that have ended; none when it knows nothing of it.
+    /// The amount that the ledger counted for completed requests, or `None` if the ledger has no such window.
     pub ledger: Option<u64>,
-    /// What the ledger holds for requests that run.
+    /// The amount that the ledger has reserved for requests in flight.
     pub pending: u64,
-    /// The sum of the rows.
+    /// The sum of the usage records.
     pub rows: u64,
 }
 
 type Place = (Scope, QuotaKind, u64);
 
-/// Compares the two windows of each quota that are open. A quota in all is not compared, since its first rows may be gone, nor is a window
-/// that began before its tenant's clocks were changed, nor a quota for some models: rows do not name those.
+/// Compares the two open windows of each quota. The following are skipped:
+///
+/// - Lifetime quotas, because their earliest records may have been deleted.
+/// - Windows that started before the tenant's time zone was changed.
+/// - Per-model quotas, because records do not list them.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn compare(
     database: &Database,
     windows: Windows,
@@ -59,7 +62,7 @@ pub async fn compare(
     for scope in [ScopeKind::Key, ScopeKind::User, ScopeKind::Team] {
         sum_quarters(database, scope, windows, &clocks, &mut rows).await?;
     }
-    // The ledger is read last: what a row has was reported to it before, or is pending.
+    // Read the ledger last, so that the usage in every record has either been reported to the ledger or is pending.
     let is_compared = |total: &QuotaTotal| {
         let is_of_clock = |clock: LocalClock| clock.next(total.kind, total.window - 1) >= clock.since;
         !total.kind.is_total() && !total.scope.is_of_models() && total.clock.is_none_or(is_of_clock)
@@ -88,11 +91,11 @@ fn differences(mut rows: BTreeMap<Place, u64>, totals: Vec<QuotaTotal>) -> Compa
     compared
 }
 
-/// Windows of the group's days, and what a row says of them.
+/// The windows that are based on the cluster's days, each with the SQL expression for a record's window number.
 const BY_DAYS: [(QuotaWindow, &str); 3] =
     [(QuotaWindow::Day, "day"), (QuotaWindow::Week, "(day + 3) / 7"), (QuotaWindow::Month, "month")];
 
-/// Adds up rows by window for one kind of scope, whatever its quotas count.
+/// Sums the records by window for one type of scope, for every quota unit.
 async fn sum(
     database: &Database,
     of: ScopeKind,
@@ -102,7 +105,7 @@ async fn sum(
 ) -> Result<(), sqlx::Error> {
     let kinds: Vec<QuotaKind> = QuotaKind::ALL.into_iter().filter(|kind| kind.window() == window).collect();
     let now = windows.of(kinds[0]);
-    // Indexes are of days and months.
+    // The table is indexed only by day and by month.
     let (by, first, last) = match window {
         QuotaWindow::Month => ("month", now.saturating_sub(1), now),
         QuotaWindow::Week => ("day", windows.day.saturating_sub(13), windows.day),
@@ -115,7 +118,8 @@ async fn sum(
         amounts(of, &kinds)
     );
     for row in database.all(sql_of(text).bind(first).bind(last)).await? {
-        let (scope, number) = (Scope { kind: of, id: row.bytes("id")? }, row.whole("number")?);
+        let scope = Scope { kind: of, id: row.bytes("id")? };
+        let number = row.whole("number")?;
         for kind in kinds.iter().filter(|_| number + 1 >= now) {
             *sums.entry((scope, *kind, number)).or_default() += row.whole(&name_of(*kind))?;
         }
@@ -123,7 +127,8 @@ async fn sum(
     Ok(())
 }
 
-/// Adds up rows that were counted by quarters of an hour: in quotas of the hour, and in all of tenants with clocks of their own.
+/// Sums the records that were counted by quarter hour: for hourly quotas, and for all quotas of tenants with their own
+/// time zone.
 async fn sum_quarters(
     database: &Database,
     of: ScopeKind,
@@ -140,16 +145,18 @@ async fn sum_quarters(
          WHERE started_at >= $1 AND counted > 0 AND quarter >= $2 AND {id} IS NOT NULL GROUP BY 1, 2",
         amounts(of, &QuotaKind::ALL)
     );
-    // A call is counted soon after it began, by the ledger's clocks.
+    // By the ledger's clocks, an attempt is counted soon after it starts.
     let began_us = first.saturating_sub(4) * 900_000_000;
     for row in database.all(sql_of(text).bind(began_us).bind(first.max(1))).await? {
-        let (scope, quarter) = (Scope { kind: of, id: row.bytes("id")? }, row.whole("quarter")?);
+        let scope = Scope { kind: of, id: row.bytes("id")? };
+        let quarter = row.whole("quarter")?;
         let clock = clocks.get(&scope);
         let at = |quarter| {
             let windows = Windows { quarter, ..Windows::default() };
             clock.map_or(windows, |clock| windows.at(clock.ahead))
         };
-        let (then, now) = (at(quarter), at(windows.quarter));
+        let then = at(quarter);
+        let now = at(windows.quarter);
         for kind in QuotaKind::ALL.into_iter().filter(|kind| !kind.is_total()) {
             let is_counted = clock.is_some() || kind.window() == QuotaWindow::Hour;
             let is_of_clock = clock.is_none_or(|clock| clock.next(kind, then.of(kind) - 1) >= clock.since);
@@ -177,7 +184,7 @@ fn name_of(kind: QuotaKind) -> String {
     format!("quota_{}", kind.number())
 }
 
-/// The sum of what each quota counts of the rows that it counted.
+/// Returns the SQL that sums each quota's unit over the records that counted against that quota.
 fn amounts(of: ScopeKind, kinds: &[QuotaKind]) -> String {
     let sums = kinds.iter().map(|&kind| {
         let amount = match kind.unit() {
@@ -185,7 +192,8 @@ fn amounts(of: ScopeKind, kinds: &[QuotaKind]) -> String {
             QuotaUnit::Money => "cost_nano_usd",
             QuotaUnit::Requests => "1",
         };
-        let (bit, name) = (Counted::bit(of, kind), name_of(kind));
+        let bit = Counted::bit(of, kind);
+        let name = name_of(kind);
         format!("CAST(coalesce(sum(CASE WHEN counted & {bit} > 0 THEN {amount} END), 0) AS BIGINT) AS {name}")
     });
     sums.collect::<Vec<_>>().join(", ")

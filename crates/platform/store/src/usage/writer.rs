@@ -1,7 +1,7 @@
-//! The journal's writing half: one file, one buffer, one lock, and a thread that syncs what was written in groups.
+//! The journal's writer: one file, one buffer, one lock, and a thread that syncs writes in groups.
 //!
-//! An append is one `write(2)`: from then on a killed process loses nothing. A power failure may lose what was written
-//! in the last sync interval; the ledger then charges everything outstanding in full.
+//! An append is one `write(2)`, after which killing the process loses nothing. A power failure may lose the writes of
+//! the last sync interval. The ledger then charges everything outstanding in full.
 
 use super::codec::{self, Write};
 use super::decisions::Decision;
@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long a segment is kept after its last record, so that a restarted node can still report to the ledger how calls
-/// ended that are in no report yet.
+/// The time for which a segment is kept after its last record, so that a restarted node can still send unreported
+/// outcomes to the ledger.
 const KEEP_US: u64 = 60_000_000;
 
 pub(super) struct Writer {
@@ -31,36 +31,37 @@ pub(super) struct Writer {
 struct State {
     file: Arc<File>,
     at: Position,
-    /// How much of the present segment is surely on disk.
+    /// The length of the current segment that is known to be on disk.
     synced: u64,
-    /// Whether something was written that the syncing thread has not taken up.
+    /// Whether there are writes that the sync thread has not picked up yet.
     dirty: bool,
     stop: bool,
-    /// Set for good once the file may hold what it must not, or may lose what it must hold.
+    /// Whether the writer has failed permanently, because the file may contain invalid data or may lose valid data.
     failed: bool,
     buffer: Vec<u8>,
-    /// Every segment that is there, the present one last.
+    /// All existing segments. The current segment is the last.
     segments: BTreeMap<u64, Segment>,
 }
 
 #[derive(Clone, Copy)]
 struct Segment {
-    /// Intents in it whose calls have not ended.
+    /// The number of intents in the segment whose attempts have not ended.
     open: u64,
-    /// When it was written last, as far as is known; of the present one, when it was made.
+    /// The last known time at which the segment was written. For the current segment, this is its creation time.
     last_boot_us: u64,
-    /// How large it is; 0 of the present one.
+    /// The size of the segment, or 0 for the current segment.
     bytes: u64,
 }
 
 impl Writer {
-    /// Begins a new segment behind `old` ones, of which each has so many open intents.
+    /// Creates a writer with a new segment. `old` lists the existing segments, each with its number of open intents.
     pub(super) fn new(
         dir: &Path,
         options: &JournalOptions,
         old: impl IntoIterator<Item = (u64, u64)>,
     ) -> Result<Self, JournalError> {
-        let (now, boot_id) = (boot_us(), &options.boot_id);
+        let now = boot_us();
+        let boot_id = &options.boot_id;
         let size = |number| segment::path(dir, number).metadata().map_or(0, |metadata| metadata.len());
         let old =
             old.into_iter().map(|(number, open)| (number, Segment { open, last_boot_us: now, bytes: size(number) }));
@@ -72,8 +73,11 @@ impl Writer {
         segments.insert(number, Segment { open: 0, last_boot_us: now, bytes: 0 });
         let at = Position { segment: number, offset: length };
         let state = State { file, at, synced: length, dirty: false, stop: false, failed: false, buffer, segments };
-        let (segment_bytes, keep_bytes) = (options.segment_bytes, options.keep_bytes);
-        let (dir, boot_id, state) = (dir.to_owned(), boot_id.clone(), Mutex::new(state));
+        let segment_bytes = options.segment_bytes;
+        let keep_bytes = options.keep_bytes;
+        let dir = dir.to_owned();
+        let boot_id = boot_id.clone();
+        let state = Mutex::new(state);
         Ok(Self { dir, boot_id, segment_bytes, keep_bytes, state, wake: Condvar::new() })
     }
 
@@ -81,12 +85,12 @@ impl Writer {
         &self.dir
     }
 
-    /// Place behind the last record.
+    /// Returns the position after the last record.
     pub(super) fn end(&self) -> Position {
         self.lock().at
     }
 
-    /// Writes an intent; says in which segment.
+    /// Writes an intent and returns the number of its segment.
     pub(super) fn begin_call(&self, write: Write<'_>) -> io::Result<u64> {
         let mut state = self.lock();
         self.append(&mut state, write, None)?;
@@ -95,7 +99,7 @@ impl Writer {
         Ok(segment)
     }
 
-    /// Writes the end of a call whose intent is in `segment`, and with it what was decided of the call.
+    /// Writes the outcome and the decision of an attempt whose intent is in `segment`.
     pub(super) fn end_call(&self, write: Write<'_>, decision: Option<&Decision>, segment: u64) -> io::Result<()> {
         let mut state = self.lock();
         self.append(&mut state, write, decision)?;
@@ -103,14 +107,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a record that is neither.
+    /// Writes a record that neither opens nor closes an attempt.
     pub(super) fn note(&self, write: Write<'_>) -> io::Result<()> {
         self.append(&mut self.lock(), write, None)
     }
 
     fn append(&self, state: &mut State, write: Write<'_>, decision: Option<&Decision>) -> io::Result<()> {
         if state.failed {
-            return Err(io::Error::other("the usage journal failed before"));
+            return Err(io::Error::other("the usage journal is unavailable after an earlier failure"));
         }
         let encode = |state: &mut State| {
             codec::encode(&mut state.buffer, write, state.synced);
@@ -124,7 +128,8 @@ impl Writer {
             encode(state);
         }
         if let Err(error) = (&*state.file).write_all(&state.buffer) {
-            // A part of the record may be there; nothing may be written behind it.
+            // Part of the record may have been written. Nothing may follow it, so truncate the file or fail
+            // permanently.
             state.failed = state.file.set_len(state.at.offset).is_err();
             return Err(error);
         }
@@ -136,7 +141,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Begins the next segment once the present one is on disk, so that only the last segment can be torn.
+    /// Syncs the current segment and then starts the next, so that only the last segment can be torn.
     fn rotate(&self, state: &mut State) -> io::Result<()> {
         state.file.sync_data().inspect_err(|_| state.failed = true)?;
         let number = state.at.segment + 1;
@@ -150,7 +155,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Runs on a thread of its own: syncs what was written, at most so long after it was.
+    /// Syncs writes at most `every` after they were made. This loop runs on a dedicated thread.
     pub(super) fn sync_in_groups(&self, every: Duration) {
         loop {
             let state = self.lock();
@@ -158,7 +163,9 @@ impl Writer {
             let state = state.unwrap_or_else(PoisonError::into_inner);
             let waited = self.wake.wait_timeout_while(state, every, |state| !state.stop);
             let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-            let (file, upto, stop) = (Arc::clone(&state.file), state.at, state.stop);
+            let file = Arc::clone(&state.file);
+            let upto = state.at;
+            let stop = state.stop;
             state.dirty = false;
             drop(state);
             let synced = file.sync_data();
@@ -167,7 +174,7 @@ impl Writer {
                 Ok(()) if state.at.segment == upto.segment => state.synced = upto.offset,
                 Ok(()) => {}
                 Err(error) => {
-                    tracing::error!(%error, "the usage journal cannot be synced, no more calls are taken");
+                    tracing::error!(%error, "failed to sync the usage journal; new requests will be rejected");
                     state.failed = true;
                 }
             }
@@ -177,14 +184,17 @@ impl Writer {
         }
     }
 
-    /// Ends the syncing thread after one more sync.
+    /// Stops the sync thread after one final sync.
     pub(super) fn stop(&self) {
         self.lock().stop = true;
         self.wake.notify_all();
     }
 
-    /// Removes the segments before `shipped` that nobody needs: no call of theirs is open, nor of the next one, since calls of
-    /// one slice of quotas are accounted for together; their last record is old, and those behind them are as much as is kept.
+    /// Deletes the segments before `shipped` that are no longer needed, and returns their number.
+    ///
+    /// A segment is deleted if its last record is old enough and the later segments fill the retained size. Neither the
+    /// segment nor its successor may have an open attempt, because the attempts of one quota slice are accounted for
+    /// together.
     pub(super) fn trim(&self, shipped: Position) -> io::Result<usize> {
         let mut state = self.lock();
         let now = boot_us();
@@ -204,12 +214,12 @@ impl Writer {
         Ok(removed)
     }
 
-    /// Whether nothing can be written any more.
+    /// Returns whether the writer has failed permanently.
     pub(super) fn has_failed(&self) -> bool {
         self.lock().failed
     }
 
-    /// As after a sync that failed.
+    /// Marks the writer as failed, as a failed sync would.
     pub(super) fn fail(&self) {
         self.lock().failed = true;
     }
@@ -220,7 +230,7 @@ impl Writer {
         self.lock().segments.values_mut().for_each(|segment| segment.last_boot_us = 0);
     }
 
-    /// How much of the present segment is surely on disk.
+    /// Returns the length of the current segment that is known to be on disk.
     #[cfg(test)]
     pub(super) fn synced(&self) -> u64 {
         self.lock().synced
@@ -239,13 +249,13 @@ impl State {
     }
 }
 
-/// Makes a segment with its header, on disk when it returns.
+/// Creates a segment with its header and syncs it to disk.
 fn begin(dir: &Path, segment: u64, boot_id: &str, buffer: &mut Vec<u8>) -> io::Result<(Arc<File>, u64)> {
     let path = segment::path(dir, segment);
     let file = OpenOptions::new().create_new(true).append(true).open(&path)?;
     codec::encode(buffer, Write::Header { segment, boot_id }, 0);
     let written = (&file).write_all(buffer).and_then(|()| file.sync_all()).and_then(|()| segment::sync_dir(dir));
-    // A full disk may have room later: then this is tried again.
+    // Remove the file so that creation can be retried, because a full disk may have space later.
     written.inspect_err(|_| drop(std::fs::remove_file(&path)))?;
     Ok((Arc::new(file), buffer.len() as u64))
 }

@@ -1,4 +1,4 @@
-//! The pieces on this node's disk: a folder for each file, which its owner alone may read.
+//! Stores pieces on this node's disk. Each file has a directory that only its owner can read.
 
 use super::Listing;
 use bytes::Bytes;
@@ -13,9 +13,10 @@ use store::identity::parse_id;
 pub(super) struct Disk(pub(super) PathBuf);
 
 impl Disk {
-    /// It survives a loss of power when this returns.
+    /// Writes a piece durably. After this function returns, the piece survives a power loss.
     pub(super) async fn write(&self, file: Id, number: u64, packed: Bytes) -> io::Result<()> {
-        let (root, folder) = (self.0.clone(), self.folder(file));
+        let root = self.0.clone();
+        let folder = self.folder(file);
         blocking(move || {
             let is_new = !folder.exists();
             DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
@@ -63,7 +64,7 @@ impl Disk {
     }
 }
 
-/// What the names in a folder say; nothing where there is no folder.
+/// Parses the names of the entries in a directory. A missing directory is treated as empty.
 fn names<T, C: FromIterator<T> + Default>(folder: &Path, read: impl Fn(&str) -> Option<T>) -> io::Result<C> {
     match fs::read_dir(folder) {
         Ok(entries) => Ok(entries.flatten().filter_map(|entry| read(entry.file_name().to_str()?)).collect()),

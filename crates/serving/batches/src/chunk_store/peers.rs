@@ -1,4 +1,5 @@
-//! What nodes ask each other about files, over the exchange of settings. An answer is a setting with the name of its question.
+//! File requests between nodes, which use the settings exchange as their transport. A response is a setting that has
+//! the name of its request.
 
 use super::{Listing, Pieces};
 use engine::batch_line::ASKED;
@@ -11,15 +12,15 @@ use store::identity::parse_id;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {
-    /// To keep a piece.
+    /// Stores a piece.
     Put(Id, u64),
     Get(Id, u64),
     Remove(Id),
-    /// Which pieces it has.
+    /// Lists the pieces that the node has.
     List,
-    /// To look for batches now.
+    /// Makes the node poll for batches immediately.
     Look,
-    /// Nothing.
+    /// Checks only that the node responds.
     Present,
 }
 
@@ -53,13 +54,16 @@ impl Question {
 }
 
 impl Pieces {
-    /// What a node answers; nothing where it does not, or cannot do it.
+    /// Sends a request to a node and returns the response. Returns `None` if the node does not respond or the operation
+    /// fails.
     pub(super) async fn ask(&self, node: u64, question: Question, body: Vec<u8>) -> Option<Vec<u8>> {
-        let (name, version) = (question.name(), Version::default());
+        let name = question.name();
+        let version = Version::default();
         let given = Vec::from_iter((!body.is_empty()).then(|| Setting { name: name.clone(), version, body }));
         let known = vec![KnownSetting { name: name.clone(), version, is_overruled: false }];
         let answer = self.group.exchange(node, SettingsMessage { given, known }, question.within()).await;
-        let answer = answer.inspect_err(|why| tracing::debug!(node, why, name, "a node does not answer about files"));
+        let answer = answer
+            .inspect_err(|why| tracing::debug!(node, why, name, "a node did not respond to a batch file request"));
         answer.ok()?.given.into_iter().find(|given| given.name == name).map(|given| given.body)
     }
 
@@ -83,7 +87,7 @@ impl raft::Settings for Pieces {
     fn take_up(&self, mut message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
             let name = message.known.pop().map(|known| known.name).unwrap_or_default();
-            let question = Question::of(&name).ok_or("this node does not know that question")?;
+            let question = Question::of(&name).ok_or("this node does not support the requested operation")?;
             let body = message.given.pop().map(|given| given.body).unwrap_or_default();
             let body = self.answer(question, body).await.map_err(|cause| cause.to_string())?;
             Ok(SettingsMessage { given: vec![Setting { name, version: Version::default(), body }], known: Vec::new() })
@@ -91,7 +95,7 @@ impl raft::Settings for Pieces {
     }
 }
 
-/// Reads the answer to [`Question::List`].
+/// Parses the response to [`Question::List`].
 pub(super) fn listing(said: &[u8]) -> Listing {
     let listed: Vec<(String, BTreeSet<u64>)> = serde_json::from_slice(said).unwrap_or_default();
     listed.into_iter().filter_map(|(file, pieces)| Some((parse_id(&file)?, pieces))).collect()

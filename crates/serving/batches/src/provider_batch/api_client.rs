@@ -1,5 +1,6 @@
-//! What is said to the batch services of OpenAI and Anthropic, and what they answer. A line goes by its number there. Sources: as for our own
-//! routes, which have the same forms.
+//! A client for the batch APIs of OpenAI and Anthropic. A line's number is its `custom_id` at the provider.
+//!
+//! The sources are the same as for the gateway's own batch routes, which use the same formats.
 
 use crate::results::in_one_line;
 use crate::work::Work;
@@ -18,30 +19,30 @@ use std::time::Duration;
 use store::config::Dialect;
 use tokio::time::timeout;
 
-/// How long an upload may take, and how long a download may be silent.
+/// The timeout for an upload, and the idle timeout for a download.
 const WITHIN: Duration = Duration::from_secs(300);
 
-/// The largest answer that is no file.
+/// The maximum size of a response other than a file download.
 const ANSWER_MAX: usize = 1 << 20;
 
 const JSON: &str = "application/json";
 
-/// The answers to lines, by their numbers. A line that the provider failed or left is not among them.
+/// The provider's responses by line number. Lines that the provider failed or skipped are absent.
 pub(super) type Answers = HashMap<u64, (StatusCode, Bytes)>;
 
-/// How a batch stands there.
+/// The status of a batch at the provider.
 pub(super) enum Standing {
     Running,
     Ended(Answers),
-    /// No line has run, for this reason.
+    /// No line has run. The value is the reason.
     Failed(String),
 }
 
-/// The batch service of a target.
+/// A client for the batch API of one target.
 pub(super) struct Remote<'a> {
     client: &'a Client,
     target: &'a Target,
-    /// The client's, which Anthropic's features need.
+    /// The client's `anthropic-beta` header, which Anthropic's beta features require.
     beta: Option<&'a HeaderValue>,
 }
 
@@ -58,7 +59,7 @@ impl<'a> Remote<'a> {
         format!("{}/batches{rest}", if self.is_anthropic() { "/messages" } else { "" })
     }
 
-    /// Makes a batch of requests to a path; gives its id.
+    /// Creates a batch of requests to `path` at the provider, and returns its ID.
     pub(super) async fn create(&self, path: &str, lines: &[(u64, Bytes)]) -> Result<String, String> {
         let written = |member: &str, between: &[u8]| {
             let line = |(number, body): &(u64, Bytes)| {
@@ -77,7 +78,7 @@ impl<'a> Remote<'a> {
     }
 
     async fn upload(&self, lines: &[u8]) -> Result<String, String> {
-        // No line of JSON begins as a boundary does.
+        // The boundary cannot occur in the data, because no line of JSON starts with it.
         const BEFORE: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
             Content-Disposition: form-data; name=\"file\"; filename=\"lines.jsonl\"\r\nContent-Type: application/octet-stream\r\n\r\n";
         let form = [BEFORE.as_bytes(), lines, b"\n\r\n--lines--\r\n"].concat();
@@ -87,7 +88,8 @@ impl<'a> Remote<'a> {
         )
     }
 
-    /// Whether the provider has heard that it is to stop; it refuses that for one that has ended.
+    /// Requests cancellation, and returns whether the provider received the request. A rejection counts as received,
+    /// because providers reject the cancellation of a finished batch.
     pub(super) async fn cancel(&self, id: &str) -> bool {
         let answer = self.send(Method::POST, &self.path(&format!("/{id}/cancel")), Some((JSON, b"{}".to_vec()))).await;
         answer
@@ -97,7 +99,7 @@ impl<'a> Remote<'a> {
     pub(super) async fn standing(&self, id: &str) -> Result<Standing, String> {
         let answer = self.send(Method::GET, &self.path(&format!("/{id}")), None).await?;
         if answer.status() == StatusCode::NOT_FOUND {
-            return Ok(Standing::Failed("it knows their batch no more".to_owned()));
+            return Ok(Standing::Failed("the provider no longer has the batch".to_owned()));
         }
         let batch = read(answer).await?;
         let files = match batch[if self.is_anthropic() { "processing_status" } else { "status" }].as_str() {
@@ -123,9 +125,13 @@ impl<'a> Remote<'a> {
         if !answer.status().is_success() {
             return read(answer).await.map(drop);
         }
-        let (mut body, mut line) = (answer.into_body(), Vec::new());
-        while let Some(frame) = timeout(WITHIN, body.frame()).await.map_err(|_| "its results fell silent")? {
-            let data = frame.map_err(|_| "its results broke off")?.into_data().unwrap_or_default();
+        let mut body = answer.into_body();
+        let mut line = Vec::new();
+        while let Some(frame) =
+            timeout(WITHIN, body.frame()).await.map_err(|_| "the download of the results timed out")?
+        {
+            let data =
+                frame.map_err(|_| "the download of the results was interrupted")?.into_data().unwrap_or_default();
             for part in data.split_inclusive(|byte| *byte == b'\n') {
                 if line.len() <= self.client.answer_bytes_max {
                     line.extend_from_slice(part);
@@ -147,30 +153,30 @@ impl<'a> Remote<'a> {
         }
         let asked =
             self.client.ask_batch_service(self.target, (method, path), headers, body.map(|(_, body)| body.into()));
-        timeout(WITHIN, asked).await.map_err(|_| "no answer in time".to_owned())?
+        timeout(WITHIN, asked).await.map_err(|_| "the request timed out".to_owned())?
     }
 }
 
 async fn read(answer: Answer) -> Result<Value, String> {
     let status = answer.status();
     let body = timeout(WITHIN, Limited::new(answer.into_body(), ANSWER_MAX).collect()).await;
-    let body = body.ok().and_then(Result::ok).ok_or("its answer broke off")?.to_bytes();
+    let body = body.ok().and_then(Result::ok).ok_or("the response was interrupted")?.to_bytes();
     let said: Value = serde_json::from_slice(&body).unwrap_or_default();
     if status.is_success() {
         return Ok(said);
     }
     let message = said["error"]["message"].as_str().map(|message| format!(": {}", short(message)));
-    Err(format!("status {}{}", status.as_u16(), message.unwrap_or_default()))
+    Err(format!("HTTP status {}{}", status.as_u16(), message.unwrap_or_default()))
 }
 
-/// An id that can stand in a path.
+/// Extracts an ID from a JSON value, and checks that the ID is safe to use in a URL path.
 fn id_in(said: &Value) -> Result<String, String> {
     let is_plain =
         |id: &&str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    said.as_str().filter(is_plain).map(str::to_owned).ok_or_else(|| "its answer has no id".to_owned())
+    said.as_str().filter(is_plain).map(str::to_owned).ok_or_else(|| "the response contains no ID".to_owned())
 }
 
-/// The answer in a line of results, or the refusal of a request that is wrong.
+/// Parses a result line. Returns the line number and the response if the request succeeded or was rejected as invalid.
 fn answer_in(line: &[u8]) -> Option<(u64, (StatusCode, Bytes))> {
     #[derive(Deserialize)]
     struct Line<'a> {
@@ -204,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_and_refusals_of_wrong_requests_count_and_all_else_runs_here() {
+    fn responses_and_invalid_request_errors_are_final_and_the_rest_run_locally() {
         let wrong = r#"{"type":"error","error":{"type":"invalid_request_error","message":"no"}}"#;
         let errored = format!(r#""result":{{"type":"errored","error":{wrong}}}"#);
         for (rest, expected) in [

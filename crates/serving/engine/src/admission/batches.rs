@@ -1,5 +1,7 @@
-//! What batches ask of the ledger beside capacity: their sessions, and what the limits of their callers leave. It reads this node's copy; whether
-//! a line goes is decided where that of any request is.
+//! Ledger operations for batches: batch sessions, and the headroom in their callers' limits.
+//!
+//! The checks read this node's copy of the ledger. Batch lines still go through the same admission as any other
+//! request.
 
 use super::{Admission, Refusal, Session, Shortfall};
 use crate::session_names::NamedSession;
@@ -11,28 +13,31 @@ use std::time::Duration;
 use store::batches::Batch;
 use store::identity::{Caller, SessionTerms};
 
-/// Of a caller's requests in flight, lines leave one part in so many.
+/// Batch lines leave `1 / FREE_PART` of a caller's concurrency limit free.
 const FREE_PART: u64 = 4;
 
-/// What stands behind a model in the label of the pool of its batch service.
+/// The suffix that is appended to a model's name to form the name of its batch service pool.
 const OF_SERVICE: &str = "@batch-service";
 
-/// What the ledger takes for the longest call of a pool that makes none.
+/// The maximum request duration that the ledger assumes for a pool that sends no upstream requests.
 const NO_CALL_US: u64 = 60_000_000;
 
 impl Admission {
-    /// The pool in which lines hold their money while a provider's batch service has them: it has no limits, since they take nothing of the
-    /// model's.
+    /// Returns the name of the pool in which batch lines reserve budget while a provider's batch service processes
+    /// them.
+    ///
+    /// The pool has no limits because these lines use none of the model's capacity.
     pub fn service_pool(model: &str) -> Arc<str> {
         format!("{model}{OF_SERVICE}").into()
     }
 
-    /// Whether a pool is one of those.
+    /// Returns whether `label` is the name of a batch service pool.
     pub fn is_service_pool(label: &str) -> bool {
         label.ends_with(OF_SERVICE)
     }
 
-    /// Sees to it that the ledger has that pool. Until it has, its lines are refused for a while.
+    /// Creates the model's batch service pool in the ledger if it is missing. Lines for the pool are temporarily
+    /// rejected until it exists.
     pub async fn open_service_pool(&self, model: &str) {
         let pool = Self::service_pool(model);
         let Some(shared) = self.shared.as_ref().filter(|_| !self.knows(&pool)) else { return };
@@ -43,12 +48,14 @@ impl Admission {
         }
     }
 
-    /// Finds the session of a batch, or begins it.
+    /// Finds or starts the session of a batch.
     ///
     /// # Errors
-    /// As [`Self::session`]; [`Refusal::SessionEnded`] also where its key may begin no further one today.
+    /// Returns the same errors as [`Self::session`]. Also returns [`Refusal::SessionEnded`] if the API key cannot start
+    /// another session today.
     pub async fn session_of_batch(&self, caller: &Caller, batch: &Batch) -> Result<Option<Session>, Refusal> {
-        let (terms, name) = (&batch.terms, batch.name());
+        let terms = &batch.terms;
+        let name = batch.name();
         let named = NamedSession {
             name: Some(name.as_str().into()),
             parent: terms.parent_session.as_deref().map(Arc::from),
@@ -59,14 +66,18 @@ impl Admission {
         let session = self.session(caller.key_id, terms, &named).await?;
         let own = Scope::session(caller.key_id, super::sessions::hash(&name));
         if session.as_ref().is_some_and(|session| session.tenants.first().is_none_or(|first| first.scope != own)) {
-            let why = "its key has begun as many sessions and batches today as `sessions_per_day` allows".to_owned();
+            let why = "cannot start because this API key has reached its daily limit on sessions and batches. Try \
+                again tomorrow, or ask an administrator to raise `sessions_per_day`."
+                .to_owned();
             return Err(Refusal::SessionEnded { name: name.into(), why });
         }
         Ok(session)
     }
 
-    /// Whether a further line leaves others their part of these limits, which refuse instead of letting them wait: half of each burst, a
-    /// quarter of the requests in flight, and half of what is left of each quota.
+    /// Returns whether another batch line leaves enough of the tenants' limits for other requests.
+    ///
+    /// Tenant limits reject requests instead of queueing them. Batch lines therefore leave half of each burst, a
+    /// quarter of the concurrency limit and half of each remaining quota.
     pub fn leaves_room(&self, tenants: &[TenantLimits]) -> bool {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return true };
         let now = leader.stamp();
@@ -83,7 +94,8 @@ impl Admission {
         tenants.is_empty() || leader.with_state(|state| tenants.iter().all(|limits| has_room(state, limits)))
     }
 
-    /// The money that the tightest of these budgets has within so long, with what begins anew by then; none where there is no budget.
+    /// Returns the tightest of the tenants' budgets and the amount that it allows within `time`, including resets.
+    /// Returns `None` if there is no budget.
     pub fn money_within(&self, tenants: &[TenantLimits], time: Duration) -> Option<(Scope, u64)> {
         let of_budget = |limits: &TenantLimits, kind: QuotaKind, most: u64| {
             let room = self.quota_room(limits, kind)?;
@@ -102,12 +114,12 @@ impl Admission {
     }
 }
 
-/// Quotas that refuse, with what each allows.
+/// Returns the hard quotas, which reject requests, together with their limits.
 fn hard(limits: &TenantLimits) -> impl Iterator<Item = (QuotaKind, u64)> + '_ {
     limits.quotas.iter().filter(|(_, limit)| !limit.soft).map(|(kind, limit)| (kind, limit.most))
 }
 
-/// How often a window begins anew within some time.
+/// Returns the number of times that a quota window resets within `time`, if the first reset is after `first_in`.
 fn renewals(window: QuotaWindow, first_in: Duration, time: Duration) -> u64 {
     let hours = match window {
         QuotaWindow::Hour => 1,
@@ -124,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn budgets_that_begin_anew_within_the_time_count() {
+    fn budgets_that_reset_within_the_window_count() {
         let hours = |hours: u64| Duration::from_secs(hours * 3_600);
         let within_a_day = |window, first_in| renewals(window, hours(first_in), hours(24));
         assert_eq!([within_a_day(QuotaWindow::Hour, 1), within_a_day(QuotaWindow::Day, 5)], [24, 1]);

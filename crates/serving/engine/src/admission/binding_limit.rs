@@ -1,4 +1,6 @@
-//! Which limit a request met, and how that stood, by this node's copy of the ledger: for its record. It decides nothing.
+//! Looks up the limit that a request hit, and the state of that limit, for the request's decision record.
+//!
+//! The lookups read this node's copy of the ledger and do not affect admission.
 
 use super::{Admission, LimitOwner, Refusal};
 use ledger::model::{Dimension, Scope, TenantLimits};
@@ -6,7 +8,8 @@ use std::sync::Arc;
 use store::usage::decisions::{LimitMet, LimitOf, Refused};
 
 impl Admission {
-    /// The limit that requests wait for at the first of these pools that has one: a model's, and that of its target.
+    /// Returns the limit that requests are waiting for in the first of `pools` that has such a limit. `pools` contains
+    /// the model's pool and the target's pool.
     pub fn limit_of_pools(&self, pools: &[Arc<str>], dimension: Option<Dimension>) -> Option<LimitMet> {
         let leader = self.shared.as_ref()?.leader()?;
         let now = leader.stamp();
@@ -15,7 +18,8 @@ impl Admission {
         pools.iter().find_map(known).or_else(unknown)
     }
 
-    /// The limit behind a refusal of a request with these limits of its caller, and what was taken of it.
+    /// Returns the limit that caused a rejection, and how much of it was used or reserved. `tenants` contains the
+    /// caller's limits.
     pub fn limit_behind(
         &self,
         refusal: &Refusal,
@@ -40,6 +44,12 @@ impl Admission {
         }
     }
 
+    /// Returns the limits that apply to `scope`. A schedule or a recent change can override the request's `own` copy.
+    pub(crate) fn limits_in_effect(&self, scope: Scope, own: Option<&TenantLimits>) -> Option<TenantLimits> {
+        let known = || self.shared.as_ref()?.leader()?.with_state(|state| state.limits_of(scope));
+        newer(known().as_ref(), own)
+    }
+
     fn limit_of_tenant(
         &self,
         scope: Scope,
@@ -49,9 +59,7 @@ impl Admission {
         let leader = self.shared.as_ref()?.leader()?;
         let now = leader.stamp();
         let (known, view) = leader.with_state(|state| (state.limits_of(scope), state.tenant_view(scope, now)));
-        let brought = tenants.iter().find(|limits| limits.scope == scope).copied();
-        let limits = known.filter(|known| brought.is_none_or(|brought| !brought.is_newer_than(known.version)));
-        let met = match limits.or(brought) {
+        let met = match newer(known.as_ref(), tenants.iter().find(|limits| limits.scope == scope)) {
             Some(limits) => LimitMet::of_tenant(&limits, dimension),
             None => LimitMet::unknown(scope.into(), dimension),
         };
@@ -59,4 +67,9 @@ impl Admission {
         let (used, held) = quota.map_or((0, 0), |quota| (quota.used, quota.pending));
         Some((met, Refused { used, held, ..Refused::default() }))
     }
+}
+
+/// Returns the ledger's limits, unless the request carries a newer version.
+fn newer(known: Option<&TenantLimits>, own: Option<&TenantLimits>) -> Option<TenantLimits> {
+    known.filter(|known| own.is_none_or(|own| !own.is_newer_than(known.version))).or(own).copied()
 }

@@ -1,8 +1,9 @@
-//! Capacity of a pool and of the one target that a request goes to, where the target has limits of its own: both or none.
+//! Reserves capacity from both a pool and a target with its own limits, or from neither.
 //!
-//! An admission is good for a moment only (rule g of the ledger), so that a request can't hold the one while it waits for the
-//! other. It waits for whichever was short, and then takes the other, which is there as a rule. That needs a leader
-//! that decides within that moment. A distant leader receives both requests in one message instead, and grants both in one reply.
+//! An admission is valid only briefly (ledger rule g), so a request cannot hold one admission while it waits for the
+//! other. The request waits for whichever limit lacked capacity and then reserves from the other, which usually has
+//! capacity. This requires a leader that decides before the first admission expires. A distant leader instead receives
+//! both requests in one message and grants both in one reply.
 
 use super::waiting::SharedAdmission;
 use super::{Admission, Admitted, Ask, Path, Refusal};
@@ -12,32 +13,36 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The timeout for the second admission while the first is held. It is part of the time between admission and sending, so it cannot grow
-/// with distance.
+/// The timeout for the second admission while the first is held. It is part of the time between admission and sending,
+/// so it cannot grow with distance.
 const TOGETHER_WITHIN: Duration = Duration::from_millis(40);
 
-/// Where a request can go.
+/// The targets that a request can be sent to.
 pub trait AlternativeTargets {
-    /// The name under which the ledger knows the limits of the target at hand, if it has any.
+    /// Returns the name of the ledger pool for the current target's own limits, if it has any.
     fn own_pool(&self) -> Option<Arc<str>>;
 
-    /// Turns to another target, since the one at hand has no room; false where there is none.
+    /// Switches to another target because the current target has no capacity. Returns `false` if there is no other
+    /// target.
     fn try_next(&mut self) -> bool;
 }
 
 impl Admission {
-    /// Waits until the pool and the target have room. A target without room is left for another one that may have some.
+    /// Waits until both the pool and the target have capacity. If the target is full, switches to another target that
+    /// might have capacity.
     ///
     /// # Errors
-    /// See [`Refusal`].
+    /// Returns a [`Refusal`] if the request is rejected.
     pub async fn admit_to(&self, ask: Ask, targets: &mut impl AlternativeTargets) -> Result<Admitted, Refusal> {
         if let Some(shared) = &self.shared
             && let Some(round_trip) = shared.round_trip()
         {
             return Box::pin(self.admit_together(shared, round_trip, ask, targets)).await;
         }
-        let (began, until) = (Instant::now(), Instant::now() + ask.max_wait);
-        let (mut target_first, mut has_waited) = (false, false);
+        let began = Instant::now();
+        let until = Instant::now() + ask.max_wait;
+        let mut target_first = false;
+        let mut has_waited = false;
         loop {
             let max_wait = until.saturating_duration_since(Instant::now());
             let of_pool = Ask { max_wait, ..ask.clone() };
@@ -89,7 +94,8 @@ impl Admission {
             };
             let decided_by = Instant::now() + 3 * round_trip + TOGETHER_WITHIN;
             let (pool, target) = {
-                // The leader sees the returned capacity together with the new requests, which have kept their places in the queues.
+                // The leader sees the returned capacity together with the new requests, which have kept their places in
+                // the queues.
                 let _batch = shared.batch();
                 unpaired.clear();
                 let pool = Self::start_admission(shared, remaining());
@@ -113,8 +119,8 @@ impl Admission {
             let late = if is_pool_early { &mut target } else { &mut pool };
             let mut outcome = tokio::time::timeout(TOGETHER_WITHIN, &mut *late).await.ok();
             if outcome.is_none() {
-                // When both limits are saturated, requests could keep trading them. So the pool's capacity stays reserved until the
-                // next attempt, in which the oldest request gets both.
+                // When both limits are saturated, requests could keep trading them. So the pool's capacity stays
+                // reserved until the next attempt, in which the oldest request gets both.
                 unpaired.extend(early.take().filter(|_| is_pool_early && was_pool_late));
                 was_pool_late |= !is_pool_early;
                 outcome = tokio::time::timeout_at(decided_by, &mut *late).await.ok();
@@ -131,7 +137,7 @@ impl Admission {
             };
             has_queued |= late.path == Path::Queued;
 
-            // What this node admitted from memory before is probably still there.
+            // Capacity that this node admitted in memory a moment ago is probably still available.
             if early.is_none() && was_local {
                 let again = Ask { max_wait: Duration::ZERO, ..remaining() };
                 early = self.admit(if is_pool_early { again } else { target_ask(name, &again) }).await.ok();

@@ -1,5 +1,7 @@
-//! What providers say of their limits, reported to the ledger, so that all nodes go by it. The log gets what is news: a limit that is not known
-//! there, one that others have nearly used up, and a refusal.
+//! Reports providers' rate limits to the ledger so that all nodes enforce them.
+//!
+//! Only new information is written to the Raft log: an unknown limit, a limit that other clients have nearly exhausted,
+//! or a rejection.
 
 use super::Admission;
 use super::waiting::SharedAdmission;
@@ -14,17 +16,20 @@ use tokio::time::Instant;
 /// The interval at which a provider's remaining capacity is reported to the ledger. It is not a timeout.
 const REPORTED_EVERY: Duration = Duration::from_millis(250);
 
-/// The maximum time that a request waits for the ledger to record its provider's rejection. Three measured round trips are added to it.
+/// The maximum time that a request waits for the ledger to record its provider's rejection. Three measured round trips
+/// are added to it.
 const KNOWN_WITHIN: Duration = Duration::from_secs(1);
 
-/// With less than this part of a limit left, it is worth to know how much that is.
+/// The remaining capacity is reported only when it is below `1 / NEAR_ITS_END` of the limit.
 const NEAR_ITS_END: u64 = 8;
 
-/// By this part of a limit, half a second's worth of most, the ledger may believe in more than is left. It learns of a difference late, and would
-/// lose what came in meanwhile.
+/// The ledger may overestimate the remaining capacity by `1 / NOT_WORTH_REPORTING` of the limit.
+///
+/// For most limits, this is half a second of refill. A report reaches the ledger late, so applying it would discard the
+/// refill that accrued in the meantime.
 const NOT_WORTH_REPORTING: u64 = 128;
 
-/// When the ledger last got a report of each provider.
+/// The time of the last report to the ledger for each provider.
 #[derive(Debug, Default)]
 pub(super) struct ReportedProviders(Mutex<HashMap<Arc<str>, Instant>>);
 
@@ -40,18 +45,20 @@ impl ReportedProviders {
 }
 
 impl Admission {
-    /// Whether requests wait here for providers that are at their limits.
+    /// Returns whether requests queue in the gateway when a provider has reached its rate limit.
     pub fn waits_for_providers(&self) -> bool {
         self.shared.is_some() && self.has_release(2)
     }
 
-    /// Whether the ledger has a pool of that name.
+    /// Returns whether the ledger has a pool with this name.
     pub(crate) fn knows(&self, pool: &str) -> bool {
         self.shared.as_ref().is_some_and(|shared| shared.lock().pool(pool).is_some())
     }
 
-    /// Tells the ledger what the provider behind a pool says, where that is news. After a refusal it knows when this returns, as long as a
-    /// leader is there: the next request waits until its provider takes it.
+    /// Reports new information about the rate limits of a pool's provider to the ledger.
+    ///
+    /// After a rejection, this function waits for the ledger to record the report, provided that there is a leader. The
+    /// next request then waits until the provider accepts requests again.
     pub(crate) async fn report_provider(&self, pool: &Arc<str>, request_max: Duration, said: ProviderReport) {
         let Some(shared) = self.shared.as_ref().filter(|_| self.waits_for_providers()) else { return };
         let Some(leader) = shared.leader() else { return };
@@ -76,18 +83,19 @@ async fn propose(shared: Arc<SharedAdmission>, op: Op) {
     let Some(leader) = shared.leader() else { return };
     match leader.propose(vec![op]).await {
         Ok(_) => shared.learn_pools(),
-        Err(error) => tracing::debug!(%error, "the ledger was not told of a provider's limits"),
+        Err(error) => tracing::debug!(%error, "failed to share a provider's rate limits with the cluster"),
     }
 }
 
-/// What of it the ledger does not know: its provider's limits, and what is at hand of them.
+/// Returns the limits and remaining capacities in a provider's report that are new to the ledger, if there are any.
 fn news(said: ProviderReport, known: ByRate<(Option<BucketLimit>, Option<u64>)>) -> Option<ProviderReport> {
     let named = said.limits.rates();
     let limits = std::array::from_fn(|kind| named[kind].filter(|limit| known[kind].0 != Some(*limit)));
-    // Who was refused knows best: the ledger believed in more than there was.
+    // A rejection shows that the ledger overestimated the remaining capacity, so no difference is tolerated.
     let tolerated = |most: u64| if said.rest_us.is_some() { 0 } else { most / NOT_WORTH_REPORTING };
     let left = std::array::from_fn(|kind| {
-        let (left, most) = (said.left[kind]?, named[kind]?.burst);
+        let left = said.left[kind]?;
+        let most = named[kind]?.burst;
         let is_near_its_end = left < most / NEAR_ITS_END;
         let is_new = known[kind].1.is_none_or(|level| level > left.saturating_add(tolerated(most)));
         (is_near_its_end && is_new).then_some(left)
@@ -102,7 +110,7 @@ mod tests {
     use ledger::model::{PoolLimits, Rate};
 
     #[test]
-    fn the_ledger_is_told_of_new_limits_of_refusals_and_of_what_others_have_nearly_used_up() {
+    fn new_limits_rejections_and_nearly_exhausted_limits_are_reported_to_the_ledger() {
         let limit = |units| BucketLimit { rate: Rate::per_min(units), burst: units };
         let limits = PoolLimits { requests: Some(limit(800)), ..PoolLimits::default() };
         let said = |left| ProviderReport { limits, left: [None, Some(left), None, None], rest_us: None };

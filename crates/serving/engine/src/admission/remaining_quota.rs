@@ -1,4 +1,4 @@
-//! What is left of quotas, by this node's copy of the ledger.
+//! Reads remaining quotas from this node's copy of the ledger.
 
 use super::{Admission, Refusal, Shortfall};
 use ledger::entry::Retry;
@@ -7,12 +7,13 @@ use ledger::state::QuotaRoom;
 use std::time::Duration;
 
 impl Admission {
-    /// What is left of a quota. Nothing where nobody has it, and of a session that is not known here yet.
+    /// Returns the remaining capacity of a quota. Returns `None` if there is no such quota, or if it belongs to a
+    /// session that this node does not have yet.
     pub fn quota_room(&self, limits: &TenantLimits, kind: QuotaKind) -> Option<QuotaRoom> {
         self.shared.as_ref()?.leader()?.with_state(|state| state.quota_room(limits, kind))
     }
 
-    /// The refusal of a quota that has too little left until it begins anew.
+    /// Builds the rejection for a quota that has too little left until it resets.
     pub fn spent(&self, scope: Scope, kind: QuotaKind, renewed: Retry, lacking: Shortfall) -> Refusal {
         let dimension = Dimension::Quota(kind);
         let mut refusal = match &self.shared {

@@ -5,8 +5,10 @@ use ledger::holder::LeaseHolder;
 use ledger::model::{Spend, TenantLimits};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// An unused admission that is exchanged for a new one. It is released under the same lock as the new one is requested, so both reach
-/// the leader in one message and no other request can take the capacity in between. Clones share it.
+/// An unused admission that is exchanged for a new one.
+///
+/// It is released under the same lock as the new one is requested, so both reach the leader in one message and no other
+/// request can take the capacity in between. Clones share it.
 #[derive(Clone, Debug)]
 pub struct ExpiredAdmission(Arc<Mutex<Option<Admitted>>>);
 
@@ -30,8 +32,10 @@ impl ExpiredAdmission {
 }
 
 impl Admission {
-    /// Whether a request takes more than half the burst of a rate limit of its pool or its caller. Nothing is refunded to a bucket that
-    /// was full (rule f), so the renewal of such a request would have to wait for the bucket to refill.
+    /// Returns whether a request needs more than half the burst of a rate limit of its pool or its caller.
+    ///
+    /// Nothing is refunded to a bucket that was full (rule f), so renewing such a request would have to wait for the
+    /// bucket to refill.
     pub fn is_slow_to_renew(&self, pool: &str, tenants: &[TenantLimits], spend: Spend) -> bool {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return false };
         let now = leader.stamp();

@@ -1,4 +1,5 @@
-//! What the journal knows of earlier lives of the node, for what the ledger charged when they ended.
+//! Reads the usage of this node's earlier incarnations from the journal, to correct what the ledger charged when they
+//! ended.
 
 use ledger::model::{Epoch, Incarnation, Spend};
 use ledger::state::Loss;
@@ -6,32 +7,32 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use store::usage::{Intent, Journal, JournalError, RecoveredCalls};
 
-/// The calls of a reservation, all of them together: one, or those of a slice of quotas.
+/// The totals for the upstream requests of one reservation, which covers either a single request or a quota slice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Calls {
     number: u64,
     tokens_reserved: u64,
-    /// A call of which nobody wrote down the end counts as what it reserved.
+    /// The total usage. A request with no recorded outcome counts as having used its full reservation.
     used: Spend,
 }
 
 impl Calls {
-    /// Whether the reservation was that of one call, which is known: then no other can be missing.
+    /// Returns whether the reservation was for a single recorded request, in which case no request can be missing.
     fn is_whole(&self, charged: Spend) -> bool {
         self.number == 1 && self.tokens_reserved == charged.tokens
     }
 }
 
-/// What the journal knows of earlier lives.
+/// The usage of earlier incarnations, as recorded in the journal.
 #[derive(Default)]
 pub(super) struct Past {
     calls: HashMap<(Incarnation, u64), Calls>,
-    /// By lease and pool: the tokens spent when its last call began.
+    /// The tokens that had been spent when the last request started, per lease and pool.
     spent: HashMap<(Incarnation, Epoch, Arc<str>), u64>,
 }
 
 impl Past {
-    /// Reads the journal for the lives that the ledger has charged something of.
+    /// Reads the journal entries of the incarnations that the ledger has charged.
     pub(super) fn read(
         journal: &Journal,
         recovered: &RecoveredCalls,
@@ -66,18 +67,20 @@ impl Past {
         calls.used.cost_nano_usd = calls.used.cost_nano_usd.saturating_add(used.cost_nano_usd);
     }
 
-    /// What a reservation used that was charged when its life ended: all of it, where the journal may not be whole. The
-    /// charge is final then, since a later start knows no more.
+    /// Returns the actual usage of a reservation that was charged when its incarnation ended.
+    ///
+    /// Returns the full charge if the journal might be incomplete. That charge is final, because a later restart has no
+    /// more information.
     pub(super) fn used(&self, incarnation: Incarnation, seq: u64, charged: Spend, is_whole: bool) -> Spend {
         match self.calls.get(&(incarnation, seq)) {
-            // Of a slice of quotas, more calls may have been lost with the journal's end.
+            // For a quota slice, more requests might have been lost with the end of the journal.
             Some(calls) if is_whole || calls.is_whole(charged) => calls.used,
             None if is_whole => Spend::default(),
             _ => Spend { tokens: charged.tokens_in_all(), extra_tokens: 0, ..charged },
         }
     }
 
-    /// Tokens, by life and pool, that the ledger charged and of which no call is known.
+    /// Returns the tokens that the ledger charged but that no recorded request accounts for, per incarnation and pool.
     pub(super) fn unaccounted<'a>(&self, losses: &'a [Loss]) -> BTreeMap<(Incarnation, &'a str), u64> {
         let mut tokens = BTreeMap::new();
         for loss in losses {
@@ -143,28 +146,29 @@ mod tests {
     }
 
     #[test]
-    fn what_no_call_accounts_for_is_what_was_held_beyond_the_last_known_call() {
+    fn unaccounted_usage_is_what_was_reserved_beyond_the_last_known_call() {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::open(dir.path(), &JournalOptions::default()).unwrap();
         journal.intent(intent(1, 0, 400)).unwrap().settle(&settled(30)).unwrap();
         journal.intent(intent(2, 0, 500)).unwrap().void().unwrap();
         let read = |losses: &[Loss]| Past::read(&journal, &journal.recover(), &[], losses).unwrap();
-        // Granted 1,000: 300 of them were told, 500 are known, so 500 may have been spent by calls that nobody knows.
+        // Of 1,000 granted tokens, 300 were reported to the ledger and the journal accounts for 500. Unrecorded
+        // requests might have spent the other 500.
         let told = [loss(2, 300, 700)];
         assert_eq!(read(&told).unaccounted(&told), BTreeMap::from([((Incarnation(3), "pool"), 500)]));
-        // The ledger knows more than the journal.
+        // The ledger has recorded more usage than the journal.
         let lost = [loss(2, 600, 50)];
         assert_eq!(read(&lost).unaccounted(&lost), BTreeMap::from([((Incarnation(3), "pool"), 50)]));
-        // Every unit has its call.
+        // Recorded requests account for every token.
         let all = [loss(2, 300, 200)];
         assert_eq!(read(&all).unaccounted(&all), BTreeMap::new());
-        // The calls were of another lease.
+        // The recorded requests belong to a different lease.
         let other = [loss(1, 300, 700), loss(2, 300, 700)];
         assert_eq!(read(&other).unaccounted(&other), BTreeMap::from([((Incarnation(3), "pool"), 1_200)]));
     }
 
     #[test]
-    fn a_slice_of_quotas_is_charged_what_its_calls_used_and_the_open_ones_reserved() {
+    fn a_quota_slice_is_charged_its_calls_usage_and_open_reservations() {
         let dir = tempfile::tempdir().unwrap();
         let journal = Journal::open(dir.path(), &JournalOptions::default()).unwrap();
         journal.intent(intent(1, 7, 100)).unwrap().settle(&settled(30)).unwrap();
@@ -180,15 +184,16 @@ mod tests {
     }
 
     #[test]
-    fn what_a_power_loss_took_is_charged_after_a_later_restart_too() {
+    fn usage_lost_in_a_power_failure_is_also_charged_after_a_later_restart() {
         let options = |boot_id: &str| JournalOptions { boot_id: boot_id.into(), ..JournalOptions::default() };
         let dir = tempfile::tempdir().unwrap();
         let is_whole = |boot| Journal::open(dir.path(), &options(boot)).unwrap().recover().is_whole;
         is_whole("one");
         assert!(is_whole("one"));
-        // Nothing is left of a call right before the power loss; the life after it ends at once.
+        // A request right before the power loss leaves no record, and the next incarnation exits immediately.
         assert_eq!([is_whole("two"), is_whole("two")], [false, false]);
-        // One that made a reservation had settled what was left; of its own calls the journal tells all.
+        // An incarnation that makes a reservation has already settled the earlier charges, and the journal has all of
+        // its own requests.
         Journal::open(dir.path(), &options("two"))
             .unwrap()
             .intent(intent(1, 7, 100))

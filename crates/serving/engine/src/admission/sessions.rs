@@ -1,4 +1,6 @@
-//! The session that a request counts in, in the ledger: found in this node's copy, or begun there, once for all nodes.
+//! Resolves the session that a request counts toward.
+//!
+//! A session is either found in this node's copy of the ledger or started in the ledger, once for the whole cluster.
 
 use super::{Admission, Refusal};
 use crate::session_names::{NamedSession, shown_name};
@@ -15,29 +17,29 @@ use store::identity::SessionTerms;
 /// The session of a request.
 #[derive(Clone, Debug)]
 pub struct Session {
-    /// Its name.
+    /// The session's name.
     pub name: Arc<str>,
-    /// What it may use.
+    /// The terms that limit the session's usage.
     pub terms: SessionTerms,
-    /// Its limits, and those of the sessions that it is a part of behind them.
+    /// The session's limits, followed by the limits of its parent sessions.
     pub tenants: Vec<TenantLimits>,
 }
 
-/// Where a request counts that names a session.
+/// The state of the session that a request specifies.
 enum Place {
-    /// It has begun: its scope, and those that it is a part of.
+    /// The session has started. Contains its scope, followed by the scopes of its parent sessions.
     Begun(Vec<Scope>),
-    /// It is to begin.
+    /// The session has not started yet.
     New,
-    /// Its name has ended.
+    /// A session with this name has ended.
     Ended,
 }
 
 impl Admission {
-    /// Finds the session of a request, or begins it.
+    /// Finds or starts the session of a request.
     ///
     /// # Errors
-    /// [`Refusal::SessionEnded`], and [`Refusal::Unavailable`] without a leader.
+    /// Returns [`Refusal::SessionEnded`] if the session has ended, and [`Refusal::Unavailable`] if there is no leader.
     pub async fn session(
         &self,
         key: [u8; 16],
@@ -49,7 +51,8 @@ impl Admission {
         let leader = shared.leader().ok_or_else(unavailable)?;
         if !shared.has_release(2) {
             tracing::error!(
-                "limits of sessions need an upgraded group: `gateway cluster upgrade finalize` ends its upgrade"
+                "session limits cannot be enforced until the cluster upgrade is finalized; run `gateway cluster \
+                 upgrade finalize`"
             );
             return Err(Refusal::UpgradePending);
         }
@@ -60,10 +63,10 @@ impl Admission {
         let name = named.name.clone().unwrap_or_else(|| "shared".into());
         let ended = |name: &Arc<str>| Refusal::SessionEnded {
             name: name.clone(),
-            why: "its name was used by a session that is over; take another one".to_owned(),
+            why: "has ended, and its name cannot be reused. Use a different session name.".to_owned(),
         };
 
-        // What the key does not limit, a client may.
+        // A client can set only the limits that the API key leaves unset.
         let asked = |limits: TenantLimits| {
             let add = |limits: TenantLimits, kind: QuotaKind, asked: Option<u64>| match limits.quotas.get(kind) {
                 None => TenantLimits { quotas: limits.quotas.with(kind, asked.map(QuotaLimit::hard)), ..limits },
@@ -113,27 +116,31 @@ impl Admission {
         Ok(Some(Session { name, terms, tenants }))
     }
 
-    /// The name of a session as people see it, and its id.
+    /// Returns the display name and the ID of a session.
     pub fn named_session(&self, scope: Scope) -> Option<(Arc<str>, String)> {
         let session = self.shared.as_ref()?.leader()?.with_state(|state| state.session(scope))?;
         Some((shown_name(&session).into(), hex::encode(scope.id)))
     }
 
-    /// Whoever watches a quota gets an alert that it refuses, as one that all of it is used: the rest is too small, or held.
+    /// Marks a quota that rejected a request as exhausted, so that its watchers get the same alert as for a fully used
+    /// quota.
+    ///
+    /// The remaining amount is either too small or reserved.
     pub fn note_refused(&self, scope: Scope, dimension: Dimension) {
         if let (Dimension::Quota(kind), false) = (dimension, scope.kind == ScopeKind::Session) {
             self.note_exhausted(scope, kind);
         }
     }
 
-    /// Notes that a request was refused for good since a quota has too little left, once in its window.
+    /// Records that a request got a final rejection because a quota has too little left. This is recorded once per
+    /// quota window.
     pub fn note_exhausted(&self, scope: Scope, kind: QuotaKind) {
         let Some(leader) = self.shared.as_ref().and_then(|shared| shared.leader()) else { return };
         if leader.with_state(|state| !state.has_release(2) || state.is_exhausted(scope, kind)) {
             return;
         }
         let leader = leader.clone();
-        // Nobody waits for it, and the next refusal notes it as well.
+        // The result can be ignored, because the next rejection proposes the operation again.
         tokio::spawn(async move { leader.propose(vec![Op::Exhausted { scope, kind }]).await });
     }
 }
@@ -151,20 +158,26 @@ fn start(key: [u8; 16], terms: SessionTerms) -> SessionStart {
     SessionStart { key, per_day: terms.per_day, wall_us: clock::wall_us(), ..SessionStart::default() }
 }
 
-/// What the ledger holds a session to where it knows as much of its key as this node: with what its client asked for when it began.
+/// Returns the limits that the ledger enforces for a session, unless this node has a newer version of the API key's
+/// limits.
+///
+/// The ledger's limits include those that the client requested when the session started.
 fn in_force(state: &State, limits: TenantLimits) -> TenantLimits {
     let known = state.session(limits.scope).map(|session| session.limits);
     known.filter(|known| known.version >= limits.version).unwrap_or(limits)
 }
 
-/// Begins a session; none where its key has begun as many today as it may. The shared one of the day begins first, which counts them.
+/// Starts a session. Returns `None` if the API key has reached its daily session limit.
+///
+/// The day's shared session starts first, because it counts the key's sessions.
 async fn begin(
     leader: &Leader,
     shared: TenantLimits,
     limits: TenantLimits,
     start: SessionStart,
 ) -> Result<Option<Vec<Scope>>, Refusal> {
-    let (scope, name) = (limits.scope, start.name.clone());
+    let scope = limits.scope;
+    let name = start.name.clone();
     let mut ops = Vec::new();
     if scope != shared.scope && leader.with_state(|state| state.session(shared.scope).is_none()) {
         let SessionStart { key, per_day, wall_us, .. } = start;
@@ -174,16 +187,18 @@ async fn begin(
     ops.push(Op::BeginSession { limits, start });
     match leader.propose(ops).await.as_deref() {
         Ok([.., Outcome::Done]) => Ok(Some(vec![scope])),
-        Ok([.., Outcome::Refused { .. }]) => {
-            Err(Refusal::SessionEnded { name, why: "it was stopped or had spent its budget".to_owned() })
-        }
+        Ok([.., Outcome::Refused { .. }]) => Err(Refusal::SessionEnded {
+            name,
+            why: "was stopped or has exhausted its budget. Start a new session.".to_owned(),
+        }),
         Ok(_) => Ok(None),
-        // If it has begun all the same, the next try finds it.
+        // If the session started despite the error, the retry will find it.
         Err(_) => Err(Refusal::Unavailable { retry_after: Duration::from_secs(1) }),
     }
 }
 
-/// The part of a session's scope that its name makes. The first bit keeps it apart from those of days.
+/// Hashes a session name into its part of the session's scope. The first bit is set to distinguish named sessions from
+/// daily sessions.
 pub(super) fn hash(name: &str) -> [u8; 8] {
     let digest = Sha256::digest(name.as_bytes());
     let mut hash = [0; 8];

@@ -1,4 +1,5 @@
-//! This node's shares of pools: read from its copy of the ledger, written to disk, and only then used.
+//! Tracks this node's shares of pools. A share is read from the node's copy of the ledger, and is used only after it
+//! has been written to disk.
 
 use super::clock_now;
 use super::start::START_WITHIN;
@@ -11,38 +12,39 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
-/// What the node owns, and where that is written.
+/// The shares that this node owns, and their location on disk.
 pub(super) struct Shares {
     dir: PathBuf,
     node: NodeId,
     own: OwnShares,
-    /// The version of pools for which nothing is left to do.
+    /// The version of the pools that has been fully applied.
     done: Option<u64>,
-    /// The node goes by what is on its disk.
+    /// Whether the node has started to use the shares on its disk.
     is_in_force: bool,
-    /// Until then the ledger is asked first: a node that was fenced owns nothing any more, and does not know.
+    /// The time until which the node waits for the ledger before it uses the shares on disk. A fenced node no longer
+    /// owns any shares, but only the ledger records that.
     asks_until: Boot,
 }
 
-/// A pool as the ledger has it for this node.
+/// The ledger's view of a pool for this node.
 struct PoolFromLedger {
     pool: OwnPool,
-    /// The ledger waits until the share is on disk.
+    /// The share version that the ledger is waiting for the node to write to disk.
     version: Option<u64>,
 }
 
 impl Shares {
-    /// Reads what the node owned when it stopped.
+    /// Loads the shares that the node owned when it stopped.
     ///
     /// # Errors
-    /// When the file cannot be read or written, or is damaged.
+    /// Returns an error if the file cannot be read or written, or is corrupt.
     pub(super) fn open(dir: PathBuf, node: NodeId) -> io::Result<Self> {
         let within = u64::try_from(START_WITHIN.as_micros()).unwrap_or(u64::MAX);
         let asks_until = Boot(clock_now().0.saturating_add(within));
         Ok(Self { own: OwnShares::load(&dir)?, dir, node, done: None, is_in_force: false, asks_until })
     }
 
-    /// Has the node go by what is on its disk.
+    /// Applies the shares on disk to the lease holder.
     fn take_up(&self, shared: &SharedAdmission) {
         shared.with(|state| {
             state.know(self.own.pools_version, &self.own.pools);
@@ -54,7 +56,7 @@ impl Shares {
         });
     }
 
-    /// Has the node own what the ledger says; while that cannot be asked, what is on its disk.
+    /// Updates the node's shares from the ledger. Uses the shares on disk while the ledger is unavailable.
     pub(super) async fn look(&mut self, shared: &SharedAdmission) {
         let begins = !self.is_in_force;
         if begins && !shared.is_up() && clock_now() < self.asks_until {
@@ -67,7 +69,7 @@ impl Shares {
         }
     }
 
-    /// Follows the ledger, if it says something new.
+    /// Applies any new share changes from the ledger.
     async fn follow(&mut self, shared: &SharedAdmission) {
         let Some(leader) = shared.leader() else { return };
         let fresh = self.own.pools_version > 0 || shared.is_up();
@@ -92,11 +94,12 @@ impl Shares {
         self.done = all_fit.then_some(version);
     }
 
-    /// What is to stand on disk, and whether that is all that the ledger says: a share with fewer permits than are in use
-    /// waits.
+    /// Returns the pools to write to disk, and whether they include all of the ledger's changes. A share with fewer
+    /// permits than are currently in use is deferred.
     fn next(&self, shared: &SharedAdmission, of_ledger: &[PoolFromLedger]) -> (Vec<OwnPool>, bool) {
         let mut all_fit = true;
-        let (owned, mut pools) = (self.owned(), Vec::new());
+        let owned = self.owned();
+        let mut pools = Vec::new();
         for PoolFromLedger { pool, .. } in of_ledger {
             let before = owned.get(&pool.id).copied().flatten();
             let fits = before == pool.share || shared.lock().holder.prepare_share(clock_now(), pool.id, pool.share);
@@ -109,7 +112,7 @@ impl Shares {
         (pools, all_fit)
     }
 
-    /// What stands on disk of each pool: the node's share, if it has one.
+    /// Returns each pool on disk with the node's share, if it has one.
     fn owned(&self) -> BTreeMap<PoolId, Option<PoolLimits>> {
         self.own.pools.iter().map(|pool| (pool.id, pool.share)).collect()
     }
@@ -117,10 +120,11 @@ impl Shares {
     async fn write(&mut self, shared: &SharedAdmission, pools_version: u64, pools: Vec<OwnPool>) -> bool {
         let before = self.owned();
         let next = self.own.with(pools_version, pools);
-        let (dir, written) = (self.dir.clone(), next.clone());
+        let dir = self.dir.clone();
+        let written = next.clone();
         let saved = tokio::task::spawn_blocking(move || written.save(&dir)).await;
         if let Err(error) = saved.unwrap_or_else(|error| Err(io::Error::other(error))) {
-            tracing::error!(%error, "this node's shares of pools cannot be written; it goes by the old ones");
+            tracing::error!(%error, "failed to save this node's share of the model limits; the previous values stay in effect");
             return false;
         }
         self.own = next;
@@ -140,7 +144,10 @@ fn pools_of_ledger(state: &State, node: NodeId) -> Vec<PoolFromLedger> {
     let pools = state.pools(state.stamp()).into_iter().map(|pool| {
         let (share, version): (Option<PoolLimits>, _) = state.share(pool.id, node);
         let mode = pool.mode.unwrap_or_default();
-        let (id, name, common, request_us_max) = (pool.id, pool.name, pool.common, pool.request_us_max);
+        let id = pool.id;
+        let name = pool.name;
+        let common = pool.common;
+        let request_us_max = pool.request_us_max;
         PoolFromLedger { pool: OwnPool { id, name, mode, common, share, request_us_max }, version }
     });
     pools.collect()

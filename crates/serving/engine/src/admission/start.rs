@@ -1,7 +1,8 @@
-//! How admission begins: the node is announced to the ledger, pools are seeded, what earlier lives left is charged.
+//! Admission startup: announces the node to the ledger, seeds the pools and settles the reservations of earlier
+//! incarnations.
 
 use super::Admission;
-use super::past::Past;
+use super::restart_refunds::Past;
 use super::shares::Shares;
 use super::waiting::SharedAdmission;
 use base::clock;
@@ -20,39 +21,40 @@ use store::calendar::Calendar;
 use store::config::{Config, Policy, Target};
 use store::usage::{Journal, LastLife};
 
-/// The retry interval for announcing the node while there is no leader. It starts after a failure, so distance cannot affect it.
+/// The retry interval for announcing the node while there is no leader. It starts after a failure, so distance cannot
+/// affect it.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// How long a start waits for the group's leader before the node serves without one.
+/// The time that startup waits for the cluster to have a leader before the node starts serving without one.
 pub(super) const START_WITHIN: Duration = Duration::from_secs(5);
 
-/// How admission works on this node.
+/// The admission settings of this node.
 #[derive(Clone)]
 pub struct Options {
-    /// This node.
+    /// The ID of this node.
     pub node: NodeId,
-    /// Which start of the node this is ([`raft::starts::next`]).
+    /// The sequence number of this start of the node ([`raft::starts::next`]).
     pub life: u64,
-    /// False: every request passes, and limits do not count.
+    /// Whether limits are enforced. If `false`, every request is admitted.
     pub enabled: bool,
-    /// How the leader schedules.
+    /// The leader's scheduling policy.
     pub policy: policy::Config,
-    /// Most requests that wait, per pool and priority.
+    /// The maximum number of queued requests per pool and priority.
     pub queue_depth: usize,
-    /// How long requests queue without an answer of the leader.
+    /// The time that requests queue without a reply from the leader before degraded mode starts.
     pub degraded_after: Duration,
-    /// How much of a pool in `fair_share` is shared out, in percent.
+    /// The percentage of a `fair_share` pool that is divided into shares.
     pub share_percent: u8,
-    /// Where the node writes what it owns.
+    /// The directory in which the node stores its shares.
     pub data_dir: PathBuf,
-    /// Pools of the configuration, to be made where the ledger has none of that name.
+    /// The configured pools. Each is created unless the ledger already has a pool with that name.
     pub pools: Vec<Seed>,
-    /// The calendar of quotas.
+    /// The calendar that defines quota windows.
     pub calendar: Calendar,
 }
 
 impl Options {
-    /// What the configuration says; the node and its life are the caller's to fill in.
+    /// Creates options from the configuration. The caller must fill in `node` and `life`.
     pub fn of(config: &Config) -> Self {
         let scheduling = &config.scheduling;
         let discipline = match scheduling.policy {
@@ -60,7 +62,7 @@ impl Options {
             Policy::WeightedFair => policy::Discipline::WeightedFair,
             Policy::Hybrid => policy::Discipline::Hybrid,
         };
-        // Who waits long would pass others by it, where nobody else does.
+        // Without priorities, aging would be the only way for a request to overtake others, so it is disabled.
         let aging_quantum_ms = if scheduling.priority_enabled { scheduling.aging_quantum_ms } else { 0 };
         Self {
             node: NodeId::default(),
@@ -76,13 +78,13 @@ impl Options {
             share_percent: scheduling.fair_share_percent,
             data_dir: PathBuf::new(),
             pools: seeds(config).collect(),
-            // A zone that does not exist is a problem of the configuration, found before anything starts.
+            // Configuration validation reports an unknown time zone before anything starts.
             calendar: Calendar::of(&config.quotas.time_zone).unwrap_or_else(|_| Calendar::utc()),
         }
     }
 }
 
-/// What a configuration says of its pools, and of targets with limits of their own.
+/// Returns a seed for each configured pool and for each target that has its own limits.
 pub fn seeds(config: &Config) -> impl Iterator<Item = Seed> + '_ {
     let scheduling = &config.scheduling;
     config.pools().flat_map(move |(name, pool)| {
@@ -104,43 +106,43 @@ pub fn seeds(config: &Config) -> impl Iterator<Item = Seed> + '_ {
     })
 }
 
-/// A pool of the configuration.
+/// A pool as defined in the configuration.
 #[derive(Clone, Debug)]
 pub struct Seed {
-    /// Its label.
+    /// The pool's name.
     pub name: Arc<str>,
-    /// Its limits.
+    /// The pool's limits.
     pub limits: PoolLimits,
-    /// Its longest context.
+    /// The maximum context length.
     pub context: Option<u64>,
-    /// The longest that one of its requests lives.
+    /// The maximum duration of a request.
     pub request_max: Duration,
-    /// How nodes go on with it without a majority.
+    /// The mode in which nodes serve the pool when they cannot reach a majority.
     pub mode: DegradedMode,
-    /// It limits one target of another pool, which has the usage rows.
+    /// Whether this pool limits one target of another pool. The usage records belong to the other pool.
     pub is_target: bool,
 }
 
-/// Admission cannot begin.
+/// An error that prevents admission from starting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
-    /// The group cannot take part.
-    #[error("the ledger cannot be reached: {0}")]
+    /// The node cannot participate in the cluster.
+    #[error("cannot access the cluster state: {0}")]
     Ledger(String),
     /// The journal cannot be written.
-    #[error("the usage journal cannot be written: {0}")]
+    #[error("cannot write to the usage journal: {0}")]
     Journal(String),
-    /// What the node owns of pools cannot be read.
-    #[error("the node's shares of pools cannot be read: {0}")]
+    /// The node's shares cannot be read.
+    #[error("cannot read this node's share of the model limits: {0}")]
     Shares(String),
 }
 
 impl Admission {
-    /// Announces this life of the node, charges what earlier ones left open, seeds the pools, and keeps the lease from
-    /// then on.
+    /// Announces this incarnation of the node, settles what earlier incarnations left open, seeds the pools and starts
+    /// maintaining the lease.
     ///
     /// # Errors
-    /// When this node has left the Raft group, or its own files cannot be used.
+    /// Returns an error if this node has left the Raft cluster or cannot use its own files.
     pub fn start<'a>(
         group: Group<Replica>,
         options: Options,
@@ -171,14 +173,15 @@ impl Admission {
             jobs.critical("admission-start", async move {
                 // Startup reports the error itself while it still waits.
                 if let Err(Err(error)) = sender.send(taking_part.await) {
-                    tracing::error!(%error, "this node cannot take part in admission");
+                    tracing::error!(%error, "this node cannot admit requests");
                 }
             });
             match tokio::time::timeout(START_WITHIN, outcome).await {
                 Ok(Ok(taken)) => taken?,
-                Ok(Err(_)) => return Err(StartError::Ledger("the task that starts admission panicked".to_owned())),
-                // Nobody leads yet. The node serves what needs no lease, and takes part as soon as there is a leader.
-                Err(_) => tracing::warn!("the group has no leader yet; requests wait for one"),
+                Ok(Err(_)) => return Err(StartError::Ledger("the admission startup task panicked".to_owned())),
+                // There is no leader yet. The node serves requests that need no lease, and joins as soon as a leader is
+                // elected.
+                Err(_) => tracing::warn!("the cluster has no leader yet; requests will wait until one is elected"),
             }
             let shared = enabled.then_some(shared);
             Ok((Self { shared }, ledger))
@@ -186,22 +189,22 @@ impl Admission {
     }
 }
 
-/// The ledger as this node has it, for those who show it and change its limits.
+/// This node's handle to the ledger, for code that displays the ledger or changes its limits.
 #[derive(Clone)]
 pub struct NodeLedger {
-    /// What requests at this node wait behind.
+    /// The admission state that requests on this node queue in.
     pub shared: Arc<SharedAdmission>,
-    /// The way to the leader.
+    /// The handle for communicating with the leader.
     pub leader: Leader,
-    /// This node.
+    /// The ID of this node.
     pub node: NodeId,
-    /// What of a pool a node without contact may use, in percent of its part.
+    /// The percentage of its part of a pool that a node may use while it has no contact with the cluster.
     pub share_percent: u8,
-    /// The pools of the configuration.
+    /// The configured pools.
     pub pools: Vec<Seed>,
 }
 
-/// Announces this life of the node to the ledger, and has it take part from then on.
+/// Announces this incarnation to the ledger and enables admission on the node.
 async fn take_part(
     shared: Arc<SharedAdmission>,
     leader: Leader,
@@ -222,13 +225,16 @@ async fn announce(leader: &Leader, options: &Options) -> Result<Incarnation, Sta
     let up = Op::NodeUp { node: options.node, boot_id: clock::boot_id().into(), life: options.life };
     match propose(leader, vec![up]).await?.first() {
         Some(Outcome::Up(incarnation)) => Ok(*incarnation),
-        _ => Err(StartError::Ledger("a later life of this node has begun already".to_owned())),
+        _ => Err(StartError::Ledger("a newer process has already started with this node's ID".to_owned())),
     }
 }
 
-/// The ledger has charged every reservation of earlier lives in full. The journal knows better: what was settled counts
-/// as that, and what was never sent, on a journal that is whole, counts nothing. Then calls without an end get their
-/// row, once, and what the ledger charged of which a broken journal knows no call gets one `lost` row for each pool.
+/// Corrects the ledger's charges for earlier incarnations using the journal.
+///
+/// The ledger has charged every reservation of those incarnations in full. A settled request is corrected to its actual
+/// usage. A request that was never sent is charged nothing, provided that the journal is complete. Each unfinished
+/// request then gets exactly one usage record. If the journal is incomplete, charges that match no recorded request get
+/// one `lost` record per pool.
 async fn settle_earlier_lives(leader: &Leader, options: &Options, journal: &Journal) -> Result<(), StartError> {
     let recovered = journal.recover();
     let charged = leader.with_state(|state| state.charged(options.node));
@@ -252,29 +258,35 @@ async fn settle_earlier_lives(leader: &Leader, options: &Options, journal: &Jour
     }
     if recovered.last_life != LastLife::SameBoot {
         for ((incarnation, pool), tokens) in past.unaccounted(&losses) {
-            tracing::warn!(pool, tokens, "charged in full: the journal does not tell what was spent of these tokens");
+            tracing::warn!(
+                pool,
+                tokens,
+                "charged reserved tokens in full because the usage journal does not show how many were used"
+            );
             journal.write_off_rest(incarnation, pool, tokens).map_err(failed)?;
         }
     }
     Ok(())
 }
 
-/// A new group uses all that its first members know. It has no data that a build before could go back to.
+/// Enables every feature that the initial members of a new cluster support. A new cluster has no data that an older
+/// build would need for a rollback.
 async fn begin_at_newest_level(leader: &Leader) {
     let is_new = leader.with_state(|state| state.windows() == Windows::default() && state.level() < ledger::LEVEL);
     if !is_new {
         return;
     }
     match leader.finalize().await {
-        Ok(level) => tracing::debug!(level, "the new group uses what all its builds know"),
+        Ok(level) => tracing::debug!(level, "enabled all features that every node of the new cluster supports"),
         Err(NotFinalized::Nothing { .. }) => {}
         Err(error) => {
-            tracing::warn!(%error, "the new group stays at an earlier level: `gateway cluster upgrade finalize` raises it");
+            tracing::warn!(%error, "failed to enable the newest features in the new cluster; run `gateway cluster upgrade finalize`");
         }
     }
 }
 
-/// Makes what a new ledger lacks: pools, and the first windows of quotas, since what counts for none is forgotten.
+/// Creates the missing pools and the first quota windows in a new ledger. Usage that belongs to no window would be
+/// lost.
 async fn seed(leader: &Leader, options: &Options) -> Result<(), StartError> {
     begin_at_newest_level(leader).await;
     let stamp = leader.stamp();
@@ -303,7 +315,7 @@ async fn seed(leader: &Leader, options: &Options) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Sets how nodes go on with a pool; its shares are owned by those who vote now.
+/// Returns the operation that sets a pool's degraded mode. The current voters become the owners of the pool's shares.
 pub fn mode_op(leader: &Leader, pool: &Arc<str>, mode: DegradedMode, share_percent: u8) -> Op {
     let voters = leader.group().members().into_iter().filter(|member| member.role == Role::Voter);
     let owners = voters.map(|member| NodeId(member.id)).collect();
@@ -311,18 +323,18 @@ pub fn mode_op(leader: &Leader, pool: &Arc<str>, mode: DegradedMode, share_perce
 }
 
 impl Seed {
-    /// Makes the pool in the ledger, with its limits.
+    /// Returns the operation that creates the pool in the ledger with its limits.
     pub fn op(&self) -> Op {
         Op::SetPool { name: self.name.clone(), limits: self.limits, request_us_max: self.request_us_max() }
     }
 
-    /// The longest that one of its requests lives, in microseconds.
+    /// Returns the maximum duration of a request, in microseconds.
     pub fn request_us_max(&self) -> u64 {
         u64::try_from(self.request_max.as_micros()).unwrap_or(u64::MAX)
     }
 }
 
-/// Proposes until there is a leader; every operation here may be repeated.
+/// Proposes `ops`, retrying until there is a leader. Every operation in this module is safe to repeat.
 async fn propose(leader: &Leader, ops: Vec<Op>) -> Result<Vec<Outcome>, StartError> {
     loop {
         match leader.propose(ops.clone()).await {
@@ -341,7 +353,7 @@ mod tests {
     use store::usage::JournalOptions;
 
     #[tokio::test]
-    async fn the_first_windows_are_there_before_anything_can_count_in_them() {
+    async fn the_first_windows_exist_before_any_usage_is_counted() {
         let dir = tempfile::tempdir().unwrap();
         let group = Group::start(Settings::new(dir.path(), 1), Replica::new()).await.unwrap();
         let journal = Journal::open(&dir.path().join("usage"), &JournalOptions::default()).unwrap();

@@ -1,4 +1,4 @@
-//! The lease holder behind its lock, and the requests that wait for it.
+//! The lock-protected lease holder and the requests that are queued on it.
 
 mod queues;
 mod urgent;
@@ -33,16 +33,17 @@ const LOOK: Duration = Duration::from_millis(20);
 /// The longest local polling interval while no requests are queued.
 const REST_MAX: Duration = Duration::from_millis(100);
 
-/// The shortest Retry-After of a model at capacity. SDKs try twice again: sooner they would only find the same queue.
+/// The minimum `Retry-After` for a model at capacity. SDKs retry twice, and earlier retries would only find the same
+/// queue.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 
-/// One node's admission, shared by all requests.
+/// The admission state of one node, shared by all requests.
 pub struct SharedAdmission {
     state: Mutex<AdmissionState>,
     leader: OnceLock<Leader>,
     incarnation: OnceLock<Incarnation>,
     aged: AtomicU64,
-    /// The group's, as it was last asked for.
+    /// The cluster's feature level when it was last read.
     level: AtomicU32,
     queue_depth: usize,
     calendar: Calendar,
@@ -51,16 +52,16 @@ pub struct SharedAdmission {
     paced: Notify,
 }
 
-/// What the lock protects.
+/// The admission state that the lock protects.
 pub struct AdmissionState {
-    /// What this node has of the ledger's capacity.
+    /// The lease holder, which manages this node's part of the ledger's capacity.
     pub holder: LeaseHolder,
     names: HashMap<Arc<str>, PoolId>,
     pools_version: Option<u64>,
-    /// The ledger had come so far when the node wrote down what it owns.
+    /// The ledger's pool version at the time when the node wrote its shares to disk.
     pools_version_min: u64,
     waiters: HashMap<WaitId, Waiter>,
-    /// How many wait, by pool and priority, where anybody does.
+    /// The number of queued requests per pool and priority. Empty queues have no entry.
     depths: BTreeMap<(PoolId, u8), usize>,
     /// No message is sent while a [`urgent::Batch`] is open.
     open_batches: usize,
@@ -84,7 +85,7 @@ impl AdmissionState {
         self.names.get(name).copied()
     }
 
-    /// Knows pools without the ledger.
+    /// Registers pools without reading the ledger.
     pub(crate) fn know(&mut self, pools_version: u64, pools: &[OwnPool]) {
         self.pools_version_min = pools_version;
         for pool in pools {
@@ -111,7 +112,7 @@ impl AdmissionState {
 }
 
 impl SharedAdmission {
-    /// By which quotas begin anew.
+    /// Returns the calendar that determines when quotas reset.
     pub fn calendar(&self) -> &Calendar {
         &self.calendar
     }
@@ -141,13 +142,13 @@ impl SharedAdmission {
         })
     }
 
-    /// Holds up every admission at this node until it is dropped.
+    /// Locks the admission state. All admissions on this node are blocked until the guard is dropped.
     pub fn lock(&self) -> MutexGuard<'_, AdmissionState> {
-        // The lease holder's counters stay right when a thread panics beside it.
+        // The lease holder's counters stay valid if a thread panics while holding the lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Works on what the lock protects, then sends what became urgent by it.
+    /// Runs `work` on the locked state, then sends any message that has become urgent.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut AdmissionState) -> T) -> T {
         let mut state = self.lock();
         let done = work(&mut state);
@@ -159,12 +160,13 @@ impl SharedAdmission {
         self.leader.get()
     }
 
-    /// The process that this node is in the ledger; zero before it knows.
+    /// Returns this process's incarnation in the ledger, or zero if it is not known yet.
     pub fn incarnation(&self) -> Incarnation {
         self.incarnation.get().copied().unwrap_or_default()
     }
 
-    /// Whether the group uses what came with a release. It never goes back, so that the ledger is asked only until then.
+    /// Returns whether the cluster has enabled the features of `release`. The level never decreases, so the ledger is
+    /// read only until the level is reached.
     pub(crate) fn has_release(&self, release: u8) -> bool {
         let level = ledger::LEVELS[usize::from(release) - 1];
         self.level.load(Ordering::Relaxed) >= level
@@ -175,7 +177,7 @@ impl SharedAdmission {
     }
 
     pub(crate) fn set_leader(&self, leader: Leader) {
-        // It is set once, at start.
+        // The leader handle is set only once, at startup.
         let _ = self.leader.set(leader);
     }
 
@@ -188,13 +190,15 @@ impl SharedAdmission {
         self.aged.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Grants that only aging made possible, so far.
+    /// Returns the total number of grants that were possible only because of aging.
     pub fn aged(&self) -> u64 {
         self.aged.load(Ordering::Relaxed)
     }
 
-    /// Takes a place in the queue for a request that the lease holder has just let wait. It is the lease holder's own lock that is
-    /// held, so that the leader's decision cannot come before somebody waits for it.
+    /// Queues a request that the lease holder has just decided must wait.
+    ///
+    /// The caller still holds the lease holder's lock, so the leader's decision cannot arrive before the waiter is
+    /// registered.
     pub(crate) fn take_place(
         self: &Arc<Self>,
         state: &mut AdmissionState,
@@ -219,7 +223,7 @@ impl SharedAdmission {
         Ok(QueuePlace { shared: self.clone(), id, outcome, is_answered: false })
     }
 
-    /// Takes in a reply of the leader and wakes those it is about.
+    /// Processes a reply from the leader and wakes the affected requests.
     pub(crate) fn handle_reply(&self, reply: &Reply) {
         let applied = self.applied();
         self.with(|state| {
@@ -230,7 +234,7 @@ impl SharedAdmission {
         });
     }
 
-    /// How far this node's copy of the ledger has come.
+    /// Returns the index of the last log entry that was applied to this node's copy of the ledger.
     fn applied(&self) -> u64 {
         self.leader().map_or(0, |leader| leader.with_state(|state| state.at().index))
     }
@@ -247,46 +251,46 @@ impl SharedAdmission {
         }
     }
 
-    /// Whether the ledger knows this life of the node.
+    /// Returns whether the ledger has registered this incarnation of the node.
     pub(crate) fn is_up(&self) -> bool {
         self.incarnation.get().is_some()
     }
 
-    /// How the node goes on with each pool, while it is cut off from a majority.
+    /// Returns the degraded mode of each pool if the node is cut off from a majority, and `None` otherwise.
     pub fn modes(&self) -> Option<Vec<DegradedMode>> {
         let state = self.lock();
         let is_cut_off = state.holder.is_cut_off(clock_now());
         is_cut_off.then(|| state.names.values().map(|&pool| state.holder.mode(pool)).collect())
     }
 
-    /// How the node would go on with each pool.
+    /// Returns the degraded mode that each pool would use if the node were cut off.
     pub fn modes_when_alone(&self) -> Vec<DegradedMode> {
         let state = self.lock();
         state.names.values().map(|&pool| state.holder.mode(pool)).collect()
     }
 
-    /// Returns whether the node has loaded all of these pools. Without a majority, a restarted node loads only the pools in its snapshot
-    /// or its shares file, and rejects requests for the rest.
+    /// Returns whether the node has loaded all of these pools. Without a majority, a restarted node loads only the
+    /// pools in its snapshot or its shares file, and rejects requests for the rest.
     pub fn knows_pools<'a>(&self, mut pools: impl Iterator<Item = &'a str>) -> bool {
         let state = self.lock();
         pools.all(|pool| state.pool(pool).is_some())
     }
 
-    /// How the node goes on with one pool, while it is cut off from a majority.
+    /// Returns the degraded mode of one pool if the node is cut off from a majority, and `None` otherwise.
     pub fn mode(&self, pool: &str) -> Option<DegradedMode> {
         let state = self.lock();
         let mode = || state.pool(pool).map_or(DegradedMode::FailClosed, |id| state.holder.mode(id));
         state.holder.is_cut_off(clock_now()).then(mode)
     }
 
-    /// A tenant's refusal, with the time until another try may succeed.
+    /// Builds the rejection for a tenant's limit, with the time until a retry might succeed.
     pub(crate) fn refusal(&self, scope: Scope, dimension: Dimension, retry: Retry, in_: Duration) -> Refusal {
         let retry_after = match retry {
             Retry::At(_) => in_.max(Duration::from_millis(1)),
             Retry::NextDay | Retry::NextMonth | Retry::NextWeek | Retry::Quarter(_) => {
                 self.calendar.until(retry, clock::wall_us()).unwrap_or(Duration::from_secs(60))
             }
-            // More may be allowed at any time.
+            // The limit can be raised at any time.
             Retry::Ended if scope.kind != ScopeKind::Session => Duration::from_secs(86_400),
             Retry::OnRelease if is_quota(dimension) || scope.kind == ScopeKind::Session => {
                 return Refusal::Held { scope, dimension, retry_after: Duration::from_secs(1) };
@@ -297,11 +301,11 @@ impl SharedAdmission {
         Refusal::Tenant { scope, dimension, retry_after, most: None, shortfall: None }
     }
 
-    /// Lets the lease holder know what the wall clock shows.
+    /// Passes the wall clock's current quota windows to the lease holder.
     pub(crate) fn look_at_calendar(&self) {
         let Some(leader) = self.leader() else { return };
         let shown = self.calendar.windows(clock::wall_us());
-        // The first release knows no quarters of an hour, and has slices of some limits of callers only.
+        // The first release has no quarter-hour windows, and supports slices for only some caller limits.
         let is_later = self.has_release(2);
         let shown = if is_later { shown } else { Windows { quarter: 0, ..shown } };
         let ledger = leader.with_state(ledger::state::State::windows);
@@ -312,7 +316,7 @@ impl SharedAdmission {
         }
     }
 
-    /// Keeps the lease alive and the pools known, as long as the node lives.
+    /// Keeps the lease renewed and the pools up to date for as long as the node runs.
     pub(super) async fn run(self: Arc<Self>, mut shares: Shares) {
         let Some(leader) = self.leader() else { return };
         let mut changes = leader.group().with_machine(Replica::changes);
@@ -322,7 +326,8 @@ impl SharedAdmission {
         loop {
             tokio::select! {
                 _ = tokio::time::timeout(self.rest(), changes.changed()) => {}
-                // The new leader does not know who waits here, and need not be kept waiting for a reply of the last one.
+                // A new leader has no record of the requests queued here. Resend them without waiting for the previous
+                // leader's reply.
                 Ok(()) = reconnected.changed() => self.with(|state| state.holder.resend_unanswered()),
             }
             self.learn_pools();
@@ -345,7 +350,7 @@ impl SharedAdmission {
         paced.abort();
     }
 
-    /// Has the common parts of shared pools get what this node's shares gain in vain.
+    /// Donates the overflow of this node's shares to the common parts of their pools.
     fn give_overflow(&self) {
         let Some(leader) = self.leader() else { return };
         let now = leader.stamp();
@@ -356,9 +361,10 @@ impl SharedAdmission {
         }
     }
 
-    /// How long nothing is to be done here, unless the ledger's pools change.
+    /// Returns how long the loop can sleep, unless the ledger's pools change.
     fn rest(&self) -> Duration {
-        let (state, now) = (self.lock(), clock_now());
+        let state = self.lock();
+        let now = clock_now();
         if !state.waiters.is_empty() {
             return LOOK;
         }
@@ -366,29 +372,32 @@ impl SharedAdmission {
         due.unwrap_or(REST_MAX).clamp(LOOK, REST_MAX)
     }
 
-    /// Whether an operator took this process for dead: others have what it held, so it ends.
+    /// Returns whether an operator has fenced this process, and if so leaves the cluster because other nodes now have
+    /// the process's capacity.
     fn is_fenced(&self) -> bool {
         let (Some(leader), who) = (self.leader(), self.lock().holder.who()) else { return false };
         let now = leader.with_state(|state| (state.node_status(who.node), state.who(who.node)));
         let is_fenced = matches!(now, (Some(NodeStatus::Fenced), Some(now)) if now.incarnation == who.incarnation);
         if is_fenced {
-            leader.group().leave("this process was fenced: others have what it held. Start it again");
+            leader
+                .group()
+                .leave("this process was fenced, and its reserved capacity was given to other nodes. Restart it");
         }
         is_fenced
     }
 
-    /// Serves whom the node can serve by itself, and refuses those who wait for nothing.
+    /// Admits the queued requests that the node can serve on its own, and rejects those that can no longer be served.
     fn serve_degraded(&self, state: &mut AdmissionState) {
         let now = clock_now();
         let served = state.holder.serve(now);
         self.wake(state, served);
         for id in state.holder.give_up(now) {
-            // By a dropped sender the request learns that nobody will answer.
+            // Dropping the sender signals to the request that no decision will arrive.
             state.forget(id);
         }
     }
 
-    /// Takes over the limits of pools from this node's copy of the ledger, when they changed.
+    /// Loads the pools' limits from this node's copy of the ledger if they have changed.
     pub fn learn_pools(&self) {
         let Some(leader) = self.leader() else { return };
         let (known, least) = {
@@ -428,8 +437,9 @@ impl SharedAdmission {
     }
 }
 
-/// A place in the queue, and where the leader's decision comes to. Dropping it gives the place up, and a grant that came
-/// but was not taken.
+/// A request's place in the queue, which receives the leader's decision.
+///
+/// Dropping this value leaves the queue and releases any grant that arrived but was not used.
 pub(crate) struct QueuePlace {
     shared: Arc<SharedAdmission>,
     id: WaitId,
@@ -438,14 +448,16 @@ pub(crate) struct QueuePlace {
 }
 
 impl QueuePlace {
-    /// Waits for the leader's decision; none when there will not be one.
+    /// Waits for the leader's decision. Returns `None` if there will be no decision.
     pub(crate) async fn outcome(&mut self) -> Option<WaitOutcome> {
         let outcome = (&mut self.outcome).await.ok();
         self.is_answered = true;
         outcome
     }
 
-    /// The refusal of a request that waited here in vain. It still has its place: what the leader counts it in is known.
+    /// Builds the rejection for a request that timed out in the queue.
+    ///
+    /// The request still has its place, so the estimate can use the leader's information about that place.
     pub(crate) fn timeout(&self, request: &Request) -> Refusal {
         let (dimension, retry_after) = self.shared.lock().estimate(request, Some(self.id));
         Refusal::QueueTimeout { dimension, retry_after }
@@ -457,11 +469,12 @@ impl Drop for QueuePlace {
         if self.is_answered {
             return;
         }
-        let (id, outcome) = (self.id, &mut self.outcome);
+        let id = self.id;
+        let outcome = &mut self.outcome;
         self.shared.with(|state| {
             state.forget(id);
             state.holder.leave(id);
-            // Outcomes are sent under this lock: one that was sent is here.
+            // Outcomes are sent under this lock, so any outcome that was sent has already arrived.
             if let Ok(outcome) = outcome.try_recv() {
                 discard(&mut state.holder, outcome);
             }
@@ -469,20 +482,22 @@ impl Drop for QueuePlace {
     }
 }
 
-/// Tells an operator when the degraded modes begin and end.
+/// Logs when the node enters or leaves degraded mode.
 fn log_modes(before: &mut Option<Vec<DegradedMode>>, now: Option<Vec<DegradedMode>>) {
     match (before.as_ref(), &now) {
         (None, Some(modes)) if modes.contains(&DegradedMode::FailOpen) => {
-            tracing::error!("no contact with a majority of the nodes: pools in fail_open are served WITHOUT LIMITS");
+            tracing::error!(
+                "cannot reach a majority of the cluster; models in fail_open mode are being served WITHOUT LIMITS"
+            );
         }
-        (None, Some(_)) => tracing::error!("no contact with a majority of the nodes: degraded modes are in force"),
-        (Some(_), None) => tracing::info!("a majority of the nodes is there again: degraded modes have ended"),
+        (None, Some(_)) => tracing::error!("cannot reach a majority of the cluster; running in degraded mode"),
+        (Some(_), None) => tracing::info!("reconnected to a majority of the cluster; leaving degraded mode"),
         (None, None) | (Some(_), Some(_)) => {}
     }
     *before = now;
 }
 
-/// A grant that nobody waits for any more goes back.
+/// Releases a grant that no request is waiting for.
 fn discard(holder: &mut LeaseHolder, outcome: WaitOutcome) {
     if let WaitOutcome::Granted { ticket, .. } = outcome {
         holder.give_back(ticket);
@@ -503,7 +518,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(20);
 
-    /// Three nodes with real logs and connections. Requests come in at the first one.
+    /// Starts three nodes with real logs and connections. Requests arrive at the first node.
     async fn three_nodes(dir: &std::path::Path) -> (Arc<SharedAdmission>, Vec<Leader>) {
         let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let addresses: Vec<_> = listeners.iter().map(|listener| listener.local_addr().unwrap()).collect();
@@ -526,7 +541,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_new_leader_hears_at_once_who_waits_though_the_last_one_never_answered() {
+    async fn a_new_leader_learns_of_waiters_immediately_even_if_the_last_never_responded() {
         let dir = tempfile::tempdir().unwrap();
         let (shared, nodes) = three_nodes(dir.path()).await;
         let tokens = Some(BucketLimit { rate: Rate::per_sec(1_000_000), burst: 1_000 });
@@ -547,22 +562,24 @@ mod tests {
         let (pool, incarnation) = tokio::time::timeout(SOON, begun).await.unwrap();
         shared.node_up(NodeId(1), incarnation, nodes[0].stamp());
         shared.learn_pools();
-        // More than half of the burst: no node admits it from memory.
-        let (spend, priority) = (Spend::tokens(600), Priority(5));
+        // The request needs more than half of the burst, so no node admits it in memory.
+        let spend = Spend::tokens(600);
+        let priority = Priority(5);
         let request =
             Request { pool, priority, spend, weight: 600, tenant: None, tenants: Arc::from([]), replica: None };
         let first = nodes[0].group().leadership().borrow().leader.unwrap();
-        // Each of the three begins to lead once, this node among them.
+        // Each of the three nodes becomes the leader once, including this node.
         for next in [first % 3 + 1, (first + 1) % 3 + 1, first] {
             let lose = || {
                 let mut state = shared.lock();
                 let Decision::Wait(id) = state.holder.admit(clock_now(), &request) else { panic!("it was admitted") };
-                // The message that names it is lost, and sent so late that its reply is waited for long after the test.
+                // Drop the message that lists the request. The message is dated so late that the wait for its reply
+                // outlasts the test.
                 let late = Boot(clock_now().0 + 60_000_000);
                 if state.holder.contact(late).is_some_and(|contact| !contact.queued.is_empty()) {
                     return Some(shared.take_place(&mut state, id, &request, false).unwrap());
                 }
-                // One before it has no answer yet, so that the node would take itself for cut off by then.
+                // An earlier message has no reply yet, so the node would consider itself cut off at that time.
                 state.holder.leave(id);
                 None
             };

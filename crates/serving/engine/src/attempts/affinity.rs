@@ -1,14 +1,17 @@
-//! Where a conversation goes on: where its beginning is cached, unless it would wait there for much longer than elsewhere.
+//! Conversation affinity: keeps a conversation on the target that has its prefix cached, unless the wait there is much
+//! longer than elsewhere.
 
 use crate::routing::Pool;
 use dialects::conversation::Conversation;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What a cached beginning is worth: half of the wait elsewhere, and so much more.
+/// The fixed part of the extra wait that a cached prefix justifies. It is added to twice the expected wait at another
+/// target.
 const WORTH: Duration = Duration::from_secs(1);
 
-/// The targets that a conversation goes to before all others, by number: another one where it is worth leaving, then its home.
+/// Returns the indexes of a conversation's preferred targets: a faster target if switching is worthwhile, and then the
+/// home target.
 pub(super) fn first(
     pool: &Pool,
     conversation: Conversation,
@@ -16,12 +19,12 @@ pub(super) fn first(
 ) -> [Option<usize>; 2] {
     let Some(number) = home(pool, conversation) else { return [None; 2] };
     let home = &pool.targets[number];
-    // Where nothing answered lately, one request has to find out.
+    // If the target has no recent responses, one request has to measure its latency.
     let wait = home.responsiveness.expected(streamed, now).filter(|wait| *wait > WORTH);
     let quicker = wait.and_then(|wait| {
         pool.rotation(turn).find(|&other| {
             let target = &pool.targets[other];
-            // The thoughts of a conversation are sealed for one account.
+            // A conversation's reasoning blocks are signed for one provider account.
             let is_like = other != number && target.account == home.account && !target.is_of_marketplace();
             let elsewhere = || {
                 let seen = &target.responsiveness;
@@ -33,13 +36,16 @@ pub(super) fn first(
     [quicker, Some(number)]
 }
 
-/// Whether a conversation that waits so long at home should go where it waits so long.
+/// Returns whether a conversation should leave its home target, given the expected waits at home and elsewhere.
 fn is_worth_leaving(home: Duration, elsewhere: Duration) -> bool {
     home > 2 * elsewhere + WORTH
 }
 
-/// The target that served it last here, else where it is at home from any node. Of several that begin alike only the first goes home; the
-/// others are shared out, as requests are that a program makes again and again.
+/// Returns the target that last served the conversation on this node, or else the home target that every node computes
+/// for it.
+///
+/// Of several new conversations with the same prefix, only the first goes to the home target. The others are load
+/// balanced, as are identical requests that a program sends repeatedly.
 fn home(pool: &Pool, Conversation { begun, answered }: Conversation) -> Option<usize> {
     let known = pool.sticky_targets.of(begun);
     match answered {
@@ -54,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_conversation_leaves_for_much_and_not_for_a_trifle() {
+    fn a_conversation_leaves_its_home_target_only_for_a_large_gain() {
         for (home_ms, elsewhere_ms, leaves) in [
             (3_000, 150, true),
             (15_000, 5_000, true),

@@ -1,45 +1,47 @@
-//! Which target a request goes to next: each that may be called has a rank, and the lowest wins. Of several with the same rank it is the
-//! first in the order of this request.
+//! Chooses a request's next target. Each eligible target gets a rank, and the lowest rank wins. Ties go to the first
+//! target in the request's order.
 
-use super::{Attempts, ChosenTarget, Needs, RoutingPolicy, bar, home};
+use super::{Attempts, ChosenTarget, Needs, RoutingPolicy, affinity, bar};
 use crate::circuits::CircuitStatus;
 use crate::error::Error;
-use crate::routing::pace::Rest;
+use crate::routing::pacing::Rest;
 use crate::routing::{Pool, Target};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// So many times a request that its provider has refused for its limits may go back into the queue.
+/// The maximum number of times that a request is requeued after its provider has rate limited it.
 const REFUSED_MAX: u8 = 5;
 
-/// How willingly a target is called.
+/// The preference for a target. Earlier variants are preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// It was not called for this request, and nothing speaks against it.
+    /// The target has not been called for this request and has no known problems.
     Fresh,
-    /// It has refused this request for its provider's limits. The request waits in the queue until the provider takes it.
+    /// The target's provider has rate limited this request. The request waits in the queue until the provider accepts
+    /// requests again.
     BackInQueue,
-    /// It has failed this request, and may do better after a while.
+    /// The target has failed this request but might succeed after a delay.
     SameAgain,
-    /// Its provider wants a rest.
+    /// The target's provider requires a backoff.
     Resting,
-    /// It answers nobody.
+    /// The target is unresponsive.
     Silent,
 }
 
-/// What is known of a target that may be called.
+/// The state of an eligible target.
 #[derive(Clone, Copy, Debug)]
 struct Standing {
     was_called: bool,
-    /// Whether its refusal for limits was the last failure, and the request may wait for it here.
+    /// Whether the most recent failure was a rate limit from this target, and the request may queue for the target in
+    /// the gateway.
     may_go_back: bool,
     is_silent: bool,
     rest: Option<Rest>,
 }
 
 impl Standing {
-    /// Its rank; none where it is not to be called.
+    /// Returns the target's rank, or `None` if the target must not be called.
     fn rank(self, needs: Needs) -> Option<Rank> {
         let may_wait = self.rest.is_none_or(|rest| needs.waits_here.is_some_and(|most| rest.lasts <= most));
         match (self.was_called, self.rest) {
@@ -65,7 +67,8 @@ impl Attempts {
                 trial: None,
             });
         }
-        let (now, retries) = (Instant::now(), &routing_policy.retries);
+        let now = Instant::now();
+        let retries = &routing_policy.retries;
         let is_retry = self.has_called();
         let too_late = self.deadline.is_some_and(|deadline| now >= deadline);
         let waits_again = self.refused_by.filter(|_| needs.waits_here.is_some() && self.refused <= REFUSED_MAX);
@@ -73,7 +76,8 @@ impl Attempts {
             return None;
         }
         let is_last_resort = !is_retry && self.fallback.as_slice().is_empty();
-        let (mut best, mut silent) = (None::<(Rank, usize, Duration)>, None);
+        let mut best = None::<(Rank, usize, Duration)>;
+        let mut silent = None;
         for number in self.order(pool, now) {
             let Some(standing) = self.standing(pool, number, routing_policy, needs, now) else { continue };
             let standing = Standing { may_go_back: waits_again == Some(number), ..standing };
@@ -96,7 +100,8 @@ impl Attempts {
             }
         }
         let rank = best.map(|(rank, ..)| rank);
-        // One request at a time tries a silent target, if another one can serve it afterwards; who has no other goes there as ever.
+        // One request at a time tests an unresponsive target, provided that another target can serve the request
+        // afterward. A request with no alternative goes to the unresponsive target as usual.
         let tries = silent.filter(|_| !is_retry && (rank == Some(Rank::Fresh) || !is_last_resort));
         let tried = tries.and_then(|number| {
             let trial = pool.targets[number].responsiveness.try_alone(self.streamed, now)?;
@@ -121,7 +126,7 @@ impl Attempts {
         })
     }
 
-    /// What is known of a target; none where it cannot take this request, or may not be called.
+    /// Returns the state of a target, or `None` if the target cannot serve this request or must not be called.
     fn standing(
         &mut self,
         pool: &Pool,
@@ -143,18 +148,20 @@ impl Attempts {
         Some(Standing { was_called, may_go_back: false, is_silent, rest })
     }
 
-    /// The targets in the order in which it tries them: where its conversation is at home, those of the same account, then by turns.
+    /// Returns the targets in the order in which the request tries them: the conversation's home target, the targets of
+    /// the same account, and then the rotation.
     fn order<'a>(&mut self, pool: &'a Pool, now: Instant) -> impl Iterator<Item = usize> + use<'a> {
         let turn = *self.turn.get_or_insert_with(|| pool.next_turn());
         let at = (turn, self.streamed, now);
-        let homes = self.conversation.map_or([None; 2], |conversation| home::first(pool, conversation, at));
+        let homes = self.conversation.map_or([None; 2], |conversation| affinity::first(pool, conversation, at));
         self.seals = self.conversation.and_then(|conversation| pool.accounts.as_ref()?.of(conversation));
         let account = self.seals.as_ref().map(|seals| seals.of.clone());
         let is_of_account = move |number: &usize| account.is_some() && pool.targets[*number].account == account;
         homes.into_iter().flatten().chain(pool.rotation(turn).filter(is_of_account)).chain(pool.rotation(turn))
     }
 
-    /// Another target of the pool that may be called and has not been, for when the chosen one has no room.
+    /// Returns another eligible target of the pool that has not been called yet, for use when the chosen target has no
+    /// capacity.
     pub(super) fn beside(
         &mut self,
         pool: &Pool,
@@ -185,7 +192,7 @@ impl Attempts {
         })
     }
 
-    /// Whether the target's region, its circuit and the work mode let the request through.
+    /// Returns whether the target's region, its circuit breaker and the routing mode allow the request.
     fn is_open_to(&mut self, target: &Target, routing_policy: &RoutingPolicy, needs: Needs) -> bool {
         if let Some(outside) = self.outside(target) {
             bar(&mut self.barred, outside);
@@ -197,7 +204,10 @@ impl Attempts {
         }
         let is_same = target.wire(needs.wire).is_none_or(|wire| wire == needs.wire);
         if !routing_policy.mode.allows(is_same) {
-            let message = format!("no upstream may serve this here: {}", routing_policy.mode.meaning());
+            let message = format!(
+                "No target of this model can serve the request in the current routing mode: {}.",
+                routing_policy.mode.meaning()
+            );
             bar(&mut self.barred, Error::invalid("model", message));
             return false;
         }

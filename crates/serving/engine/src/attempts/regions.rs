@@ -1,21 +1,24 @@
-//! Keeps the requests of a team within its regions, whatever fails there.
+//! Keeps a team's requests within its allowed regions, even if the targets in those regions fail.
 
 use super::Attempts;
 use crate::error::Error;
 use crate::routing::{Place, Pools, ResolvedModel, Target};
 use std::sync::Arc;
 
-/// The regions that a request may not leave.
+/// The regions that a request is restricted to.
 #[derive(Debug)]
 pub(super) struct Bound {
     regions: Arc<[String]>,
-    /// What it asks the pool at hand for: behind a pattern, the name may say how far a cloud sends it on.
+    /// The model requested from the current pool. If the pool matches a pattern, this name can determine the regions to
+    /// which a cloud provider forwards the request.
     model: Arc<str>,
 }
 
 impl Attempts {
-    /// Has only targets chosen for `found` that compute in one of `regions`. Fallbacks that have none are dropped: a target that is slow or
-    /// busy is then the last resort, as it is without any.
+    /// Restricts the targets for `found` to those that run in one of `regions`.
+    ///
+    /// Fallback models without such a target are removed. If none remain, a slow or busy target becomes the last
+    /// resort, as for a model without fallbacks.
     pub fn keep_within(&mut self, regions: &Arc<[String]>, found: &ResolvedModel, pools: &Pools) {
         let has_any =
             |found: ResolvedModel| found.pool.targets.iter().any(|target| target.is_within(regions, &found.model));
@@ -24,7 +27,7 @@ impl Attempts {
         self.bound = Some(Box::new(Bound { regions: regions.clone(), model: found.model.clone() }));
     }
 
-    /// Why a target is not for this request, if it lies outside.
+    /// Returns the error for a target that is outside the allowed regions, or `None` if the target is allowed.
     pub(super) fn outside(&self, target: &Target) -> Option<Error> {
         let Bound { regions, model } = self.bound.as_deref()?;
         (!target.is_within(regions, model)).then(|| Error::OutsideRegions { regions: regions.join(", ") })
@@ -32,8 +35,10 @@ impl Attempts {
 }
 
 impl Target {
-    /// Whether a request for a model is computed in one of these regions. The gateway's own answer goes nowhere, and of the marketplace each
-    /// supplier is asked by itself.
+    /// Returns whether this target processes requests for the model `asked` in one of `regions`.
+    ///
+    /// Responses that the gateway generates itself always qualify. Marketplace suppliers are checked individually
+    /// elsewhere.
     pub fn is_within(&self, regions: &[String], asked: &Arc<str>) -> bool {
         let is_named = |region: &str| regions.iter().any(|named| named == region);
         !matches!(self.place, Place::Http { .. }) || self.location.computes_in(&self.model_named(asked)).any(is_named)

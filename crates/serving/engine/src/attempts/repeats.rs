@@ -24,7 +24,7 @@ impl Repeat {
             Self::NewAdmission => 7,
             Self::OtherConnection => 3,
             Self::NewPass => 1,
-            // A server that closes after every few requests turns most of a burst away several times.
+            // A server that closes connections after every few requests rejects most of a burst several times.
             Self::ConnectionClosing => 30,
             Self::StreamRefused => 5,
         }
@@ -40,7 +40,7 @@ impl Repeats {
         self.0[why as usize] < why.most()
     }
 
-    /// Whether the request was repeated for this reason.
+    /// Returns whether the request was repeated for this reason.
     pub fn has(self, why: Repeat) -> bool {
         self.0[why as usize] > 0
     }
@@ -49,7 +49,8 @@ impl Repeats {
         self.0[why as usize] += 1;
     }
 
-    /// Returns the pause before the next repeat. A server that keeps rejecting streams is short of capacity, so the wait doubles.
+    /// Returns the pause before the next repeat. A server that keeps rejecting streams is short of capacity, so the
+    /// wait doubles.
     pub fn backoff(self, why: Repeat) -> Duration {
         match (why, self.0[why as usize]) {
             (Repeat::StreamRefused, earlier @ 1..) => Duration::from_millis(25 << earlier),

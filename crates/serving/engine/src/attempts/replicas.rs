@@ -1,18 +1,18 @@
-//! What one request has to do with the replicas of the pool at hand. Which of them it goes to, the ledger chooses.
+//! A request's state regarding the replicas of the current pool. The ledger chooses which replica serves the request.
 
 use crate::replicas::Replica;
 use ledger::entry::{ReplicaId, ReplicaNeed};
 use std::sync::Arc;
 
-/// All of it is empty where the pool has no replicas.
+/// The replica state of one request. All fields are empty if the pool has no replicas.
 #[derive(Debug, Default)]
 pub struct ReplicaAttempts {
-    /// What its next call needs of one.
+    /// The requirements of the next attempt for a replica.
     pub need: Option<Arc<ReplicaNeed>>,
-    /// Where the call at hand goes.
+    /// The replica for the current attempt.
     pub at: Option<Box<Replica>>,
-    /// Those that have failed it.
+    /// The replicas that have failed this request.
     pub failed: Vec<ReplicaId>,
-    /// Whether one is ready that has not: its target then counts as not called yet.
+    /// Whether a replica that has not failed this request is ready. If so, its target counts as not yet called.
     pub has_another: bool,
 }

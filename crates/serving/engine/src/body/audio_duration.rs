@@ -1,4 +1,6 @@
-//! How long a recording is, by its own head: WAV, MP3, MP4, AAC, FLAC, Ogg and WebM. What says nothing, or what cannot be, counts by its size.
+//! Reads the duration of an audio file from its header. Supports WAV, MP3, MP4, AAC, FLAC, Ogg and `WebM`.
+//!
+//! If the duration is missing or implausible, it is estimated from the file size.
 
 use lofty::config::ParseOptions;
 use lofty::file::{AudioFile, FileType, TaggedFileExt};
@@ -11,32 +13,37 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// What a recording is taken to have that does not say: 16 kbit/s, the least at which speech is commonly sent.
+/// The bitrate that is assumed for a file without a duration: 16 kbit/s, the lowest common bitrate for speech.
 const BYTES_PER_MS_LEAST: u64 = 2;
 
-/// The most that one has: MP3 and AAC up to 640 kbit/s, others as two channels of 32 bits at 192 kHz. Videos have less.
+/// The highest plausible bitrate for MP3 and AAC, 640 kbit/s.
+///
+/// For other formats, `BYTES_PER_MS_MOST` corresponds to two 32-bit channels at 192 kHz. Videos have lower bitrates.
 const BYTES_PER_MS_PACKED: u64 = 80;
 const BYTES_PER_MS_MOST: u64 = 1_536;
 
-/// What a file may have beside its sound, as a cover.
+/// The allowance for data other than audio, such as cover art.
 const OTHER_BYTES_MAX: u64 = 1 << 20;
 
-/// A parser gets so many reads, of so many bytes at most: a head may point at itself, or name a title as large as the file.
+/// The maximum number of reads by a parser. `READ_BYTES_MAX` limits the size of each read.
+///
+/// These limits are needed because a header can point to itself or declare a title as large as the file.
 const READS_MAX: u32 = 400_000;
 const READ_BYTES_MAX: usize = 16 << 20;
 
-/// A WebM up to this size is gone through where its head has no length.
+/// The maximum size of a `WebM` file whose frames are scanned when its header has no duration.
 const WALKED_BYTES_MAX: u64 = 32 << 20;
 
-/// The longest packet of Opus. Source: RFC 6716, 3.2.5.
+/// The maximum duration of an Opus packet. Source: RFC 6716, 3.2.5.
 const FRAME_MS_MAX: f64 = 120.0;
 
-/// The length in milliseconds of what stands there in a file, and whether that is a guess. Blocks.
+/// Returns the duration in milliseconds of the audio in the byte range `at`, and whether it is an estimate. This
+/// function blocks.
 pub(super) fn length(file: &File, at: Range<u64>) -> (u64, bool) {
     let bytes = at.end - at.start;
     let reads = Cell::new(0);
     let part = || BufReader::with_capacity(1 << 10, Part { file, at: at.clone(), place: 0, reads: &reads });
-    // A parser that stumbles over a client's bytes has not read them.
+    // Treat a parser panic on client input as a failure to parse.
     let said = catch_unwind(AssertUnwindSafe(|| of_tags(part()).or_else(|| of_webm(part(), bytes)))).ok().flatten();
     let said = said.filter(|_| reads.get() < READS_MAX);
     let can_be = |(milliseconds, most): &(u64, u64)| {
@@ -45,7 +52,7 @@ pub(super) fn length(file: &File, at: Range<u64>) -> (u64, bool) {
     said.filter(can_be).map_or((bytes.div_ceil(BYTES_PER_MS_LEAST), true), |(milliseconds, _)| (milliseconds, false))
 }
 
-/// Its length, and the most bytes that its form has in a millisecond.
+/// Returns the duration in milliseconds and the format's maximum number of bytes per millisecond.
 fn of_tags(part: impl Read + Seek) -> Option<(u64, u64)> {
     let options = ParseOptions::new().read_tags(false).read_cover_art(false);
     let probe = Probe::new(part).options(options).guess_file_type().ok()?;
@@ -53,21 +60,24 @@ fn of_tags(part: impl Read + Seek) -> Option<(u64, u64)> {
     let of_head = read.properties().audio_bitrate();
     let most = match read.file_type() {
         FileType::Mpeg | FileType::Aac | FileType::Opus | FileType::Vorbis => BYTES_PER_MS_PACKED,
-        // Its head says how many it has, and servers read on where it names too few.
+        // A WAV header specifies the bitrate, and servers keep reading if the header understates the length.
         FileType::Wav => of_head.map_or(BYTES_PER_MS_MOST, |kbit| u64::from(kbit) / 8 + 1),
         _ => BYTES_PER_MS_MOST,
     };
     Some((u64::try_from(read.properties().duration().as_millis()).ok()?, most))
 }
 
-/// What a browser records does not say how long it is; its frames say when they begin.
+/// Works like `of_tags` for `WebM`. Browser recordings have no duration in their header, so the frame timestamps are
+/// used.
 fn of_webm(part: impl Read + Seek, bytes: u64) -> Option<(u64, u64)> {
     let mut read = MatroskaFile::open(part).ok()?;
     let ms_per_tick = read.info().timestamp_scale().get() as f64 / 1e6;
     if let Some(ticks) = read.info().duration() {
         return Some(((ticks * ms_per_tick).ceil() as u64, BYTES_PER_MS_MOST));
     }
-    let (mut frame, mut last_ms, mut frames) = (Frame::default(), 0.0_f64, 0.0);
+    let mut frame = Frame::default();
+    let mut last_ms = 0.0_f64;
+    let mut frames = 0.0;
     while bytes <= WALKED_BYTES_MAX && read.next_frame(&mut frame).ok()? {
         (last_ms, frames) = (last_ms.max(frame.timestamp as f64 * ms_per_tick), frames + 1.0);
     }
@@ -75,7 +85,7 @@ fn of_webm(part: impl Read + Seek, bytes: u64) -> Option<(u64, u64)> {
     (last_ms > 0.0).then(|| ((last_ms + frame_ms).ceil() as u64, BYTES_PER_MS_MOST))
 }
 
-/// A part of a file, as if it were all.
+/// A reader that presents a byte range of a file as a whole file.
 struct Part<'a> {
     file: &'a File,
     at: Range<u64>,
@@ -124,14 +134,14 @@ mod tests {
     fn length_of_webm(segment: &[u8]) -> (u64, bool) {
         let kind = [element(b"\x42\x82", &[b"webm"]), element(b"\x42\x87", &[&[4]]), element(b"\x42\x85", &[&[2]])];
         let head = element(b"\x1a\x45\xdf\xa3", &[&kind.concat()]);
-        let (all, mut file) =
-            ([&head[..], b"\x18\x53\x80\x67", &UNKNOWN_SIZE, segment].concat(), tempfile::tempfile().unwrap());
+        let all = [&head[..], b"\x18\x53\x80\x67", &UNKNOWN_SIZE, segment].concat();
+        let mut file = tempfile::tempfile().unwrap();
         file.write_all(&all).unwrap();
         length(&file, 0..all.len() as u64)
     }
 
     #[test]
-    fn what_a_browser_records_lasts_until_the_end_of_its_last_frame() {
+    fn a_browser_recording_lasts_until_the_end_of_its_last_frame() {
         let apps = [element(b"\x4d\x80", &[b"Chrome"]), element(b"\x57\x41", &[b"Chrome"])].concat();
         let track = [
             element(b"\xd7", &[&[1]]),
@@ -153,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_that_points_at_itself_is_given_up() {
+    fn parsing_gives_up_on_a_self_referencing_header() {
         let seek_head = b"\x11\x4d\x9b\x74";
         let seek = element(b"\x4d\xbb", &[&element(b"\x53\xab", &[seek_head]), &element(b"\x53\xac", &[&[0]])]);
         assert!(length_of_webm(&element(seek_head, &[&seek])).1);

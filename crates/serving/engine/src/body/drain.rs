@@ -1,6 +1,8 @@
-//! What a client still sends when its request was answered already, as 401 or 413 are. Many write all of a request before they read
-//! anything: with their connection closed under them they would see that, and no answer. So the rest is read, and forgotten.
-//! Source: RFC 9112, 9.6.
+//! Drains the rest of a request body after an early response, such as a 401 or 413.
+//!
+//! Many clients write the whole request before they read anything. If the connection were closed, they would see a
+//! connection error instead of the response. The rest of the body is therefore read and discarded. Source: RFC 9112,
+//! 9.6.
 
 use super::patience;
 use bytes::Bytes;
@@ -14,23 +16,25 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// How long the rest may stay silent.
+/// The maximum time without receiving data while a body is drained.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// How long it waits until it is read.
+/// The maximum time that a body waits for its turn to be drained.
 const TURN_MAX: Duration = Duration::from_secs(60);
 
-/// The most that is read for nothing.
+/// The maximum number of bytes that are discarded from one body.
 const BYTES_MAX: u64 = 1 << 30;
 
-/// So many are read at a time, since each takes a buffer. Whoever reads while it writes has its answer before.
+/// The limit on bodies that are drained concurrently, because each needs a buffer. A client that reads while it writes
+/// gets its response without waiting for a turn.
 static TURNS: Semaphore = Semaphore::const_new(256);
 
-/// A request's body whose rest is read when nobody wants it any more.
+/// A request body whose unread remainder is drained when it is dropped.
 pub struct WatchedBody {
-    /// Gone once it has ended.
+    /// The wrapped body, or `None` after it has ended.
     body: Option<Incoming>,
-    /// The client waits for a word before it sends anything, and gets the answer instead.
+    /// Whether the client is waiting for `100 Continue` before it sends the body. Such a client gets the final response
+    /// instead.
     waits: bool,
 }
 
@@ -74,7 +78,8 @@ impl Drop for WatchedBody {
 
 async fn forget(mut rest: Incoming) {
     let Ok(Ok(_turn)) = tokio::time::timeout(TURN_MAX, TURNS.acquire()).await else { return };
-    let (began, mut came) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut came = 0;
     while came < BYTES_MAX {
         let frame = tokio::time::timeout_at(patience(began, SILENCE_MAX, came), rest.frame()).await;
         let Ok(Some(Ok(frame))) = frame else { return };

@@ -1,33 +1,38 @@
-//! The memory that bodies of requests take, waiting and running: bounded in all, and for each key, which may hold as much as is
-//! still free. So one that sends a lot leaves room for the others, and alone has half.
+//! Limits the memory used by the bodies of queued and running requests, in total and per API key.
+//!
+//! A key can hold at most as much memory as remains free. A busy key therefore leaves memory for other keys, and a
+//! single key can use at most half.
 
-use super::machine;
+use super::memory_limit;
 use crate::error::Error;
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A body up to this many bytes takes none: thousands of them are less than a few large ones, and they are to go on.
+/// The maximum size of a body that needs no reservation. Thousands of small bodies use less memory than a few large
+/// ones, and should keep being served.
 pub(super) const SMALL_MAX: usize = 16 << 10;
 
-/// What part of the memory that the node may use is for bodies, where nobody says. The same bytes are there a second time while a
-/// request is written for another dialect, and answers need room, too.
+/// By default, bodies can use `1 / PART` of the node's memory.
+///
+/// The rest is needed because translating a request to another API format duplicates its bytes, and responses also use
+/// memory.
 const PART: u64 = 4;
 
 /// The largest read buffer that a socket keeps between messages without a reservation.
 const UNCOUNTED_BUFFER_MAX: u64 = 1 << 20;
 
-/// A key's id.
+/// The ID of an API key.
 type KeyId = [u8; 16];
 
-/// Units: microseconds.
+/// The length of the intervals in which freed memory is measured, in microseconds.
 const SPAN_US: u64 = 5_000_000;
 
-/// When to come again at the earliest, and at the latest.
+/// The minimum and maximum `Retry-After` delay.
 const RETRY: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
 
-/// What is left for bodies.
+/// The memory budget for request bodies.
 #[derive(Clone, Debug)]
 pub struct BodyMemory(Arc<MemoryState>);
 
@@ -44,7 +49,7 @@ struct MemoryUse {
     freed: FreedBytes,
 }
 
-/// How many bytes became free in the span of time at hand and in the one before.
+/// The number of bytes that were freed in the current interval and in the previous interval.
 #[derive(Debug, Default)]
 struct FreedBytes {
     span: u64,
@@ -62,16 +67,17 @@ impl FreedBytes {
         self.now += bytes;
     }
 
-    /// How long it takes until so much is free, if it goes on like this.
+    /// Estimates the time until `bytes` have been freed at the recent rate.
     fn time_for(&mut self, bytes: u64, now_us: u64) -> Duration {
         self.add(0, now_us);
-        let (freed, us) = (self.before + self.now, SPAN_US + now_us % SPAN_US);
+        let freed = self.before + self.now;
+        let us = SPAN_US + now_us % SPAN_US;
         let us = u128::from(bytes) * u128::from(us) / u128::from(freed.max(1));
         Duration::from_micros(u64::try_from(us).unwrap_or(u64::MAX)).clamp(RETRY[0], RETRY[1])
     }
 }
 
-/// Memory that a body takes until this is dropped.
+/// A memory reservation for a body, which is released on drop.
 #[derive(Debug)]
 pub struct HeldMemory {
     room: Arc<MemoryState>,
@@ -87,10 +93,10 @@ pub struct ArrivingMemory {
 }
 
 impl ArrivingMemory {
-    /// Notes that more of it has come.
+    /// Records that `bytes` more bytes have arrived in the buffer.
     ///
     /// # Errors
-    /// [`Error::NoMemory`] with the time at which there may be some.
+    /// Returns [`Error::NoMemory`] with a retry delay if there is not enough memory.
     pub fn add(&mut self, bytes: usize) -> Result<(), Error> {
         self.fill_to(self.bytes + bytes)
     }
@@ -98,14 +104,15 @@ impl ArrivingMemory {
     /// Records that the buffer now contains `bytes`. The reservation only grows.
     ///
     /// # Errors
-    /// As [`Self::add`].
+    /// Returns the same errors as [`Self::add`].
     pub fn fill_to(&mut self, bytes: usize) -> Result<(), Error> {
         self.bytes = bytes;
         let missing = bytes.saturating_sub(self.held.bytes as usize);
         if bytes > SMALL_MAX && missing > 0 { self.held.grow(missing) } else { Ok(()) }
     }
 
-    /// Starts the next message. A socket's read buffer never shrinks, so a large one stays reserved until the socket closes.
+    /// Starts the next message. A socket's read buffer never shrinks, so a large one stays reserved until the socket
+    /// closes.
     pub fn restart(&mut self) {
         self.bytes = 0;
         if (1..=UNCOUNTED_BUFFER_MAX).contains(&self.held.bytes) {
@@ -115,44 +122,46 @@ impl ArrivingMemory {
 }
 
 impl BodyMemory {
-    /// Room for what comes in on a socket of a key.
+    /// Creates an empty reservation for the data that arrives on an API key's socket.
     pub fn arriving(&self, key: KeyId) -> ArrivingMemory {
         ArrivingMemory { held: HeldMemory { room: self.0.clone(), key, bytes: 0 }, bytes: 0 }
     }
 
-    /// `most_mb` of 0: a part of what the process may use.
+    /// Creates a budget of `most_mb` MiB. If `most_mb` is 0, the budget is a fraction of the memory that the process
+    /// can use.
     pub(crate) fn new(most_mb: u64) -> Self {
         let most = match most_mb {
-            0 => machine::memory().map_or(u64::MAX, |memory| memory / PART),
+            0 => memory_limit::memory().map_or(u64::MAX, |memory| memory / PART),
             most_mb => most_mb << 20,
         };
         Self(Arc::new(MemoryState { most, taken: Mutex::default() }))
     }
 
-    /// The largest body that ever fits: what one key may hold.
+    /// Returns the size of the largest body that can ever fit, which is the limit for one API key.
     pub(crate) fn largest(&self) -> usize {
         usize::try_from(self.0.most / 2).unwrap_or(usize::MAX)
     }
 
-    /// What is taken. Units: bytes.
+    /// Returns the number of reserved bytes.
     pub fn taken(&self) -> u64 {
         self.0.lock().all
     }
 
-    /// Takes room for a body of a key.
+    /// Reserves memory for a body of an API key.
     ///
     /// # Errors
-    /// [`Error::NoMemory`] with the time at which there may be some.
+    /// Returns [`Error::NoMemory`] with a retry delay if there is not enough memory.
     pub(super) fn take(&self, key: KeyId, bytes: usize) -> Result<HeldMemory, Error> {
         let mut held = HeldMemory { room: self.0.clone(), key, bytes: 0 };
         held.grow(bytes)?;
         Ok(held)
     }
 
-    /// Reserves memory for a key. Returns `None` for an amount that is too small to count.
+    /// Reserves memory for an API key. Returns `None` for an amount that is too small to count.
     ///
     /// # Errors
-    /// [`Error::NeedsTooMuchMemory`] if the amount never fits, and [`Error::NoMemory`] if it does not fit now.
+    /// Returns [`Error::NeedsTooMuchMemory`] if the amount can never fit, and [`Error::NoMemory`] if it does not fit
+    /// now.
     pub fn reserve(&self, key: KeyId, bytes: usize) -> Result<Option<HeldMemory>, Error> {
         if bytes <= SMALL_MAX {
             return Ok(None);
@@ -175,10 +184,11 @@ impl BodyMemory {
         HeldMemory { room: self.0.clone(), key, bytes }
     }
 
-    /// A body that was made of others, and takes room as long as anybody has it.
+    /// Reserves memory for a body that was assembled from other bodies. The reservation lasts as long as any reference
+    /// to the bytes.
     ///
     /// # Errors
-    /// As [`Self::take`].
+    /// Returns the same errors as [`Self::take`].
     pub fn own(&self, key: KeyId, body: Vec<u8>) -> Result<Bytes, Error> {
         if body.len() <= SMALL_MAX {
             return Ok(body.into());
@@ -189,18 +199,19 @@ impl BodyMemory {
 
 impl MemoryState {
     fn lock(&self) -> MutexGuard<'_, MemoryUse> {
-        // Sums stay right when a thread panics beside them.
+        // The totals stay valid if a thread panics while holding the lock.
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl HeldMemory {
-    /// Takes more.
+    /// Increases the reservation by `bytes`.
     ///
     /// # Errors
-    /// As [`BodyMemory::take`].
+    /// Returns the same errors as [`BodyMemory::take`].
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
-        let (more, most) = (bytes as u64, self.room.most);
+        let more = bytes as u64;
+        let most = self.room.most;
         let mut taken = self.room.lock();
         let of_key = taken.by_key.get(&self.key).copied().unwrap_or(0).saturating_add(more);
         let all = taken.all.saturating_add(more);
@@ -215,7 +226,7 @@ impl HeldMemory {
         Ok(())
     }
 
-    /// Bytes that take this room as long as anybody has them.
+    /// Wraps `bytes` so that this reservation lasts as long as any reference to them.
     pub fn over(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         Bytes::from_owner(OwnedBytes { bytes, _held: self })
     }
@@ -253,9 +264,10 @@ mod tests {
     const MB: usize = 1 << 20;
 
     #[test]
-    fn a_key_has_as_much_as_is_free_and_others_go_on() {
+    fn a_key_holds_at_most_the_free_memory_and_other_keys_continue() {
         let room = BodyMemory::new(8);
-        let (one, other) = ([1; 16], [2; 16]);
+        let one = [1; 16];
+        let other = [2; 16];
         let mut held: Vec<HeldMemory> = (0..4).map(|_| room.take(one, MB).unwrap()).collect();
         assert!(matches!(room.take(one, MB), Err(Error::NoMemory { is_of_key: true, .. })));
         held.push(room.take(other, 2 * MB).unwrap());
@@ -267,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_takes_room_as_long_as_anybody_has_a_piece_of_it() {
+    fn a_body_stays_reserved_while_any_slice_of_it_is_alive() {
         let room = BodyMemory::new(8);
         let body = room.own([1; 16], vec![0; MB]).unwrap();
         let piece = body.slice(5..9);
@@ -291,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_is_what_so_much_took_of_late() {
+    fn the_wait_estimate_follows_the_recent_release_rate() {
         let mut freed = FreedBytes::default();
         assert_eq!(freed.time_for(1_000, 7 * SPAN_US), RETRY[1], "nothing moves");
         for second in 0..10 {

@@ -1,23 +1,25 @@
-//! How much memory this process may use: the machine's, or less where a control group (a container) has a limit.
+//! Determines how much memory this process can use: the machine's memory, or a lower cgroup (container) limit.
 
 use std::fs;
 use std::path::Path;
 
-/// Units: bytes; nothing where the system does not say.
+/// Returns the memory limit in bytes, or `None` if the system does not report one.
 pub(super) fn memory() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo").ok().as_deref().and_then(total);
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     machine.into_iter().chain(limit(Path::new("/sys/fs/cgroup"), &groups)).min()
 }
 
-/// Source: proc_meminfo(5).
+/// Parses the total memory in bytes from `/proc/meminfo`. Source: `proc_meminfo(5)`.
 fn total(meminfo: &str) -> Option<u64> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     Some(line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()? * 1_024)
 }
 
-/// The lowest limit of the process's group and of those above it. In a container the root is its own group, whatever path the
-/// machine knows it by. Sources: cgroups(7); Linux, admin-guide/cgroup-v2 (`memory.max`), cgroup-v1/memory (`memory.limit_in_bytes`).
+/// Returns the lowest memory limit of the process's cgroup and its ancestors.
+///
+/// In a container, the root is the container's own cgroup, regardless of its path on the host. Sources: cgroups(7);
+/// Linux, admin-guide/cgroup-v2 (`memory.max`), cgroup-v1/memory (`memory.limit_in_bytes`).
 fn limit(root: &Path, groups: &str) -> Option<u64> {
     let of_memory = groups.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
@@ -39,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_limit_above_the_process_counts() {
+    fn the_lowest_ancestor_cgroup_limit_applies() {
         let root = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = root.path().join(path);
@@ -58,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_says_what_it_has() {
+    fn this_machine_reports_its_memory() {
         assert_eq!(total("MemTotal:       16318048 kB\nMemFree: 1 kB\n"), Some(16_318_048 * 1_024));
         assert!(memory().unwrap() > 64 << 20);
     }

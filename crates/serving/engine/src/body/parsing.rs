@@ -1,17 +1,18 @@
 //! Counts the parsed and translated forms of a request against the memory budget.
 //!
-//! A request reserves the memory for its parsed form while it is read, and is rejected if there is none. A request that waits keeps only its
-//! bytes. Its translation later counts against the budget but is never rejected, because waiting requests that fill the budget would otherwise
-//! block each other. The number of threads bounds that overdraft.
+//! A request reserves the memory for its parsed form while it is read, and is rejected if there is none. A request that
+//! waits keeps only its bytes. Its translation later counts against the budget but is never rejected, because waiting
+//! requests that fill the budget would otherwise block each other. The number of threads bounds that overdraft.
 
-use super::room::{BodyMemory, HeldMemory, SMALL_MAX};
+use super::memory_budget::{BodyMemory, HeldMemory, SMALL_MAX};
 use crate::error::Error;
 use crate::off_reactor::pass_off_reactor;
 use bytes::Bytes;
 use dialects::Pieces;
 use dialects::shape::{self, Input};
 
-/// Translation copies a request's text into the hub, into the new body, and into the parts of that body which are kept.
+/// The number of copies of a request's text during translation: in the hub, in the new body and in the retained parts
+/// of that body.
 const TRANSLATION_COPIES: usize = 3;
 
 /// The memory that parsing a request takes. The default is a request that is too small to count.
@@ -39,10 +40,11 @@ impl ParsingMemory {
     }
 }
 
-/// Checks the structure of a request against its limits, and reserves the memory for parsing it. Call this before anything parses the body.
+/// Checks the structure of a request against its limits, and reserves the memory for parsing it. Call this before
+/// anything parses the body.
 ///
 /// # Errors
-/// [`Error::Invalid`] names the limit that the request exceeds. Otherwise as [`BodyMemory::reserve`].
+/// Returns [`Error::Invalid`] with the limit that the request exceeds, or any error of [`BodyMemory::reserve`].
 pub async fn reserve_for_parsing(
     memory: &BodyMemory,
     key: [u8; 16],

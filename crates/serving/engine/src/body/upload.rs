@@ -1,15 +1,18 @@
-//! Reads a form with files. Its fields become a JSON object, as every other request is; its files go to the disk as they come, as the parts
-//! that a provider is to get, in a file without a name that is gone with the request.
+//! Reads multipart forms with files.
+//!
+//! The form's fields become a JSON object, like the body of any other request. The files are streamed to disk, already
+//! encoded as the parts that the provider will receive. They are stored in an unnamed temporary file that disappears
+//! with the request.
 
-use super::room::HeldMemory;
-use super::{BodyLimits, collect, patience, recording, refuse_packed};
+use super::memory_budget::HeldMemory;
+use super::{BodyLimits, audio_duration, collect, patience, refuse_packed};
 use crate::error::Error;
 use crate::request_context::RequestContext;
 use crate::upstream::Files;
 use axum::body::Body;
 use bytes::Bytes;
 use dialects::Route;
-use dialects::kinds::{Attached, Kind, Sent, Unit, form_fields};
+use dialects::endpoints::{Attached, Kind, Sent, Unit, form_fields};
 use futures_util::Stream;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
@@ -25,37 +28,38 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::time::Instant;
 
-/// So much is written to the disk, and read from it, at a time.
+/// The block size for disk reads and writes.
 const BLOCK: usize = 256 << 10;
 
-/// What a form may have beside the contents of its files.
+/// The maximum number of parts in a form. `FIELDS_BYTES_MAX` limits the size of everything except file contents.
 const PARTS_MAX: usize = 256;
 const FIELDS_BYTES_MAX: usize = 1 << 20;
 
-/// So much may have come of which the parser has made nothing yet. It would gather all of a body that has no boundary in it.
+/// The maximum number of received bytes that the parser has not processed yet. Without this limit, the parser would
+/// buffer the whole of a body that contains no boundary.
 const UNPARSED_MAX: usize = 8 << 20;
 
-/// The files of a form.
+/// The uploaded files of a form.
 #[derive(Debug)]
 pub struct Upload {
     file: File,
     bytes: u64,
     boundary: String,
-    /// What they are, for whoever reckons their price.
+    /// The properties of the files that are needed to calculate the cost.
     pub attached: Attached,
-    /// Of their names, types and contents.
+    /// A hash of the files' names, media types and contents.
     pub digest: [u8; 32],
     _held: HeldMemory,
 }
 
 impl Upload {
-    /// The type of the form that a provider gets.
+    /// Returns the `Content-Type` of the form that is sent to the provider.
     pub fn content_type(&self) -> HeaderValue {
         HeaderValue::try_from(format!("multipart/form-data; boundary={}", self.boundary))
             .expect("a boundary is hexadecimal")
     }
 
-    /// What stands before the files in that form: the fields of this object.
+    /// Encodes the fields of a JSON object as the form parts that precede the files.
     pub fn fields(&self, object: &[u8]) -> Bytes {
         let part = |(name, value): (String, String)| {
             format!(
@@ -80,10 +84,11 @@ impl Files for Upload {
     }
 }
 
-/// Reads the body of a route to its end: as [`collect`] does, or as a form where it is one.
+/// Reads the whole request body for a route, either as a multipart form or with [`collect`].
 ///
 /// # Errors
-/// Those of [`collect`]; [`Error::Invalid`] for a form that is none, [`Error::UploadUnwritten`] where the disk fails.
+/// Returns the errors of [`collect`], [`Error::Invalid`] if the form is malformed, and [`Error::UploadUnwritten`] if
+/// writing to disk fails.
 pub async fn collect_any(
     limits: &BodyLimits,
     (route, headers): (&Route, &HeaderMap),
@@ -100,7 +105,8 @@ pub async fn collect_any(
     if stated.is_some_and(|length| length > limits.upload_bytes_max) {
         return Err(Error::BodyTooLarge { limit: limits.upload_bytes_max });
     }
-    let (began_us, key) = (base::clock::boot_us(), context.caller.as_ref().map_or([0; 16], |caller| caller.key_id));
+    let began_us = base::clock::boot_us();
+    let key = context.caller.as_ref().map_or([0; 16], |caller| caller.key_id);
     let read = Box::pin(read(limits, (kind, key), body, boundary)).await;
     context.outside_us += base::clock::boot_us().saturating_sub(began_us);
     read.map(|(fields, upload)| (fields, Some(Arc::new(upload))))
@@ -115,9 +121,11 @@ async fn read(
     let unparsed = Arc::new(AtomicUsize::new(0));
     let mut form = Multipart::new(chunks(limits, limits.upload_bytes_max, body, unparsed.clone()), boundary);
     let mut spool = Spool::begin(limits, key).await?;
-    let (mut members, mut room) = (Vec::new(), FIELDS_BYTES_MAX);
+    let mut members = Vec::new();
+    let mut room = FIELDS_BYTES_MAX;
     while let Some(mut field) = form.next_field().await.map_err(broken_form)? {
-        let (name, is_file) = (field.name().unwrap_or_default().to_owned(), field.file_name().is_some());
+        let name = field.name().unwrap_or_default().to_owned();
+        let is_file = field.file_name().is_some();
         room = room.checked_sub(name.len()).filter(|_| members.len() < PARTS_MAX).ok_or_else(too_many_fields)?;
         let mut text = Vec::new();
         if is_file {
@@ -142,10 +150,12 @@ async fn read(
     Ok((fields, spool.end(kind.unit == Unit::Second).await?))
 }
 
-/// A body of up to `limit` bytes as it comes, for a reader that keeps little of it. That one sets `unparsed` to 0 whenever it has got on.
+/// Streams a body of up to `limit` bytes to a reader that buffers little of it. The reader must reset `unparsed` to 0
+/// whenever it makes progress.
 ///
 /// # Errors
-/// [`Error::BodyTooLarge`] where its head says so, [`Error::Invalid`] for a packed one.
+/// Returns [`Error::BodyTooLarge`] if `Content-Length` exceeds the limit, and [`Error::Invalid`] if the body is
+/// compressed.
 pub fn large(
     limits: &BodyLimits,
     limit: usize,
@@ -160,16 +170,17 @@ pub fn large(
     Ok(chunks(limits, limit, body, unparsed))
 }
 
-/// The body as it comes, within the bounds of size and time.
+/// Streams the chunks of a body while enforcing the size and time limits.
 fn chunks(
     limits: &BodyLimits,
     limit: usize,
     body: Body,
     unparsed: Arc<AtomicUsize>,
 ) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
-    let (began, time_max) = (Instant::now(), limits.time_max);
+    let began = Instant::now();
+    let time_max = limits.time_max;
     futures_util::stream::try_unfold((body, 0, unparsed), move |(mut body, came, unparsed)| async move {
-        // The parser takes all that is there before it gives anything.
+        // Yield, because the parser consumes all available chunks before it returns anything.
         tokio::task::yield_now().await;
         let frame = tokio::time::timeout_at(patience(began, time_max, came as u64), body.frame()).await;
         let Some(frame) = frame.map_err(|_| Error::BodyTimeout)? else { return Ok(None) };
@@ -185,7 +196,7 @@ fn chunks(
     })
 }
 
-/// Why a form cannot be read.
+/// Converts a multipart parser error into a request error.
 pub fn broken_form(cause: multer::Error) -> Error {
     match cause {
         multer::Error::StreamReadFailed(cause) => cause.downcast::<Error>().map_or(Error::BodyBroken, |own| *own),
@@ -196,25 +207,29 @@ pub fn broken_form(cause: multer::Error) -> Error {
 fn no_form() -> Error {
     Error::invalid(
         "Content-Type",
-        "the request body is no whole multipart/form-data with the boundary that its type names",
+        "The request body is not valid multipart/form-data. Check that it is complete and uses the boundary given \
+         in the Content-Type header.",
     )
 }
 
 fn too_many_fields() -> Error {
-    let message = format!("a form has at most {PARTS_MAX} parts, and {FIELDS_BYTES_MAX} bytes beside its files");
+    let message = format!(
+        "A multipart form can have at most {PARTS_MAX} parts and {} bytes of non-file fields.",
+        base::format::count(FIELDS_BYTES_MAX as u64)
+    );
     Error::Invalid { message, param: None }
 }
 
-/// A name without what would end it in the head of a part.
+/// Replaces the characters that would terminate a name in a part's header.
 fn plain(name: &str) -> String {
     name.replace(|letter: char| letter.is_control() || matches!(letter, '"' | '\\'), "_")
 }
 
-/// Files on their way to the disk.
+/// A writer that spools uploaded files to disk.
 struct Spool {
-    /// Away while it is written to.
+    /// The file and the running hash, or `None` while a write is in progress.
     disk: Option<(File, Sha256)>,
-    /// What is not written yet, and which of that is content.
+    /// The bytes that have not been written yet. `contents` lists the ranges of these bytes that are hashed.
     pending: Vec<u8>,
     contents: Vec<Range<usize>>,
     written: u64,
@@ -244,7 +259,10 @@ impl Spool {
         self.written + self.pending.len() as u64
     }
 
-    /// Providers tell a file's form by the end of its name. The rest of that may say whose it is, and stays here.
+    /// Starts a file part.
+    ///
+    /// Providers detect a file's format from its extension. The rest of the file name could identify a user, so it is
+    /// not forwarded.
     fn begin_file(&mut self, field: &Field<'_>) {
         let ending = field.file_name().and_then(|name| name.rsplit_once('.')).map(|(_, ending)| ending);
         let ending =
@@ -267,7 +285,7 @@ impl Spool {
         if self.pending.len() >= BLOCK { self.write().await } else { Ok(()) }
     }
 
-    /// Gives what stands for the file among the fields.
+    /// Finishes a file part and returns the JSON placeholder that represents the file among the fields.
     fn end_file(&mut self) -> String {
         let end = self.length();
         self.pending.extend_from_slice(b"\r\n");
@@ -281,7 +299,8 @@ impl Spool {
     async fn write(&mut self) -> Result<(), Error> {
         self.held.grow(self.pending.len())?;
         self.written = self.length();
-        let (pending, contents) = (std::mem::take(&mut self.pending), std::mem::take(&mut self.contents));
+        let pending = std::mem::take(&mut self.pending);
+        let contents = std::mem::take(&mut self.contents);
         let (mut file, mut hash) = self.disk.take().ok_or(Error::Internal)?;
         let write = move || {
             contents.into_iter().for_each(|content| hash.update(&pending[content]));
@@ -299,7 +318,7 @@ impl Spool {
         blocking(move || {
             let mut attached = Attached { files: files.len() as u64, ..Attached::default() };
             for at in files.into_iter().filter(|_| are_recordings) {
-                let (milliseconds, is_guessed) = recording::length(&file, at);
+                let (milliseconds, is_guessed) = audio_duration::length(&file, at);
                 attached.milliseconds = attached.milliseconds.saturating_add(milliseconds);
                 attached.is_guessed |= is_guessed;
             }
@@ -311,7 +330,7 @@ impl Spool {
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, Error> {
     tokio::task::spawn_blocking(work).await.map_err(|_| Error::Internal)?.map_err(|cause| {
-        tracing::error!(%cause, "an upload cannot be written to the data directory");
+        tracing::error!(%cause, "failed to write an upload to the data directory");
         Error::UploadUnwritten
     })
 }

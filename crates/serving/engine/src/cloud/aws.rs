@@ -1,4 +1,5 @@
-//! The credentials of AWS: the environment, a profile or a web identity, the container, the machine.
+//! Resolves AWS credentials from the environment, a profile or web identity, the container, or the EC2 instance, in
+//! that order.
 //!
 //! Source: botocore 1.45, `create_credential_resolver` in `credentials.py`, and the fetchers in `utils.py`.
 
@@ -12,13 +13,13 @@ use serde_json::Value;
 use std::net::IpAddr;
 use store::config::{AwsProfile, CloudVariables, TokenService};
 
-const STS: &str = "the token service of AWS";
-/// So many profiles may name each other as their source.
+const STS: &str = "AWS STS";
+/// The maximum length of a chain of source profiles.
 const SOURCES_MAX: u8 = 5;
-/// Where the agents of ECS and EKS are, which alone may be asked without TLS beside loopback.
+/// The addresses of the ECS and EKS agents. Apart from loopback, only these addresses can be called without TLS.
 const AGENTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
 
-/// The places that are asked, one after another.
+/// The chain of credential sources, which are tried in order.
 pub(super) struct Chain<'a> {
     pub(super) client: &'a TokenClient,
     pub(super) variables: &'a CloudVariables,
@@ -51,13 +52,16 @@ impl Chain<'_> {
         keys([get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY"), get("AWS_SESSION_TOKEN"), None])
     }
 
-    /// A profile that is `named` is the source of another one, and stands for itself alone.
+    /// Resolves credentials from a profile. A `named` profile is the source of another profile, and must provide
+    /// credentials itself without falling back to other sources.
     async fn of_profile(&self, named: Option<&str>, sources_left: u8) -> Result<Token, String> {
         let variables = self.variables.clone();
         let name = named.map(str::to_owned);
         let profile = jobs::blocking::run(move || AwsProfile::read(&variables, name.as_deref())).await;
         let profile = match (profile, named.or(self.variables.get("AWS_PROFILE"))) {
-            (None, Some(name)) => return Err(format!("neither file of AWS has the profile `{name}`")),
+            (None, Some(name)) => {
+                return Err(format!("AWS profile \"{name}\" was not found in the config or credentials file"));
+            }
             (profile, _) => profile.unwrap_or_default(),
         };
         let stored = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token", ""];
@@ -70,36 +74,41 @@ impl Chain<'_> {
                 (Some(name), _) if sources_left > 0 => Box::pin(self.of_profile(Some(name), sources_left - 1)).await?,
                 (None, Some("Environment")) => self.of_environment().ok_or("AWS_ACCESS_KEY_ID is not set")?,
                 (None, Some("EcsContainer" | "Ec2InstanceMetadata")) => self.of_platform().await?,
-                _ => return Err(format!("the profile with the role {role} leads to no credentials")),
+                _ => return Err(format!("the AWS profile for role {role} has no source of credentials")),
             };
             return self.assume(&source, role, profile.get("external_id")).await;
         }
         let get = |variable, key| self.variables.get(variable).filter(|_| named.is_none()).or(profile.get(key));
         if let Some(path) = get("AWS_WEB_IDENTITY_TOKEN_FILE", "web_identity_token_file") {
-            let role = get("AWS_ROLE_ARN", "role_arn").ok_or("a web identity needs its role: set AWS_ROLE_ARN")?;
+            let role = get("AWS_ROLE_ARN", "role_arn")
+                .ok_or("web identity authentication requires a role; set AWS_ROLE_ARN")?;
             let proof = token::read(path).await?;
             let form = self.form("AssumeRoleWithWebIdentity", role, Some(("WebIdentityToken", &proof)));
             let request = self.client.request(Method::POST, &self.sts()).header(CONTENT_TYPE, FORM).body(form);
             return of_sts(&text(STS, request, &[&proof]).await?);
         }
-        // Going on would make the gateway somebody else than its operator means.
+        // Falling back to another source would give the gateway an identity that the operator did not intend.
         let other_ways = ["sso_session", "sso_start_url", "login_session", "credential_process"];
         match (stored(), other_ways.into_iter().find(|key| profile.get(key).is_some())) {
             (Some(own), _) => Ok(own),
             (None, Some(key)) => Err(format!(
-                "a profile with `{key}` is not taken: `aws configure export-credentials --format env` gives its keys"
+                "AWS profiles that use `{key}` are not supported; export the credentials with `aws configure \
+                 export-credentials --format env`"
             )),
-            (None, None) if named.is_some() => Err("a source profile has no credentials".to_owned()),
+            (None, None) if named.is_some() => Err("the AWS source profile has no credentials".to_owned()),
             (None, None) => self.of_platform().await,
         }
     }
 
     async fn of_platform(&self) -> Result<Token, String> {
-        const WHO: &str = "the container's service of credentials";
+        const WHO: &str = "the container credentials endpoint";
         let Some(url) = self.variables.aws_container() else { return self.of_machine().await };
         if !Url::parse(&url).is_ok_and(|url| url.scheme() == "https" || url.host_str().is_some_and(is_near)) {
-            return Err("AWS_CONTAINER_CREDENTIALS_FULL_URI must be https, or at loopback or the agent of ECS or EKS"
-                .to_owned());
+            return Err(
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI must use HTTPS, or point to a loopback address or the ECS \
+                 or EKS agent"
+                    .to_owned(),
+            );
         }
         let secret = match self.variables.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
             Some(path) => Some(token::read(path).await?),
@@ -111,9 +120,9 @@ impl Chain<'_> {
     }
 
     async fn of_machine(&self) -> Result<Token, String> {
-        const WHO: &str = "neither the environment nor a profile has credentials, and the metadata service of EC2";
+        const WHO: &str = "no AWS credentials were found in the environment or a profile, and the EC2 metadata service";
         if self.variables.get("AWS_EC2_METADATA_DISABLED").is_some_and(|said| said.eq_ignore_ascii_case("true")) {
-            return Err(format!("{WHO} is turned off by AWS_EC2_METADATA_DISABLED"));
+            return Err(format!("{WHO} is disabled by AWS_EC2_METADATA_DISABLED"));
         }
         let service = self.variables.address(TokenService::AwsMetadata);
         let begin = self.client.request(Method::PUT, &format!("{service}/latest/api/token"));
@@ -128,10 +137,13 @@ impl Chain<'_> {
 
     async fn assume(&self, source: &Token, role: &str, external_id: Option<&str>) -> Result<Token, String> {
         let form = self.form("AssumeRole", role, external_id.map(|id| ("ExternalId", id)));
-        let url = Url::parse(&self.sts()).map_err(|cause| format!("the address of {STS}: {cause}"))?;
+        let url = Url::parse(&self.sts()).map_err(|cause| format!("the {STS} URL is invalid: {cause}"))?;
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(FORM))]);
         let signed = Signed { url: &url, region: self.region, service: "sts", body_hash: &body_hash(form.as_bytes()) };
-        source.proof.put(&signed, &mut headers).ok_or("the credentials hold characters that no header may hold")?;
+        source
+            .proof
+            .put(&signed, &mut headers)
+            .ok_or("the credentials contain characters that are not allowed in an HTTP header")?;
         let request = self.client.request(Method::POST, url.as_str()).headers(headers).body(form);
         of_sts(&text(STS, request, &[source.proof.sent()]).await?)
     }
@@ -152,7 +164,7 @@ fn is_near(host: &str) -> bool {
     is_loopback || host == "localhost" || AGENTS.contains(&host)
 }
 
-/// Of id, secret, the token of a session and its end.
+/// Builds a token from an access key ID, a secret key, an optional session token and an optional expiration time.
 fn keys([id, secret, session, end]: [Option<&str>; 4]) -> Option<Token> {
     let keys = AwsKeys { id: id?.to_owned(), secret: secret?.to_owned(), session: session.map(str::to_owned) };
     Some(Token::new(Proof::Keys(keys), end.and_then(until)))
@@ -160,13 +172,13 @@ fn keys([id, secret, session, end]: [Option<&str>; 4]) -> Option<Token> {
 
 fn of_sts(xml: &str) -> Result<Token, String> {
     let found = ["AccessKeyId", "SecretAccessKey", "SessionToken", "Expiration"].map(|name| element(xml, name));
-    keys(found).ok_or_else(|| format!("{STS} answers without credentials"))
+    keys(found).ok_or_else(|| format!("{STS} returned no credentials"))
 }
 
-/// The metadata service may say with 200 that it has none.
+/// Parses credentials from a JSON response. The metadata service can return status 200 without any credentials.
 fn of_json(who: &str, answer: &Value) -> Result<Token, String> {
     keys(["AccessKeyId", "SecretAccessKey", "Token", "Expiration"].map(|name| answer[name].as_str())).ok_or_else(|| {
         let said = serde_json::json!({ "Code": answer["Code"], "Message": answer["Message"] });
-        format!("{who} answers without credentials: {}", words(&said.to_string(), &[]))
+        format!("{who} returned no credentials: {}", words(&said.to_string(), &[]))
     })
 }

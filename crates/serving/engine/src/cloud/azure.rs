@@ -1,4 +1,6 @@
-//! Azure's default credential without developers' tools: a secret or a certificate of the environment, workload identity, a managed identity.
+//! Resolves Azure's default credential, excluding developer tools.
+//!
+//! The sources are a secret or certificate from the environment, workload identity, and managed identity.
 //!
 //! Source: azure-identity 1.27, `default.py`, `managed_identity.py` and `aad_client_base.py`.
 
@@ -15,7 +17,7 @@ use store::config::{CloudVariables, TokenService};
 
 const ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 
-/// `role` stands in the place of `AZURE_CLIENT_ID`.
+/// Fetches an Azure access token. `role` overrides `AZURE_CLIENT_ID`.
 pub(super) async fn token(
     client: &TokenClient,
     variables: &CloudVariables,
@@ -31,7 +33,7 @@ pub(super) async fn token(
     let (field, secret) = if let Some(secret) = variables.get("AZURE_CLIENT_SECRET") {
         ("client_secret", secret.to_owned())
     } else if let Some(path) = variables.get("AZURE_CLIENT_CERTIFICATE_PATH") {
-        let unfit = || format!("{path} must hold a certificate and its RSA key as PEM, without a password");
+        let unfit = || format!("{path} must contain a certificate and its unencrypted RSA private key in PEM format");
         ("client_assertion", assertion(&token::read(path).await?, id, &url).ok_or_else(unfit)?)
     } else if let Some(path) = variables.get("AZURE_FEDERATED_TOKEN_FILE") {
         ("client_assertion", token::read(path).await?)
@@ -46,7 +48,8 @@ pub(super) async fn token(
 fn assertion(pem: &str, id: &str, url: &str) -> Option<String> {
     let thumbprint = URL_SAFE_NO_PAD.encode(Sha256::digest(CertificateDer::from_pem_slice(pem.as_bytes()).ok()?));
     let header = value!({ "typ": "JWT", "alg": "PS256", "x5t#S256": thumbprint });
-    let (once, now) = (format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?), now_s());
+    let once = format!("{:016x}{:016x}", getrandom::u64().ok()?, getrandom::u64().ok()?);
+    let now = now_s();
     let claims = value!({ "jti": once, "aud": url, "iss": id, "sub": id, "nbf": now, "exp": now + 600 });
     jwt::signed(pem, &ring::signature::RSA_PSS_SHA256, &header, &claims)
 }
@@ -57,7 +60,7 @@ async fn managed(
     id: Option<&str>,
     scope: &str,
 ) -> Result<Token, String> {
-    const WHO: &str = "the environment names no credentials, and Azure's service of managed identities";
+    const WHO: &str = "no Azure credentials were found in the environment, and the managed identity endpoint";
     let query = |version| {
         let mut fields = vec![("api-version", version), ("resource", scope.trim_end_matches("/.default"))];
         fields.extend(id.map(|id| ("client_id", id)));
@@ -70,8 +73,9 @@ async fn managed(
             client.get(&format!("{url}?{}", query("2019-08-01"))).header("x-identity-header", secret)
         }
         (Some(_), None) => {
-            let why = "managed identities of Azure Arc, Service Fabric, Machine Learning and Cloud Shell are not taken";
-            return Err(format!("{why}: set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET"));
+            let why =
+                "managed identities are not supported on Azure Arc, Service Fabric, Machine Learning or Cloud Shell";
+            return Err(format!("{why}; set AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET"));
         }
         (None, _) => {
             let service = variables.address(TokenService::AzureMetadata);

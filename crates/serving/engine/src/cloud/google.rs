@@ -1,6 +1,7 @@
-//! Google's application default credentials: the file of `GOOGLE_APPLICATION_CREDENTIALS`, that of `gcloud`, the metadata server.
+//! Resolves Google's Application Default Credentials from the `GOOGLE_APPLICATION_CREDENTIALS` file, the `gcloud` file
+//! or the metadata server.
 //!
-//! Source: google-auth 2.63, `_default.py` and the credentials that it makes.
+//! Source: google-auth 2.63, `_default.py` and the credentials that it creates.
 
 use super::jwt;
 use super::token::{self, Token, now_s, until};
@@ -10,9 +11,9 @@ use serde_json::{Value, json as value};
 use store::config::{CloudVariables, TokenService};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
-/// Of a token that only gets another one.
+/// The scope of a token that is used only to obtain another token.
 const SCOPE_OF_IAM: &str = "https://www.googleapis.com/auth/iam";
-/// Whom an assertion is for, wherever it is sent.
+/// The audience of an assertion, regardless of the URL to which it is sent.
 const AUDIENCE: &str = "https://oauth2.googleapis.com/token";
 
 pub(super) async fn token(
@@ -25,7 +26,8 @@ pub(super) async fn token(
     let of_gcloud = jobs::blocking::run(move || of_gcloud.filter(|file| file.exists())).await;
     let own = match variables.get("GOOGLE_APPLICATION_CREDENTIALS").map(Into::into).or(of_gcloud) {
         Some(path) => {
-            let file = serde_json::from_str(&token::read(&path).await?).map_err(|_| "it is no JSON".to_owned());
+            let file =
+                serde_json::from_str(&token::read(&path).await?).map_err(|_| "the file is not valid JSON".to_owned());
             async { of_file(client, variables, &file?).await }
                 .await
                 .map_err(|why| format!("{}: {why}", path.display()))?
@@ -40,7 +42,7 @@ pub(super) async fn token(
 }
 
 async fn of_metadata(client: &TokenClient, variables: &CloudVariables) -> Result<Token, String> {
-    const WHO: &str = "no file of credentials is named, and Google's metadata server";
+    const WHO: &str = "no Google credentials file is configured, and the metadata server";
     let server = variables.address(TokenService::GoogleMetadata);
     let get =
         |path: &str| client.get(&format!("{server}/computeMetadata/v1/{path}")).header("metadata-flavor", "Google");
@@ -58,14 +60,14 @@ async fn of_file(client: &TokenClient, variables: &CloudVariables, file: &Value)
         None => own,
     };
     let quota_project = file["quota_project_id"].as_str();
-    // A pool of workload identities says its project by number: `//iam.googleapis.com/projects/1/locations/..`.
+    // A workload identity pool specifies its project by number: `//iam.googleapis.com/projects/1/locations/..`.
     let of_pool = file["audience"].as_str().and_then(|audience| audience.split_once("/projects/")?.1.split('/').next());
     let project =
         file["project_id"].as_str().or(quota_project).or(token.project.as_deref()).or(of_pool).map(str::to_owned);
     Ok(Token { project, quota_project: quota_project.and_then(|name| HeaderValue::from_str(name).ok()), ..token })
 }
 
-/// Gets a token for what a file holds, or points to.
+/// Exchanges the credentials that a file contains or refers to for an access token.
 async fn exchange(
     client: &TokenClient,
     variables: &CloudVariables,
@@ -73,20 +75,23 @@ async fn exchange(
     scope: &str,
 ) -> Result<Token, String> {
     const WHO: &str = "Google's token service";
-    let field = |name: &str| file[name].as_str().ok_or_else(|| format!("it has no `{name}`"));
+    let field = |name: &str| file[name].as_str().ok_or_else(|| format!("the `{name}` field is missing"));
     let url = field("token_uri").map_or_else(|_| variables.address(TokenService::GoogleOauth), str::to_owned);
     let answer = match field("type")? {
         "service_account" => {
             let header = value!({ "typ": "JWT", "alg": "RS256", "kid": file["private_key_id"] });
-            let (from, now) = (field("client_email")?, now_s());
+            let from = field("client_email")?;
+            let now = now_s();
             let claims = value!({ "iss": from, "aud": AUDIENCE, "scope": scope, "iat": now, "exp": now + 3_600 });
             let assertion = jwt::signed(field("private_key")?, &ring::signature::RSA_PKCS1_SHA256, &header, &claims);
-            let assertion = assertion.ok_or("its `private_key` is no RSA key")?;
+            let assertion = assertion.ok_or("`private_key` is not a valid RSA key")?;
             let form = [("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer"), ("assertion", &assertion)];
             json(WHO, client.form(&url, &form), &[&assertion]).await?
         }
         "authorized_user" => {
-            let (id, secret, token) = (field("client_id")?, field("client_secret")?, field("refresh_token")?);
+            let id = field("client_id")?;
+            let secret = field("client_secret")?;
+            let token = field("refresh_token")?;
             let form = [
                 ("grant_type", "refresh_token"),
                 ("client_id", id),
@@ -109,14 +114,14 @@ async fn exchange(
         }
         other => {
             return Err(format!(
-                "its type `{other}` is not taken: name one of a service account, or of workload identity"
+                "credential type \"{other}\" is not supported; use a service account or workload identity file"
             ));
         }
     };
     Token::of_oauth(WHO, &answer)
 }
 
-/// The token by which another platform vouches for this workload.
+/// Returns the token that another platform issued to identify this workload.
 async fn subject_token(client: &TokenClient, source: &Value) -> Result<String, String> {
     let said = match (source["file"].as_str(), source["url"].as_str()) {
         (Some(path), _) => token::read(path).await?,
@@ -124,22 +129,27 @@ async fn subject_token(client: &TokenClient, source: &Value) -> Result<String, S
             let headers = source["headers"].as_object().into_iter().flatten();
             let headers: Vec<_> = headers.filter_map(|(name, value)| Some((name, value.as_str()?))).collect();
             let request = headers.iter().fold(client.get(url), |request, (name, value)| request.header(*name, *value));
-            text("its `credential_source`", request, &headers.iter().map(|(_, value)| *value).collect::<Vec<_>>())
+            text("the `credential_source` URL", request, &headers.iter().map(|(_, value)| *value).collect::<Vec<_>>())
                 .await?
         }
         _ => {
-            return Err("its `credential_source` must be a file or a URL: no program is run, and no role of AWS taken"
-                .to_owned());
+            return Err(
+                "`credential_source` must be a file or a URL; executable and AWS sources are not supported".to_owned()
+            );
         }
     };
     let Some(name) = source["format"]["subject_token_field_name"].as_str() else { return Ok(said) };
     let members: Value = serde_json::from_str(&said).unwrap_or_default();
-    members[name].as_str().map(str::to_owned).ok_or_else(|| format!("its `credential_source` gives no `{name}`"))
+    members[name]
+        .as_str()
+        .map(str::to_owned)
+        .ok_or_else(|| format!("the token from `credential_source` has no `{name}` field"))
 }
 
 async fn impersonate(client: &TokenClient, own: &Token, url: &str, delegates: &Value) -> Result<Token, String> {
-    const WHO: &str = "Google's service for acting as a service account";
-    let (body, own) = (value!({ "delegates": delegates, "scope": [SCOPE], "lifetime": "3600s" }), own.proof.sent());
+    const WHO: &str = "Google's service account impersonation API";
+    let body = value!({ "delegates": delegates, "scope": [SCOPE], "lifetime": "3600s" });
+    let own = own.proof.sent();
     let answer = json(WHO, client.request(Method::POST, url).bearer_auth(own).json(&body), &[own]).await?;
     let token = Token::bearer(WHO, &answer["accessToken"], answer["expireTime"].as_str().and_then(until))?;
     let project = url.rsplit_once('@').and_then(|(_, domain)| domain.split_once(".iam.gserviceaccount.com"));

@@ -1,5 +1,7 @@
-//! Keeps the token of one identity fresh. One task asks for it, and requests only read what that has got: so there is one renewal, however many
-//! they are, and none of them waits for it while the old token holds.
+//! Renews the token of one cloud identity.
+//!
+//! A single task fetches tokens, and requests only read the result. There is therefore one renewal regardless of the
+//! number of requests, and no request waits for it while the old token is valid.
 
 use super::{Token, TokenClient, Wanted, fetch};
 use jobs::{Job, Jobs, Reporter};
@@ -8,60 +10,61 @@ use std::time::Duration;
 use store::config::{Auth, CloudVariables};
 use tokio::sync::watch;
 
-/// A token is not sent in its last moment.
+/// The time before its expiration at which a token is no longer sent.
 const MARGIN: Duration = Duration::from_secs(1);
-/// The wait after a failure begins with the first, and doubles up to the second.
+/// The initial and maximum delay after a failed renewal. The delay doubles after each failure.
 const WAITS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
-/// Keys without an end are read again so often, since their file may change.
+/// The interval at which keys without an expiration time are reloaded, because their file can change.
 const READ_AGAIN: Duration = Duration::from_secs(300);
-/// How long a request waits for a token where there is none yet.
+/// The maximum time that a request waits when there is no token yet.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Refusals of a model lead to a renewal so often at the most.
+/// The minimum interval between renewals that are triggered by a provider rejecting the token.
 const FORCED_EVERY: Duration = Duration::from_secs(10);
 
-/// The machine, or whom it acts as, at one cloud.
+/// The machine's identity, or a role that it assumes, at one cloud provider.
 #[derive(Debug)]
 pub struct CloudIdentity {
     wanted: Wanted,
     variables: CloudVariables,
     state: watch::Sender<State>,
-    /// The round that somebody waits for.
+    /// The renewal round that a request is waiting for.
     asked: watch::Sender<u64>,
-    /// When a refusal last led to a renewal, by the boot clock, and the round of that.
+    /// The boot clock time and the round of the last renewal that a rejection triggered.
     forced: Mutex<Option<(Duration, u64)>>,
     started: Once,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The last one that was given.
+    /// The most recently issued token.
     token: Option<Arc<Token>>,
-    /// Why the last round gave none.
+    /// The reason why the last round produced no token.
     failure: Option<String>,
     rounds: u64,
 }
 
-/// The last renewal has failed.
+/// The details of a failure of the most recent renewal.
 #[derive(Clone, Debug)]
 pub struct RenewalFailure {
-    /// In the words of the cloud.
+    /// The cloud provider's error message.
     pub why: String,
-    /// For how long the token of before still holds, if it does.
+    /// The remaining lifetime of the previous token, if it is still valid.
     pub left: Option<Duration>,
 }
 
 impl CloudIdentity {
     pub(super) fn new(wanted: Wanted, variables: CloudVariables) -> Self {
-        let (state, asked) = (watch::Sender::default(), watch::Sender::default());
+        let state = watch::Sender::default();
+        let asked = watch::Sender::default();
         Self { wanted, variables, state, asked, forced: Mutex::default(), started: Once::new() }
     }
 
-    /// Whose it is.
+    /// Returns the cloud provider that this identity belongs to.
     pub fn auth(&self) -> Auth {
         self.wanted.auth
     }
 
-    /// What people know it by.
+    /// Returns the identity's display name.
     pub fn name(&self) -> String {
         let Wanted { auth, role, within, .. } = &self.wanted;
         let region = if *auth == Auth::Aws { format!(" in {within}") } else { String::new() };
@@ -69,7 +72,7 @@ impl CloudIdentity {
         format!("{}{region}{role}", auth.name())
     }
 
-    /// What is wrong, if anything is.
+    /// Returns the failure of the most recent renewal, if it failed.
     pub fn failure(&self) -> Option<RenewalFailure> {
         let why = self.state.borrow().failure.clone()?;
         Some(RenewalFailure { why, left: self.current().map(|token| token.left()) })
@@ -87,12 +90,13 @@ impl CloudIdentity {
         });
     }
 
-    /// The token that holds now.
+    /// Returns the currently valid token.
     pub(crate) fn current(&self) -> Option<Arc<Token>> {
         self.state.borrow().token.clone().filter(|token| token.left() > MARGIN)
     }
 
-    /// The same, waited for where nobody knows yet that there is none. After a failure a request goes elsewhere at once.
+    /// Returns a valid token, and waits for one unless the last renewal failed. After a failure, this function returns
+    /// immediately so that the request can try another target.
     pub(crate) async fn token(&self) -> Option<Arc<Token>> {
         let (rounds, has_failed) = {
             let state = self.state.borrow();
@@ -104,14 +108,15 @@ impl CloudIdentity {
         }
     }
 
-    /// Another token in the place of one that a model has refused, if the cloud gives one.
+    /// Returns a replacement for a token that a provider has rejected, if the cloud issues a different token.
     pub(crate) async fn instead_of(&self, refused: &Token) -> Option<Arc<Token>> {
         let is_other = |token: &Arc<Token>| token.proof != refused.proof;
         if let Some(newer) = self.current().filter(is_other) {
             return Some(newer);
         }
         let round = {
-            let (mut forced, now) = (self.forced.lock().unwrap_or_else(PoisonError::into_inner), base::clock::boot());
+            let mut forced = self.forced.lock().unwrap_or_else(PoisonError::into_inner);
+            let now = base::clock::boot();
             let recent = forced.filter(|(at, _)| now < *at + FORCED_EVERY);
             forced.insert(recent.unwrap_or_else(|| (now, self.state.borrow().rounds + 1))).1
         };
@@ -121,22 +126,25 @@ impl CloudIdentity {
     async fn after(&self, round: u64) -> Option<Arc<Token>> {
         self.asked.send_modify(|asked| *asked = round.max(*asked));
         let mut state = self.state.subscribe();
-        // What holds then is all that counts, whether the round has ended or not.
+        // Only the token that is valid afterward matters, whether or not the round has finished.
         let _ = tokio::time::timeout(PATIENCE, state.wait_for(|state| state.rounds >= round)).await.is_ok();
         self.current()
     }
 
-    /// Asks once; says for how long the new token holds.
+    /// Runs one renewal round and returns the new token's lifetime.
     async fn round(&self, client: &TokenClient) -> Option<Duration> {
         let fetched =
             fetch(client, &self.variables, &self.wanted).await.and_then(|token| match token.left() > MARGIN {
                 true => Ok(Arc::new(token)),
-                false => Err("the token that was given has ended already: is this machine's clock right?".to_owned()),
+                false => Err("the issued token has already expired; check this machine's clock".to_owned()),
             });
-        let (identity, has_failed) = (self.name(), self.state.borrow().failure.is_some());
+        let identity = self.name();
+        let has_failed = self.state.borrow().failure.is_some();
         match &fetched {
-            Ok(_) if has_failed => tracing::info!(identity, "the cloud gives tokens again"),
-            Err(why) if !has_failed => tracing::warn!(identity, why, "the cloud gives no token; it is asked again"),
+            Ok(_) if has_failed => tracing::info!(identity, "the cloud provider is issuing access tokens again"),
+            Err(why) if !has_failed => {
+                tracing::warn!(identity, why, "failed to get an access token from the cloud provider; retrying")
+            }
             _ => {}
         }
         self.state.send_modify(|state| {
@@ -148,8 +156,10 @@ impl CloudIdentity {
     }
 }
 
-/// Renews at half of a token's life, so that the other half is left to mend a failure. A metadata service that gives the same token again gives
-/// it with less life, and is asked again at half of that.
+/// Renews the token halfway through its lifetime, which leaves the other half for recovering from failures.
+///
+/// A metadata service can return the same token with a shorter remaining lifetime. The next renewal then happens after
+/// half of that time.
 async fn renew(
     identity: &Weak<CloudIdentity>,
     asked: &mut watch::Receiver<u64>,
@@ -160,7 +170,7 @@ async fn renew(
     loop {
         let Some(alive) = identity.upgrade() else { return };
         let life = alive.round(client).await;
-        reporter.report(&life.ok_or("the cloud issued no token"));
+        reporter.report(&life.ok_or("the cloud provider issued no access token"));
         let round = alive.state.borrow().rounds;
         let wait = match life {
             Some(life) => {
@@ -173,7 +183,7 @@ async fn renew(
             }
         };
         drop(alive);
-        // It ends early when somebody waits, and when no target has the identity any more.
+        // The wait ends early if a request needs a token or if no target uses the identity anymore.
         let _ = tokio::time::timeout(wait, asked.wait_for(|asked| *asked > round)).await.is_ok();
     }
 }

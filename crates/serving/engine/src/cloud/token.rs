@@ -1,32 +1,32 @@
-//! What a cloud gives as proof of who the machine is, and for how long.
+//! The credentials that a cloud provider issues for this machine, and their lifetime.
 
 use http::HeaderValue;
 use serde_json::Value;
 use std::fmt;
 use std::time::Duration;
 
-/// A token, or the keys of a session.
+/// An access token or a set of session keys.
 #[derive(Debug)]
 pub(crate) struct Token {
     pub(crate) proof: Proof,
-    /// When it ends, by the boot clock; never, for keys of a file or of the environment.
+    /// The boot clock time at which the token expires. Keys from a file or the environment never expire.
     pub(super) ends: Option<Duration>,
-    /// The project that Google knows the identity in.
+    /// The Google Cloud project that the identity belongs to.
     pub(crate) project: Option<String>,
-    /// The project that a person's calls count in at Google.
+    /// The Google Cloud project that a user's requests count toward.
     pub(crate) quota_project: Option<HeaderValue>,
 }
 
-/// What a request carries of it. `Debug` shows none of that.
+/// The secret that authenticates a request. The `Debug` output is redacted.
 #[derive(PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// Goes with it as it is.
+    /// A bearer token, which is sent unchanged.
     Bearer(String),
-    /// Signs it.
+    /// AWS keys, which are used to sign the request.
     Keys(AwsKeys),
 }
 
-/// Credentials of AWS.
+/// AWS credentials.
 #[derive(PartialEq, Eq)]
 pub(crate) struct AwsKeys {
     pub(super) id: String,
@@ -41,12 +41,12 @@ impl fmt::Debug for Proof {
 }
 
 impl Proof {
-    /// Keys of AWS that the configuration names.
+    /// Creates credentials from the AWS keys in the configuration.
     pub(crate) fn of_keys(id: String, secret: String) -> Self {
         Self::Keys(AwsKeys { id, secret, session: None })
     }
 
-    /// The secret that a request carries, and a refusal may repeat.
+    /// Returns the secret that is sent with a request, which an error response might echo.
     pub(crate) fn sent(&self) -> &str {
         match self {
             Self::Bearer(token) => token,
@@ -61,7 +61,8 @@ impl Token {
         Self { proof, ends, project: None, quota_project: None }
     }
 
-    /// Reads an answer of OAuth 2.0 (RFC 6749, 5.1). Azure's metadata services write numbers as texts, and some say the end alone.
+    /// Parses an OAuth 2.0 token response (RFC 6749, 5.1). Azure's metadata services encode numbers as strings, and
+    /// some return only the expiration time.
     pub(super) fn of_oauth(who: &str, answer: &Value) -> Result<Self, String> {
         let number = |name: &str| answer[name].as_u64().or_else(|| answer[name].as_str()?.parse().ok());
         let until = number("expires_on").map(|end| end.saturating_sub(now_s()));
@@ -71,31 +72,30 @@ impl Token {
 
     pub(super) fn bearer(who: &str, token: &Value, life: Option<Duration>) -> Result<Self, String> {
         let token = token.as_str().filter(|token| !token.is_empty());
-        let (token, life) =
-            token.zip(life).ok_or_else(|| format!("{who} answers without a token, or without its end"))?;
+        let (token, life) = token.zip(life).ok_or_else(|| format!("{who} returned no token or no expiration time"))?;
         Ok(Self::new(Proof::Bearer(token.to_owned()), Some(life)))
     }
 
-    /// For how long it still holds.
+    /// Returns the token's remaining lifetime.
     pub(super) fn left(&self) -> Duration {
         self.ends.map_or(Duration::MAX, |ends| ends.saturating_sub(base::clock::boot()))
     }
 }
 
-/// Units: seconds of the wall clock since the Unix epoch.
+/// Returns the wall clock time in seconds since the Unix epoch.
 pub(super) fn now_s() -> u64 {
     base::clock::wall_us() / 1_000_000
 }
 
-/// How long it is until a moment of RFC 3339.
+/// Returns the time until an RFC 3339 timestamp.
 pub(super) fn until(moment: &str) -> Option<Duration> {
     let end = u64::try_from(moment.parse::<jiff::Timestamp>().ok()?.as_second()).ok()?;
     Some(Duration::from_secs(end.saturating_sub(now_s())))
 }
 
-/// Reads a file that may hold a secret. It is read for each token, since the platform replaces it.
+/// Reads a file that might contain a secret. The file is read again for each token because the platform replaces it.
 pub(super) async fn read(path: impl AsRef<std::path::Path>) -> Result<String, String> {
     let path = path.as_ref();
     let text = tokio::fs::read_to_string(path).await;
-    text.map(|text| text.trim().to_owned()).map_err(|cause| format!("{} cannot be read: {cause}", path.display()))
+    text.map(|text| text.trim().to_owned()).map_err(|cause| format!("cannot read {}: {cause}", path.display()))
 }

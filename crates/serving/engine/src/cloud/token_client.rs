@@ -1,4 +1,4 @@
-//! Asks the services that give tokens, and repeats their refusals without what was sent to them.
+//! The HTTP client for token services. Secrets that were sent to a service are redacted from its error messages.
 
 use http::header::CONTENT_TYPE;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -6,26 +6,26 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 use std::time::Duration;
 
-/// How long a service may take.
+/// The timeout for a request to a token service.
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// No answer with a token is longer.
+/// The maximum size of a token response.
 const BYTES_MAX: usize = 256 << 10;
 
-/// So many characters of a refusal are repeated.
+/// The maximum number of characters that are kept from an error response.
 const WORDS_MAX: usize = 400;
 
-/// All but what RFC 3986 calls unreserved.
+/// All characters except those that RFC 3986 defines as unreserved.
 pub(super) const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 pub(super) const FORM: &str = "application/x-www-form-urlencoded";
 
-/// The client of token services. Neither of its two follows a redirect.
+/// The client for token services. Neither of its HTTP clients follows redirects.
 #[derive(Clone, Debug)]
 pub(crate) struct TokenClient {
-    /// Goes past every proxy: metadata services answer the machine itself alone.
+    /// The client that bypasses all proxies, because metadata services respond only to the machine itself.
     pub(crate) plain: reqwest::Client,
-    /// Goes the way of providers.
+    /// The client that uses the same network path as requests to providers.
     pub(crate) tls: reqwest::Client,
 }
 
@@ -44,43 +44,46 @@ impl TokenClient {
     }
 }
 
-/// Fields as a form and a query have them.
+/// Encodes fields for a form body or a query string.
 pub(super) fn encoded(fields: &[(&str, &str)]) -> String {
     let pairs = fields.iter().map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, RESERVED)));
     pairs.collect::<Vec<_>>().join("&")
 }
 
-/// Sends a request that holds `secrets` to the service called `who`, and reads its answer.
+/// Sends a request to the service named `who` and returns the response body. `secrets` are redacted from error
+/// responses.
 pub(super) async fn text(who: &str, request: RequestBuilder, secrets: &[&str]) -> Result<String, String> {
     let unanswered = |cause: reqwest::Error| match cause.is_timeout() {
-        true => format!("{who} does not answer in time"),
-        false => format!("{who} cannot be asked: {}", net::root_cause(&cause)),
+        true => format!("{who} timed out"),
+        false => format!("{who} is unreachable: {}", net::root_cause(&cause)),
     };
-    let (mut answer, mut body) = (request.send().await.map_err(unanswered)?, Vec::new());
+    let mut answer = request.send().await.map_err(unanswered)?;
+    let mut body = Vec::new();
     while let Some(piece) = answer.chunk().await.map_err(unanswered)? {
         body.extend_from_slice(&piece);
         if body.len() > BYTES_MAX {
-            return Err(format!("the answer of {who} does not end"));
+            return Err(format!("{who} returned a response that is too large"));
         }
     }
     let body = String::from_utf8_lossy(&body);
     match answer.status().is_success() {
         true => Ok(body.trim().to_owned()),
-        false => Err(format!("{who} answers {}: {}", answer.status().as_u16(), words(&body, secrets))),
+        false => Err(format!("{who} returned HTTP status {}: {}", answer.status().as_u16(), words(&body, secrets))),
     }
 }
 
-/// The same of an answer in JSON. One that is none is not repeated: it may hold a token.
+/// Works like [`text`] for a JSON response. Invalid JSON is omitted from the error because it might contain a token.
 pub(super) async fn json(who: &str, request: RequestBuilder, secrets: &[&str]) -> Result<Value, String> {
-    serde_json::from_str(&text(who, request, secrets).await?).map_err(|_| format!("the answer of {who} is no JSON"))
+    serde_json::from_str(&text(who, request, secrets).await?).map_err(|_| format!("{who} returned invalid JSON"))
 }
 
-/// The text of the first element of a name, in the XML of AWS, which has no attributes on them.
+/// Returns the text of the first element named `name` in an AWS XML response. These elements have no attributes.
 pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once(&format!("</{name}>"))?.0.trim())
 }
 
-/// Code and sentence of a refusal: of OAuth (RFC 6749, 5.2), of Google's APIs, or of AWS.
+/// Extracts the code and message from an OAuth (RFC 6749, 5.2), Google API or AWS error response, and redacts
+/// `secrets`.
 pub(super) fn words(body: &str, secrets: &[&str]) -> String {
     let value: Value = serde_json::from_str(body).unwrap_or_default();
     let of = |paths: &[&str], name| {
@@ -103,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_repeated_without_what_was_sent() {
+    fn a_rejection_is_reported_without_the_secrets_that_were_sent() {
         for (body, expected) in [
             (
                 r#"{"error":"invalid_client","error_description":"AADSTS7:\r\nno a/b"}"#,

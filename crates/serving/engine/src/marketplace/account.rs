@@ -1,21 +1,22 @@
-//! The gateway's account at the marketplace: made by command, where the configuration has none. Its key is with the keys of targets, on the
-//! disks of the nodes and nowhere else.
+//! Creates the gateway's marketplace account by command when the configuration has none. The account's API key is
+//! stored only on the nodes' disks, together with the provider API keys.
 
-use super::service::{NoAnswer, Service};
+use super::client::{NoAnswer, Service};
 use super::{Marketplace, TERMS_VERSION};
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-/// What the nodes keep of an account that was made by command.
+/// The stored credentials of a marketplace account that was created by command.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
-    /// Its key.
+    /// The account's API key.
     pub api_key: String,
-    /// What the gateway's own key for signatures is made of; the same for as long as the account lasts.
+    /// The secret from which the gateway's signing key is derived. It stays the same for the lifetime of the account.
     pub secret: String,
-    /// A hash of the configured key that it takes the place of. Another one in the configuration counts again.
+    /// A hash of the configured API key that this account replaces. If the configured key changes, the configuration
+    /// takes precedence again.
     pub instead_of: String,
 }
 
@@ -25,40 +26,44 @@ impl std::fmt::Debug for Account {
     }
 }
 
-/// What came of asking for an account.
+/// The result of a sign-up request.
 #[derive(Debug)]
 pub enum SignUp {
-    /// It is there.
+    /// The account was created.
     Made(Account),
-    /// A code was mailed, which proves the address: the id of the account that waits for it.
+    /// A verification code was sent to the email address. The value is the ID of the pending account.
     WaitsForCode(String),
 }
 
-/// Tells a configured key again without holding it.
+/// Returns a hash that identifies a configured API key without storing the key. An empty key yields an empty string.
 pub(super) fn mark(key: &str) -> String {
     if key.trim().is_empty() { String::new() } else { hex::encode(Sha256::digest(key.trim())) }
 }
 
 impl Marketplace {
-    /// Asks the marketplace for an account. Whoever calls this has agreed to the terms of this version.
+    /// Requests a marketplace account. By calling this, the operator accepts version `terms` of the terms.
     ///
     /// # Errors
-    /// Why there is none, and what to do.
+    ///
+    /// Returns an error if no account is created. The message gives the cause and the fix.
     pub async fn sign_up(&self, terms: &str, email: Option<&str>, name: Option<&str>) -> Result<SignUp, String> {
         if terms != TERMS_VERSION {
-            return Err(format!("the terms have version {TERMS_VERSION}: read them first"));
+            return Err(format!("Read and accept the current marketplace terms (version {TERMS_VERSION}) first."));
         }
         let service = self.service()?;
         let said = service.ask(Method::GET, "/health", None).await.map_err(|cause| cause.to_string())?;
-        let by_admin =
-            "on this marketplace its admin makes accounts: ask for a key, and set it as provider.marketplace.api_key";
+        let by_admin = "Accounts on this marketplace are created by its administrator. Ask for an API key and set it as \
+            `provider.marketplace.api_key`.";
         let email = match (said["accounts"].as_str(), email) {
             (Some("by_admin"), _) => return Err(by_admin.to_owned()),
             (_, Some(email)) => email.to_owned(),
-            // Within a company a name is enough.
+            // A company-internal marketplace does not verify the address, so a generated name is enough.
             (Some("open"), None) => format!("gateway-{}@localhost", &self.cluster_name()?[..8]),
             (_, None) => {
-                return Err("needs a mail address, to which a code is sent: --email ann@example.org".to_owned());
+                return Err(
+                    "An email address is required to receive the verification code, e.g. `--email ann@example.org`."
+                        .to_owned(),
+                );
             }
         };
         let mut wanted = json!({ "email": email });
@@ -66,10 +71,10 @@ impl Marketplace {
             wanted["display_name"] = name.into();
         }
         let made = service.ask(Method::POST, "/users", Some(&wanted)).await.map_err(|cause| match cause {
-            NoAnswer::Refused(why) if why.contains("there is an account") => {
-                format!(
-                    "{why}: another --email makes another one, and the marketplace's admin gives this one a new key"
-                )
+            NoAnswer::Refused(why) if why.contains("there is an account") || why.contains("already exists") => {
+                "A marketplace account with this email address already exists. Use a different `--email`, or ask \
+                 the marketplace administrator for a new API key."
+                    .to_owned()
             }
             cause => cause.to_string(),
         })?;
@@ -77,26 +82,33 @@ impl Marketplace {
         Ok(self.made(&made).map_or(SignUp::WaitsForCode(id), SignUp::Made))
     }
 
-    /// Proves a mail address by the code that was sent there.
+    /// Verifies an email address with the code that was sent to it.
     ///
     /// # Errors
-    /// Why it is not proven.
+    ///
+    /// Returns an error if the address cannot be verified.
     pub async fn prove(&self, id: &str, code: &str) -> Result<Account, String> {
-        // It becomes a part of an address.
+        // The ID becomes part of a URL path, so it must be validated.
         let is_id = !id.is_empty() && id.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
-        let path = is_id.then(|| format!("/users/{id}/proof")).ok_or("the id is not the one that was said")?;
+        let path = is_id
+            .then(|| format!("/users/{id}/proof"))
+            .ok_or("The account ID is invalid. Use the ID that was returned at sign-up.")?;
         let said = self.service()?.ask(Method::POST, &path, Some(&json!({ "code": code }))).await;
-        self.made(&said.map_err(|cause| cause.to_string())?).ok_or_else(|| "the marketplace gave no key".to_owned())
+        self.made(&said.map_err(|cause| cause.to_string())?)
+            .ok_or_else(|| "The marketplace did not return an API key.".to_owned())
     }
 
-    /// Gets another key for the account; the one before is refused from then on.
+    /// Rotates the account's API key. The marketplace rejects the previous key from then on.
     ///
     /// # Errors
-    /// Why it stays as it is.
+    ///
+    /// Returns an error if there is no account or the marketplace does not issue a new key.
     pub async fn renew_key(&self) -> Result<Account, String> {
-        let member = self.member().ok_or("there is no account: `gateway marketplace enable` makes one")?;
+        let member = self
+            .member()
+            .ok_or("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")?;
         let said = member.service.ask(Method::POST, "/users/me/key", None).await.map_err(|cause| cause.to_string())?;
-        let account = self.made(&said).ok_or("the marketplace gave no key")?;
+        let account = self.made(&said).ok_or("The marketplace did not return an API key.")?;
         Ok(Account { secret: member.secret.clone(), ..account })
     }
 
@@ -106,9 +118,9 @@ impl Marketplace {
         Some(Account { secret: api_key.clone(), api_key, instead_of })
     }
 
-    /// The way to the marketplace for who has no account there.
+    /// Returns an unauthenticated marketplace client, for use before an account exists.
     fn service(&self) -> Result<Service, String> {
-        let config = self.config().ok_or("this gateway is without a marketplace")?;
+        let config = self.config().ok_or("The marketplace is not configured on this gateway.")?;
         Service::new(&config.provider.marketplace.base_url, "")
     }
 }

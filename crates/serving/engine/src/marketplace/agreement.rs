@@ -1,5 +1,7 @@
-//! What operators have agreed to: whether this gateway buys and sells, who may reach suppliers, and what is on sale. One document in the
-//! database, which all nodes read.
+//! The marketplace settings that operators have agreed to: whether this gateway buys and sells, which callers can use
+//! suppliers, and which models are for sale.
+//!
+//! The settings are a single database document that all nodes read.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,70 +9,72 @@ use store::config::Publication;
 use store::db::sql::{sql, unreadable};
 use store::identity::Identity;
 
-/// The version of the terms below. Who agreed to another one has not agreed to these.
+/// The current version of the terms. Accepting another version does not count as accepting this one.
 pub const TERMS_VERSION: &str = "1";
 
-/// What who buys agrees to.
-pub const BUYING: &str = "Buying: the marketplace is told which model is looked for, in which region, and the highest price; and later how many \
-                          tokens each answer had. It never gets a request or an answer. The supplier who answers gets the whole request, as any \
-                          provider does. Only keys and teams that you name reach suppliers.";
+/// The terms that a buyer accepts.
+pub const BUYING: &str = "Buying: the marketplace receives the model that you are looking for, your region and your maximum price, \
+    and later the token counts of each response. It never receives requests or responses. The supplier that \
+    serves a request receives the full request, like any other provider. Only the API keys and teams that you \
+    allow can use suppliers.";
 
-/// What who sells agrees to.
-pub const SELLING: &str = "Selling: the marketplace is told the name, price, region and address of each model that you publish. Requests of others \
-                           then run on your machines, behind all of your own and within the share that you set, and this gateway sees what is \
-                           in them.";
+/// The terms that a seller accepts.
+pub const SELLING: &str = "Selling: the marketplace receives the name, price, region and address of each model that you publish. \
+    Buyers' requests then run on your machines, at a lower priority than all of your own requests and within \
+    the share of capacity that you set. This gateway can see the content of those requests.";
 
-/// How often a change is tried again that crossed another one.
+/// The maximum number of attempts for an update that conflicts with concurrent updates.
 const TRIES: usize = 10;
 
-/// The whole document.
+/// The marketplace settings document.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Agreement {
-    /// Grows with each change.
+    /// The document version, which increases with each change.
     pub version: u64,
-    /// What was said to buying.
+    /// The operator's reply to the buying terms.
     pub buying: Option<Reply>,
-    /// What was said to selling.
+    /// The operator's reply to the selling terms.
     pub selling: Option<Reply>,
-    /// Who may reach suppliers, as `team:ID` or `key:ID`, and which: their ids, or `*` for all.
+    /// The suppliers that each caller can use. Keys are `team:ID` or `key:ID`. Values are supplier IDs, or `*` for all
+    /// suppliers.
     pub allowed: BTreeMap<String, BTreeSet<String>>,
-    /// What is sold beside the configuration's, by pool; none ends one of these.
+    /// The publications by pool, in addition to the configured ones. `None` withdraws a configured publication.
     pub sold: BTreeMap<String, Option<Publication>>,
-    /// What the marketplace has on its list, by pool.
+    /// The offers that the marketplace currently lists, by pool.
     pub listed: BTreeMap<String, Listed>,
-    /// With what the marketplace signs passes.
+    /// The public key that verifies the passes signed by the marketplace.
     pub signing_key: Option<String>,
 }
 
-/// What an operator said to the terms.
+/// An operator's reply to the terms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Reply {
-    /// Whether it was yes.
+    /// Whether the operator accepted the terms.
     pub agrees: bool,
     /// The version of the terms.
     pub terms: String,
-    /// Who said so.
+    /// The operator who replied.
     pub by: String,
-    /// When, in microseconds of the wall clock.
+    /// The wall-clock time of the reply, in microseconds.
     pub at_us: u64,
 }
 
-/// An offer on the marketplace's list.
+/// An offer that the marketplace lists.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Listed {
-    /// Its id there.
+    /// The offer's ID at the marketplace.
     pub id: String,
-    /// As what it was published.
+    /// The settings with which the offer was published.
     pub publication: Publication,
-    /// Where buyers were sent.
+    /// The endpoint that was published for buyers.
     pub endpoint: String,
 }
 
 impl Agreement {
-    /// Whether a caller may reach a supplier; with none named, whether it may reach any.
+    /// Returns whether a caller can use `supplier`. With `None`, returns whether the caller can use any supplier.
     pub(crate) fn allows(&self, key: [u8; 16], team: Option<[u8; 16]>, supplier: Option<&str>) -> bool {
         let names = [Some(format!("key:{}", hex::encode(key))), team.map(|team| format!("team:{}", hex::encode(team)))];
         let allowed = names.into_iter().flatten().filter_map(|name| self.allowed.get(&name));
@@ -78,16 +82,16 @@ impl Agreement {
     }
 }
 
-/// Reads the document.
+/// Reads the agreement from the database.
 pub(super) async fn read(identity: &Identity) -> Result<Agreement, sqlx::Error> {
     let row = sql("SELECT version, document FROM marketplace_agreement WHERE id = 1");
     let Some(row) = identity.while_up(identity.database().first(row)).await? else { return Ok(Agreement::default()) };
     let document = serde_json::from_str(&row.text("document")?);
-    let document: Agreement = document.map_err(|_| unreadable("document", "is of another version"))?;
+    let document: Agreement = document.map_err(|_| unreadable("document", "was written by a different version"))?;
     Ok(Agreement { version: row.whole("version")?, ..document })
 }
 
-/// Changes the document, on top of whatever others have changed meanwhile.
+/// Applies `edit` to the latest stored agreement, retrying if a concurrent update conflicts.
 pub(super) async fn change(identity: &Identity, edit: impl Fn(&mut Agreement)) -> Result<Agreement, sqlx::Error> {
     for _ in 0..TRIES {
         let before = read(identity).await?;
@@ -97,7 +101,7 @@ pub(super) async fn change(identity: &Identity, edit: impl Fn(&mut Agreement)) -
             return Ok(before);
         }
         after.version = before.version + 1;
-        let text = serde_json::to_string(&after).map_err(|_| unreadable("document", "cannot be written"))?;
+        let text = serde_json::to_string(&after).map_err(|_| unreadable("document", "cannot be serialized"))?;
         let query = match before.version {
             0 => sql(
                 "INSERT INTO marketplace_agreement (id, version, document) VALUES (1, $1, $2) ON CONFLICT (id) DO NOTHING",
@@ -118,7 +122,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn of_two_changes_at_once_both_are_kept() {
+    async fn two_concurrent_changes_are_both_kept() {
         let dir = tempfile::tempdir().unwrap();
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
         assert_eq!(read(&identity).await.unwrap(), Agreement::default());
@@ -135,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_is_named_reaches_a_supplier_and_only_that_one() {
+    fn only_listed_callers_reach_a_supplier_and_only_that_supplier() {
         let mut agreement = Agreement::default();
         assert!(!agreement.allows([1; 16], None, None));
         agreement.allowed.insert(format!("team:{}", hex::encode([2; 16])), ["s1".to_owned()].into());

@@ -1,4 +1,4 @@
-//! Buyers who call this gateway with a pass of the marketplace instead of a key.
+//! Authenticates buyers, who call this gateway with a marketplace pass instead of an API key.
 
 use super::{Deal, Marketplace, Member, REQUEST, RunningSale, SIGNATURE, said};
 use crate::error::Error;
@@ -8,24 +8,24 @@ use ledger::entry::{Op, Outcome};
 use ledger::model::{
     BucketLimit, NodeId, PoolLimits, Priority, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, TenantLimits,
 };
+use market_protocol::PublicKey;
+use market_protocol::pass::{HEADERS, Pass, Request, Unfit};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use store::config::Publication;
 use store::identity::{Caller, ModelPatterns, Scopes, Tier};
-use trade::PublicKey;
-use trade::pass::{HEADERS, Pass, Request, Unfit};
 
-/// The pass, as the marketplace sealed it.
+/// The header that carries the pass signed by the marketplace.
 pub const PASS: HeaderName = HeaderName::from_static(HEADERS[0]);
 
-/// How long a request's id is remembered: longer than its signature is good.
+/// The time for which a request ID is remembered. It exceeds the validity of the request's signature.
 const REMEMBERED_US: u64 = 300_000_000;
 
-/// Behind every priority that there may be.
+/// The priority of buyers, which is at or below every configurable priority.
 const LAST: Priority = Priority(31);
 
-/// A request of a buyer.
+/// A request from a buyer.
 #[derive(Debug)]
 pub struct Visit {
     member: Arc<Member>,
@@ -34,14 +34,15 @@ pub struct Visit {
 }
 
 impl Marketplace {
-    /// Reads the pass of a request.
+    /// Reads and verifies the pass of a request.
     ///
     /// # Errors
-    /// [`Error::BadPass`] when it is not good here.
+    ///
+    /// Returns [`Error::BadPass`] if the pass is not valid for this gateway.
     pub fn visit(&self, headers: &HeaderMap) -> Result<Visit, Error> {
         let bad = |why: Unfit| Error::BadPass { why: why.to_string() };
-        // The buyer did nothing wrong: its gateway goes elsewhere.
-        let nothing_sold = || Error::NoSupplier { why: "this gateway does not sell it any more".to_owned() };
+        // This is not the buyer's fault, so return an error that makes its gateway try another supplier.
+        let nothing_sold = || Error::NoSupplier { why: "this gateway no longer sells the model".to_owned() };
         let member = self.member().filter(|member| member.sells()).ok_or_else(nothing_sold)?;
         let key = member.agreement().signing_key.as_deref().and_then(|key| PublicKey::parse(key).ok());
         let endpoint = member.market().endpoint.trim_end_matches('/');
@@ -55,18 +56,20 @@ impl Marketplace {
 }
 
 impl Visit {
-    /// The pool whose capacity was bought.
+    /// Returns the pool whose capacity was bought.
     pub fn pool(&self) -> &str {
         &self.publication.pool
     }
 
-    /// The buyer as a caller: last in line, bound to the model that it bought, to what its pass pays for, and to the part of the pool's
-    /// limits that is sold.
+    /// Returns the buyer as a caller with the lowest priority.
+    ///
+    /// The caller is restricted to the purchased model, the budget of its pass, and the share of the pool's limits that
+    /// is for sale.
     pub fn caller(&self, limits: &PoolLimits) -> Arc<Caller> {
         let Self { member, pass, publication } = self;
         let key_id = id("pass", &pass.id);
         let budget = Some(QuotaLimit::hard(pass.max_nano_usd));
-        // A renewed pass holds more, and ends later.
+        // A renewed pass has a larger budget and a later expiry, so the expiry serves as the version.
         let of_pass = TenantLimits {
             quotas: Quotas::default().with(QuotaWindow::Total.money(), budget),
             ..TenantLimits::unlimited(Scope { kind: ScopeKind::Key, id: key_id }, pass.until_s)
@@ -97,14 +100,16 @@ impl Visit {
         })
     }
 
-    /// Checks that the buyer signed this very request, whose body has this SHA-256 in hexadecimal digits, and that it comes for the first
-    /// time on any node.
+    /// Verifies that the buyer signed this exact request and that no node has seen it before. `body` is the hex-encoded
+    /// SHA-256 of the request body.
     ///
     /// # Errors
-    /// [`Error::BadPass`], and [`Error::KeysUndecided`] without a leader.
+    ///
+    /// Returns [`Error::BadPass`] if verification fails, or [`Error::KeysUndecided`] if there is no leader.
     pub async fn accept(&self, headers: &HeaderMap, body: &str, own: [u8; 16]) -> Result<(Deal, RunningSale), Error> {
         let Self { member, pass, publication } = self;
-        let (request, signed) = (said(headers, &REQUEST), said(headers, &SIGNATURE));
+        let request = said(headers, &REQUEST);
+        let signed = said(headers, &SIGNATURE);
         let (at_s, signature) = signed.split_once('.').unwrap_or_default();
         let asked = Request { pass: &pass.id, id: request, body, at_s: at_s.parse().unwrap_or(0) };
         let checked = pass.check(&asked, signature, clock::wall_us() / 1_000_000);
@@ -118,7 +123,7 @@ impl Visit {
         };
         match member.leader.propose(vec![claim]).await.as_deref() {
             Ok([Outcome::Done]) => {}
-            Ok(_) => return Err(Error::BadPass { why: "a request of this id has come before".to_owned() }),
+            Ok(_) => return Err(Error::BadPass { why: "this request ID has already been used".to_owned() }),
             Err(_) => return Err(Error::KeysUndecided),
         }
         let sale = member.sales.begin(&publication.pool.as_str().into());
@@ -135,7 +140,7 @@ fn id(of: &str, name: &str) -> [u8; 16] {
     std::array::from_fn(|at| hash[at])
 }
 
-/// A part of a pool's limits, for all buyers together.
+/// Returns `percent` of a pool's limits, to be shared by all buyers.
 fn part(limits: &PoolLimits, percent: u64, scope: Scope, version: u64) -> TenantLimits {
     let of = |units: u64| (units.saturating_mul(percent) / 100).max(1);
     let bucket = |limit: Option<BucketLimit>| {
@@ -159,7 +164,7 @@ mod tests {
     use ledger::model::Rate;
 
     #[test]
-    fn buyers_share_a_part_of_each_limit_and_one_permit_at_least() {
+    fn buyers_share_a_fraction_of_each_limit_and_at_least_one_permit() {
         let limits = PoolLimits {
             concurrent: Some(9),
             requests: Some(BucketLimit { rate: Rate::per_sec(10), burst: 20 }),

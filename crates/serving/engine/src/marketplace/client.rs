@@ -1,28 +1,29 @@
-//! Calls the marketplace itself: short questions and answers in JSON.
+//! A client for the marketplace's JSON API.
 
 use http::Method;
 use serde_json::Value;
 use std::time::Duration;
 
-/// How long an answer may take, for a request that waits for it.
+/// The timeout for marketplace calls that a request may be waiting on.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// How long the books may take to take up rows, for which nobody waits. What is broken off has to be sent anew.
+/// The timeout for submitting usage reports. It is long because no request waits on it, and an interrupted batch must
+/// be sent again.
 const BOOKS_MAX: Duration = Duration::from_secs(60);
-/// Longer answers are not read.
+/// The maximum size of a marketplace response.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// Why the marketplace gave no answer that is of use.
+/// The reason that a marketplace call returned no usable response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoAnswer {
-    /// It is away, or in trouble itself.
-    #[error("the marketplace cannot be reached: {0}")]
+    /// The marketplace is unreachable or failing.
+    #[error("the marketplace is unreachable: {0}")]
     Away(String),
-    /// It says no.
-    #[error("the marketplace refuses: {0}")]
+    /// The marketplace rejected the request.
+    #[error("the marketplace rejected the request: {0}")]
     Refused(String),
 }
 
-/// The way to the marketplace.
+/// An HTTP client for the marketplace.
 #[derive(Clone)]
 pub(super) struct Service {
     http: reqwest::Client,
@@ -37,28 +38,31 @@ impl std::fmt::Debug for Service {
 }
 
 impl Service {
-    /// Calls with this account's key.
+    /// Creates a client that authenticates with the account's API key.
     ///
     /// # Errors
-    /// When the HTTP client cannot start.
+    ///
+    /// Returns an error if the HTTP client cannot be created.
     pub(super) fn new(base_url: &str, key: &str) -> Result<Self, String> {
         let http = reqwest::Client::builder().tls_backend_preconfigured(net::tls::config()?);
         let http = http.redirect(reqwest::redirect::Policy::none()).build().map_err(|error| error.to_string())?;
         Ok(Self { http, base_url: base_url.trim_end_matches('/').to_owned(), key: key.trim().to_owned() })
     }
 
-    /// Asks, and reads the answer.
+    /// Sends a request and returns the parsed response.
     ///
     /// # Errors
-    /// See [`NoAnswer`].
+    ///
+    /// Returns [`NoAnswer`] if the marketplace is unavailable or rejects the request.
     pub(super) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, NoAnswer> {
         self.ask_within(ANSWER_MAX, method, path, body).await
     }
 
-    /// Gives rows for the books.
+    /// Submits usage reports for billing.
     ///
     /// # Errors
-    /// See [`NoAnswer`].
+    ///
+    /// Returns [`NoAnswer`] if the marketplace is unavailable or rejects the request.
     pub(super) async fn send_rows(&self, rows: &Value) -> Result<Value, NoAnswer> {
         self.ask_within(BOOKS_MAX, Method::POST, "/v1/marketplace/usage", Some(rows)).await
     }
@@ -79,11 +83,12 @@ impl Service {
         }
         let away = |error: reqwest::Error| NoAnswer::Away(net::root_cause(&error.without_url()));
         let mut answer = request.send().await.map_err(away)?;
-        let (status, mut read) = (answer.status(), Vec::new());
+        let status = answer.status();
+        let mut read = Vec::new();
         while let Some(piece) = answer.chunk().await.map_err(away)? {
             read.extend_from_slice(&piece);
             if read.len() > ANSWER_BYTES_MAX {
-                return Err(NoAnswer::Away("its answer is too large".to_owned()));
+                return Err(NoAnswer::Away("the response is too large".to_owned()));
             }
         }
         let said: Value = serde_json::from_slice(&read).unwrap_or_default();

@@ -1,19 +1,21 @@
-//! One answer that is bought or sold: what the marketplace gets at its end.
+//! Tracks one bought or sold response and reports its usage to the marketplace when it completes.
 
 use super::reports::Reports;
 use crate::routing::Supplier;
+use market_protocol::SigningKey;
+use market_protocol::money::{Price, Tokens};
+use market_protocol::settlement::sign_receipt;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::oneshot::Receiver;
 use tokio_util::sync::CancellationToken;
-use trade::SigningKey;
-use trade::money::{Price, Tokens};
-use trade::settlement::sign_receipt;
 
-/// What a supplier writes at the end of a stream whose capacity it took back: a comment, which no text of a model can be.
+/// The marker that a supplier appends to a stream that it preempts. It is an SSE comment, so model output cannot be
+/// mistaken for it.
 pub const TAKEN_BACK: &[u8] = b"\n: capacity taken back\n\n";
 
-/// An answer that is bought or sold. Clones are of the same one.
+/// A response that is bought or sold. Clones refer to the same deal.
 #[derive(Clone, Debug)]
 pub struct Deal(Arc<Terms>);
 
@@ -26,13 +28,16 @@ struct Terms {
     price: Price,
     side: Side,
     commission: AtomicU64,
+    /// Completes when the report is on disk. It is set when the deal ends.
+    report_written: Mutex<Option<Receiver<()>>>,
 }
 
 #[derive(Debug)]
 enum Side {
-    /// Signs for what it got, and adds up what that cost.
+    /// The buyer, which signs a receipt for the tokens it received and adds their cost to `spent`.
     Buyer { signing: Arc<SigningKey>, spent: Arc<AtomicU64> },
-    /// Shows that it was asked; `ended` where it took its capacity back.
+    /// The supplier, which keeps proof of the request in `asked`. `ended` is canceled if the supplier reclaims the
+    /// capacity.
     Supplier { asked: Value, ended: CancellationToken },
 }
 
@@ -58,13 +63,24 @@ impl Deal {
     }
 
     fn new(reports: &Reports, [request, pass]: [String; 2], model: &Arc<str>, price: Price, side: Side) -> Self {
-        let (reports, model, commission) = (reports.clone(), model.clone(), AtomicU64::new(0));
-        Self(Arc::new(Terms { reports, request, pass, model, price, side, commission }))
+        let reports = reports.clone();
+        let model = model.clone();
+        let commission = AtomicU64::new(0);
+        Self(Arc::new(Terms {
+            reports,
+            request,
+            pass,
+            model,
+            price,
+            side,
+            commission,
+            report_written: Mutex::default(),
+        }))
     }
 
-    /// The answer has come to its end, or was cut after so many tokens.
+    /// Reports the token counts of a response that has completed, or that was interrupted if `is_cut` is set.
     pub fn end(&self, prompt: u64, completion: u64, is_cut: bool) {
-        let Terms { reports, request, pass, model, price, side, commission } = &*self.0;
+        let Terms { reports, request, pass, model, price, side, commission, report_written } = &*self.0;
         let tokens = Tokens { prompt, completion };
         let mut row = json!({
             "request_id": request, "pass_id": pass, "model": &**model, "prompt_tokens": prompt, "completion_tokens": completion,
@@ -72,34 +88,40 @@ impl Deal {
         if is_cut {
             row["cut"] = true.into();
         }
-        match side {
+        let written = match side {
             Side::Buyer { signing, spent } => {
                 spent.fetch_add(price.total(price.of(tokens)), Ordering::Relaxed);
                 row["receipt"] = sign_receipt(signing, request, pass, tokens).into();
-                reports.put("buyer", &row);
+                reports.put("buyer", &row)
             }
-            // What was taken back costs nothing.
+            // A preempted response is not billed.
             Side::Supplier { ended, .. } if ended.is_cancelled() => return,
             Side::Supplier { asked, .. } => {
                 row["asked"] = asked.clone();
-                reports.put("supplier", &row);
+                reports.put("supplier", &row)
             }
-        }
+        };
+        *report_written.lock().unwrap_or_else(PoisonError::into_inner) = Some(written);
         commission.store(price.commission(price.of(tokens)), Ordering::Release);
     }
 
-    /// What the marketplace takes for it, in nano-USD, once that is known. A supplier pays nothing.
+    /// Returns a receiver that completes when the report is on disk. Only the first call after [`Self::end`] gets one.
+    pub fn take_report_write(&self) -> Option<Receiver<()>> {
+        self.0.report_written.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
+    /// Returns the marketplace's commission in nano-USD, once it is known. Suppliers pay no commission.
     pub fn commission(&self) -> Option<u64> {
         let is_bought = matches!(self.0.side, Side::Buyer { .. });
         Some(self.0.commission.load(Ordering::Acquire)).filter(|nano_usd| is_bought && *nano_usd > 0)
     }
 
-    /// Whether it is bought.
+    /// Returns whether this gateway is the buyer.
     pub fn is_bought(&self) -> bool {
         matches!(self.0.side, Side::Buyer { .. })
     }
 
-    /// Whether this gateway took back what the answer needs.
+    /// Returns whether this gateway, as the supplier, reclaimed the capacity that the response was using.
     pub fn was_taken_back(&self) -> bool {
         matches!(&self.0.side, Side::Supplier { ended, .. } if ended.is_cancelled())
     }

@@ -1,4 +1,5 @@
-//! What goes on beside requests: the agreement is read anew, answers are reported, and the leader keeps the marketplace's list as it is to be.
+//! Marketplace background work: reloads the agreement, sends usage reports and, on the leader, keeps the marketplace's
+//! listings up to date.
 
 use super::agreement::{self, Listed};
 use super::{Marketplace, Member, NoAnswer};
@@ -13,24 +14,24 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::config::Publication;
 
-/// How often answers are reported.
+/// The interval at which usage reports are sent.
 const TELL_EVERY: Duration = Duration::from_millis(500);
 /// The interval at which reports that could not be written to disk are retried.
 const SAVE_EVERY: Duration = Duration::from_secs(5);
-/// How often everything else is looked at.
+/// The interval at which the agreement is reloaded and the marketplace's health is checked.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// How often suppliers are reported on.
+/// The interval at which supplier health is reported.
 const HEALTH_EVERY: Duration = Duration::from_secs(60);
-/// How often a gateway that sells says that it is there: the marketplace waits a minute for it.
+/// The interval between a selling gateway's heartbeats. The marketplace waits one minute for a heartbeat.
 const ALIVE_EVERY: Duration = Duration::from_secs(20);
-/// As what nodes tell each other that something else is agreed, among the settings that they give each other.
+/// The setting name that announces a changed agreement in the settings exchange between nodes.
 const AGREEMENT: &str = "marketplace/agreement";
 /// The maximum time that another node can take to read the agreement. The exchange adds the measured round trip.
 const LOOK_WITHIN: Duration = Duration::from_secs(1);
-/// How long it rests when the marketplace gave no answer.
+/// The backoff after a failed marketplace call.
 const REST: Duration = Duration::from_secs(5);
 
-/// Whether something is due, and when it is next.
+/// Returns whether the deadline `at` has passed and, if so, sets it to `every` from now.
 fn is_due(at: &mut Duration, every: Duration) -> bool {
     let now = clock::boot();
     let is_due = now >= *at;
@@ -86,7 +87,7 @@ impl Marketplace {
         }
     }
 
-    /// Answers another node that has changed what is agreed; none where it says something else.
+    /// Handles another node's notification that the agreement has changed. Returns `None` for any other message.
     pub fn asked_to_look(&self, message: &SettingsMessage) -> Option<BoxFuture<'static, ()>> {
         message.known.iter().find(|known| known.name == AGREEMENT)?;
         let member = self.member();
@@ -105,11 +106,11 @@ impl Member {
         }
         match agreement::read(&self.identity).await {
             Ok(agreement) => self.keep(agreement),
-            Err(error) => tracing::warn!(%error, "what was agreed with the marketplace cannot be read"),
+            Err(error) => tracing::warn!(%error, "failed to read the marketplace settings"),
         }
     }
 
-    /// Has the other nodes read what is agreed now. One that does not answer reads it within seconds.
+    /// Notifies the other nodes to reload the agreement. A node that does not respond reloads it within seconds anyway.
     pub(super) async fn have_others_look(&self) {
         let group = self.leader.group();
         let own = group.identity().node_id;
@@ -121,25 +122,26 @@ impl Member {
         join_all(told).await;
     }
 
-    /// Tells the marketplace what this cluster signs with, where it takes part and has not said so. Any node may.
+    /// Registers the cluster's public signing key if the gateway buys or sells and has not registered it yet. Any node
+    /// can do this.
     pub(super) async fn introduce(&self) {
         if !self.market().offline_mode && (self.buys() || self.sells()) && !self.is_introduced.load(Ordering::Relaxed) {
-            // It is tried again with the next turn.
+            // The background job retries on its next iteration.
             let _ = self.tell_key().await;
         }
     }
 
     async fn tell_key(&self) -> Result<(), String> {
-        let signing = self.signing().ok_or("the group has no id yet")?;
+        let signing = self.signing().ok_or("the cluster has no ID yet")?;
         let said = json!({ "public_key": signing.public().to_string() });
         self.ask(Method::PUT, "/users/me/gateway-key", Some(&said)).await?;
         self.is_introduced.store(true, Ordering::Relaxed);
         Ok(())
     }
 
-    /// Tells the marketplace what it has to know.
+    /// Sends pending usage reports. On the leader, also sends the signing key, the listings and the heartbeat.
     async fn attend(&self, alive: &mut Duration) -> Result<(), String> {
-        // Whatever is wrong with the list, answers are to be paid.
+        // Reports go first, so that responses are paid for even if publishing fails.
         while self.reports.send_waiting(&self.service).await? > 0 {}
         if !self.leader.group().leadership().borrow().is_leader {
             return Ok(());
@@ -151,7 +153,7 @@ impl Member {
         if self.sells() && is_due(alive, ALIVE_EVERY) {
             let here = json!({ "endpoint": self.market().endpoint });
             match self.service.ask(Method::POST, "/services/alive", Some(&here)).await {
-                // One of an earlier version wants to know nothing of it.
+                // Older marketplace versions reject heartbeats.
                 Ok(_) | Err(NoAnswer::Refused(_)) => {}
                 Err(cause) => return Err(cause.to_string()),
             }
@@ -159,11 +161,11 @@ impl Member {
         Ok(())
     }
 
-    /// Says how suppliers served. What does not arrive is not missed.
+    /// Reports supplier performance on a best-effort basis.
     async fn send_health(&self) {
         for health in self.supply.take_health() {
             if let Err(cause) = self.ask(Method::POST, "/v1/marketplace/health", Some(&health)).await {
-                tracing::debug!(cause, "the marketplace does not hear how a supplier serves");
+                tracing::debug!(cause, "failed to report a supplier's performance to the marketplace");
             }
         }
     }
@@ -172,10 +174,12 @@ impl Member {
         self.service.ask(method, path, body).await.map_err(|cause: NoAnswer| cause.to_string())
     }
 
-    /// Brings the marketplace's list to what is on sale.
+    /// Synchronizes the marketplace's listings with the current publications.
     async fn publish(&self) -> Result<(), String> {
-        let (agreement, endpoint) = (self.agreement(), self.market().endpoint.trim_end_matches('/').to_owned());
-        // With the region that it is listed in: when the gateway's own changes, buyers who are bound to the one of before have to know.
+        let agreement = self.agreement();
+        let endpoint = self.market().endpoint.trim_end_matches('/').to_owned();
+        // Include the effective region. If the gateway's region changes, buyers who are restricted to the previous
+        // region must find out.
         let placed = |mut publication: Publication| {
             if publication.region.is_empty() {
                 publication.region.clone_from(&self.market().region);
@@ -194,7 +198,7 @@ impl Member {
         for (pool, gone) in agreement.listed.iter().filter(|(_, listed)| !is_listed(listed)) {
             if !wanted.contains_key(pool) || gone.endpoint != endpoint {
                 match self.service.ask(Method::DELETE, &format!("/services/{}", gone.id), None).await {
-                    // It may be gone already.
+                    // The listing may already have been deleted.
                     Ok(_) | Err(NoAnswer::Refused(_)) => {}
                     Err(cause) => return Err(cause.to_string()),
                 }
@@ -212,7 +216,7 @@ impl Member {
                 "input_usd_per_million": publication.input_usd_per_million,
                 "output_usd_per_million": publication.output_usd_per_million,
             });
-            // A marketplace of an earlier version knows no references.
+            // Older marketplace versions do not support references.
             if !publication.reference.is_empty() {
                 service["reference"] = publication.reference.as_str().into();
             }
@@ -227,7 +231,7 @@ impl Member {
             signing_key = said["signing_key"].as_str().map(str::to_owned);
             let offer = Listed { id, publication: publication.clone(), endpoint: endpoint.clone() };
             listed.insert(pool.clone(), offer);
-            tracing::info!(pool, "offered on the marketplace");
+            tracing::info!(pool, "published a model on the marketplace");
         }
         if listed == agreement.listed && signing_key == agreement.signing_key {
             return refused;

@@ -1,34 +1,38 @@
-//! Takes part in a marketplace, where the operator has agreed to it: buys answers of models that this gateway lacks, and sells what its own
-//! users leave free. With defaults not one call leaves.
+//! Marketplace participation: buys responses from models that this gateway lacks, and sells capacity that its own users
+//! leave idle.
+//!
+//! The operator must opt in. With the default settings, the gateway never contacts the marketplace.
 
 mod account;
 mod agreement;
+mod buyer_auth;
+mod client;
 mod deal;
+mod maintenance;
+mod preemption;
 mod reports;
-mod room;
 mod sales;
-mod service;
-mod supply;
-mod upkeep;
-mod visitors;
+mod supplier_cache;
 
 pub use account::{Account, SignUp};
 pub use agreement::{Agreement, BUYING, Listed, Reply, SELLING, TERMS_VERSION};
+pub use buyer_auth::PASS;
 pub use deal::{Deal, TAKEN_BACK};
 pub use sales::RunningSale;
-pub use visitors::PASS;
 
 use crate::error::Error;
-use crate::refusal::FREE_TIER;
+use crate::rejection::FREE_TIER;
 use crate::routing::Target;
 use base::clock;
+use client::{NoAnswer, Service};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use ledger::model::{QuotaWindow, TenantLimits};
+use market_protocol::SigningKey;
+use market_protocol::pass::{HEADERS, Request};
 use raft::Leader;
 use reports::Reports;
 use sales::Sales;
 use serde_json::{Value, json};
-use service::{NoAnswer, Service};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,29 +40,27 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use store::config::{self, Config, Publication};
 use store::identity::{Caller, Identity, Limits, ZoneName};
-use supply::Supply;
-use trade::SigningKey;
-use trade::pass::{HEADERS, Request};
+use supplier_cache::Supply;
 
-/// The id that a buyer gives its request.
+/// The header that carries the buyer's request ID.
 const REQUEST: HeaderName = HeaderName::from_static(HEADERS[1]);
-/// When it was signed, in seconds since 1970, a point, and the signature.
+/// The header that carries the signing time in Unix seconds and the signature, separated by a period.
 const SIGNATURE: HeaderName = HeaderName::from_static(HEADERS[2]);
 
-/// What this node does on the marketplace. Clones share it.
+/// This node's handle to the marketplace. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Marketplace(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
     parts: Option<Parts>,
-    /// None without an account.
+    /// The membership, or `None` if the gateway has no account.
     member: RwLock<Option<Arc<Member>>>,
-    /// Whether anything is on sale, for those who look with every request.
+    /// Whether any model is for sale. The flag is cached because every request checks it.
     is_selling: Arc<AtomicBool>,
 }
 
-/// What a member is made of.
+/// The dependencies needed to build a `Member`.
 #[derive(Debug)]
 struct Parts {
     config: Config,
@@ -69,7 +71,7 @@ struct Parts {
     configured_key: String,
 }
 
-/// A gateway with an account there.
+/// The state of a gateway that has a marketplace account.
 #[derive(Debug)]
 struct Member {
     config: Config,
@@ -80,20 +82,22 @@ struct Member {
     reports: Reports,
     sales: Sales,
     is_selling: Arc<AtomicBool>,
-    /// Until when no node has anything to end for one of our own requests; held by whoever asks them.
+    /// The time until which no node is assumed to have a sale to preempt for a local request. The task that queries the
+    /// other nodes holds the lock.
     empty_until: tokio::sync::Mutex<Duration>,
     agreement: RwLock<Arc<Agreement>>,
-    /// What the key for signatures is made of, with the cluster's id: the same on all nodes.
+    /// The secret from which the signing key is derived, together with the cluster ID. It is the same on all nodes.
     secret: String,
     api_key: String,
     signing: OnceLock<Arc<SigningKey>>,
-    /// Whether the marketplace knows that key.
+    /// Whether the public signing key has been registered with the marketplace.
     is_introduced: AtomicBool,
-    /// Versions of limits that only this module makes are later than those of earlier lives.
+    /// The start time in Unix seconds. Limits that only this module creates use it in their version, so they supersede
+    /// the limits of earlier runs.
     began_s: u64,
 }
 
-/// What an upstream call to a supplier carries.
+/// The signed headers and the deal for an upstream request to a supplier.
 #[derive(Debug)]
 pub struct Purchase {
     pub headers: [(HeaderName, HeaderValue); 3],
@@ -101,15 +105,16 @@ pub struct Purchase {
 }
 
 impl Marketplace {
-    /// Nothing is bought or sold.
+    /// Returns a disabled marketplace that neither buys nor sells.
     pub fn off() -> Self {
         Self::default()
     }
 
-    /// That of a node, with the account of the configuration if there is one.
+    /// Creates a node's marketplace handle, using the configured account if there is one.
     ///
     /// # Errors
-    /// When the key cannot be read, or the HTTP client cannot start.
+    ///
+    /// Returns an error if the API key cannot be read or the HTTP client cannot be created.
     pub fn new(config: &Config, identity: Identity, leader: Leader, data_dir: &Path) -> Result<Self, String> {
         let key = config.provider.marketplace.api_key.reveal();
         let key = key.map_err(|error| format!("provider.marketplace.api_key: {error}"))?;
@@ -129,7 +134,8 @@ impl Marketplace {
         Ok(marketplace)
     }
 
-    /// Takes part with an account that was made by command. One that came into the configuration since counts instead.
+    /// Switches to an account that was created by command. An API key that was added to the configuration later takes
+    /// precedence.
     pub fn set_account(&self, account: &Account) {
         let is_overruled = account.instead_of != account::mark(&self.configured_key());
         let is_known = self.member().is_some_and(|member| member.api_key == account.api_key);
@@ -137,7 +143,7 @@ impl Marketplace {
             return;
         }
         if let Err(cause) = self.join(&account.api_key, &account.secret) {
-            tracing::error!(cause, "this node cannot take part in the marketplace");
+            tracing::error!(cause, "this node cannot use the marketplace");
         }
     }
 
@@ -182,34 +188,39 @@ impl Marketplace {
         self.0.parts.as_ref().map(|parts| parts.configured_key.clone()).unwrap_or_default()
     }
 
-    /// A name for the cluster that says nothing of it.
+    /// Returns an opaque cluster name that reveals nothing about the cluster.
     fn cluster_name(&self) -> Result<String, String> {
         let id = self.0.parts.as_ref().and_then(|parts| parts.leader.group().cluster_id());
-        let id = id.ok_or("the group has no id yet")?;
+        let id = id.ok_or("the cluster has no ID yet")?;
         Ok(hex::encode(Sha256::new().chain_update(b"name at a marketplace").chain_update(id).finalize()))
     }
 
-    /// Why a caller may reach no supplier, if it may not.
+    /// Returns the reason that a caller cannot use any supplier, or `None` if the caller can.
     pub fn bars(&self, caller: &Caller) -> Option<&'static str> {
         let Some(member) = self.member().filter(|member| member.buys()) else {
-            return Some("this gateway buys nothing: an admin changes that with `gateway marketplace enable --buy`");
+            return Some(
+                "buying is disabled on this gateway (an administrator can enable it with `gateway marketplace \
+                 enable --buy`)",
+            );
         };
         match () {
-            () if caller.pass.is_some() => Some("what was bought is not sold on"),
-            () if !member.agreement().allows(caller.key_id, caller.team, None) => {
-                Some("this API key and its team may not use any: an admin allows it with `gateway marketplace allow`")
-            }
+            () if caller.pass.is_some() => Some("capacity bought on the marketplace cannot be resold"),
+            () if !member.agreement().allows(caller.key_id, caller.team, None) => Some(
+                "this API key and its team are not allowed to use suppliers (an administrator can allow \
+                 them with `gateway marketplace allow`)",
+            ),
             () => None,
         }
     }
 
-    /// The suppliers of a model that a caller may reach, the best first.
+    /// Returns the suppliers of a model that a caller can use, best first.
     ///
     /// # Errors
-    /// [`Error::NoSupplier`].
+    ///
+    /// Returns [`Error::NoSupplier`] if the marketplace is disabled or discovery fails.
     pub async fn suppliers(&self, model: &Arc<str>, caller: &Caller) -> Result<Vec<Arc<Target>>, Error> {
         let none = |why: String| Error::NoSupplier { why };
-        let member = self.member().ok_or_else(|| none("the marketplace is off".to_owned()))?;
+        let member = self.member().ok_or_else(|| none("the marketplace is disabled".to_owned()))?;
         let (found, _) = member.supply.of(model).await.map_err(|cause| none(cause.to_string()))?;
         let agreement = member.agreement();
         let may_reach = |target: &Arc<Target>| {
@@ -220,7 +231,7 @@ impl Marketplace {
         Ok(found.into_iter().filter(may_reach).collect())
     }
 
-    /// What a day's requests to suppliers count in, over the cluster.
+    /// Returns the cluster-wide daily quota for requests to suppliers, if one is configured.
     pub fn free_tier(&self) -> Option<TenantLimits> {
         let member = self.member()?;
         let requests_per_day = member.config.provider.marketplace.free_tier_limit;
@@ -231,8 +242,11 @@ impl Marketplace {
 
     /// Signs a request for a supplier.
     pub fn purchase(&self, target: &Target, request: &str, body: &[u8]) -> Option<Purchase> {
-        let (member, supplier) = (self.member()?, target.supplier.as_ref()?);
-        let (signing, pass, at_s) = (member.signing()?, supplier.pass(), clock::wall_us() / 1_000_000);
+        let member = self.member()?;
+        let supplier = target.supplier.as_ref()?;
+        let signing = member.signing()?;
+        let pass = supplier.pass();
+        let at_s = clock::wall_us() / 1_000_000;
         let body = hex::encode(Sha256::digest(body));
         let lasting = pass.lasting.as_ref().filter(|_| pass.until_s <= at_s);
         let sealed = lasting.unwrap_or(&pass.sealed);
@@ -243,40 +257,43 @@ impl Marketplace {
         let of = [request.to_owned(), pass.id.clone()];
         let deal = Deal::bought(&member.reports, &signing, of, supplier);
         if supplier.is_short() {
-            let (supply, model) = (member.supply.clone(), supplier.model.clone());
+            let supply = member.supply.clone();
+            let model = supplier.model.clone();
             tokio::spawn(async move { supply.renew(&model).await });
         }
         Some(Purchase { headers, deal })
     }
 
-    /// Gets new passes for a model, since one was refused as spent.
+    /// Renews the passes for a model after a supplier rejected a pass as exhausted.
     pub async fn renew(&self, model: &Arc<str>) {
         if let Some(member) = self.member() {
             member.supply.renew(model).await;
         }
     }
 
-    /// Whether something may run for buyers that could make room.
+    /// Returns whether this gateway sells capacity, in which case buyers' requests may be available to preempt.
     pub fn is_selling(&self) -> bool {
         self.0.is_selling.load(Ordering::Relaxed)
     }
 
-    /// Why this gateway cannot buy yet, though its operator agrees.
+    /// Returns whether the maximum price is unset, which prevents buying even if the operator has accepted the terms.
     pub fn is_without_price(&self) -> bool {
         self.config().is_some_and(|config| config.provider.marketplace.max_price_usd_per_million <= 0.0)
     }
 
-    /// What an operator sees.
+    /// Returns the marketplace status as shown to operators.
     pub fn shown(&self) -> Value {
         let terms = json!({ "version": TERMS_VERSION, "buying": BUYING, "selling": SELLING });
         let Some(member) = self.member() else {
             return json!({
                 "account": false, "buys": false, "sells": false, "terms": terms,
                 "marketplace": self.config().map(|config| store::redact::url(&config.provider.marketplace.base_url)),
-                "next": "`gateway marketplace enable` makes one; or set provider.marketplace.api_key, where the marketplace's admin gives keys",
+                "next": "Create an account with `gateway marketplace enable`. If the marketplace administrator \
+                    issues API keys, set `provider.marketplace.api_key` instead.",
             });
         };
-        let (agreement, market) = (member.agreement(), &member.config.provider.marketplace);
+        let agreement = member.agreement();
+        let market = &member.config.provider.marketplace;
         json!({
             "account": true, "buys": member.buys(), "sells": member.sells(), "marketplace": store::redact::url(&market.base_url),
             "buying": agreement.buying, "selling": agreement.selling, "allowed": agreement.allowed,
@@ -284,70 +301,79 @@ impl Marketplace {
         })
     }
 
-    /// Changes what was agreed, for all nodes; this one knows at once.
+    /// Updates the agreement for the whole cluster. This node applies the change immediately.
     ///
     /// # Errors
-    /// When there is no account, or the database does not answer.
+    ///
+    /// Returns an error if there is no account or the database is unavailable.
     pub async fn change(&self, edit: impl Fn(&mut Agreement)) -> Result<(), NotChanged> {
         let member = self.member().ok_or(NotChanged::NoAccount)?;
         let agreement = agreement::change(&member.identity, edit).await.map_err(NotChanged::Database)?;
         member.keep(agreement);
-        // The next request may come to any node, and is to be served.
+        // The next request can arrive at any node, so all nodes must be ready to serve it.
         tokio::join!(member.introduce(), member.have_others_look());
         Ok(())
     }
 
-    /// What is wrong with a publication here.
+    /// Validates a publication for this gateway. Returns the invalid field and a message, if there is a problem.
     pub fn problem(&self, publication: &Publication) -> Option<(&'static str, String)> {
         let member = self.member()?;
         let no_endpoint = member.config.provider.marketplace.endpoint.is_empty();
         let no_endpoint = no_endpoint.then(|| {
             (
                 "pool",
-                "set provider.marketplace.endpoint first: the address at which buyers reach this gateway".to_owned(),
+                "set `provider.marketplace.endpoint` first, to the URL at which buyers can reach this gateway"
+                    .to_owned(),
             )
         });
         publication.problem(&member.config).or(no_endpoint)
     }
 
-    /// Who serves a model now, as people see it.
+    /// Returns the current suppliers of a model, formatted for display.
     ///
     /// # Errors
-    /// Why nobody can be found.
+    ///
+    /// Returns an error if buying is disabled or discovery fails.
     pub async fn found(&self, model: &str) -> Result<Vec<Value>, String> {
         let member = self
             .member()
             .filter(|member| member.buys())
-            .ok_or("this gateway buys nothing: `gateway marketplace enable`")?;
+            .ok_or("Buying is disabled on this gateway. Enable it with `gateway marketplace enable --buy`.")?;
         let (found, _) = member.supply.of(&model.into()).await.map_err(|cause| cause.to_string())?;
-        Ok(supply::shown(&found))
+        Ok(supplier_cache::shown(&found))
     }
 
-    /// The account's money, and what was bought and sold by day.
+    /// Returns the account's balance and a daily summary of purchases and sales.
     ///
     /// # Errors
-    /// Why the marketplace does not say.
+    ///
+    /// Returns an error if there is no account, the terms are not accepted, or the marketplace request fails.
     pub async fn spend(&self) -> Result<Value, String> {
-        let member = self.member().ok_or("no account: `gateway marketplace enable` makes one")?;
+        let member = self
+            .member()
+            .ok_or("This gateway has no marketplace account. Create one with `gateway marketplace enable`.")?;
         if !member.buys() && !member.sells() {
             return Err(
-                "this gateway has not agreed to the marketplace's terms: `gateway marketplace enable`".to_owned()
+                "This gateway has not accepted the marketplace terms. Run `gateway marketplace enable` to review \
+                 and accept them."
+                    .to_owned(),
             );
         }
         let ask = async |path: &str| {
             member.service.ask(Method::GET, path, None).await.map_err(|cause: NoAnswer| cause.to_string())
         };
-        let (account, summary) = (ask("/users/me").await?, ask("/usage/summary").await?);
+        let account = ask("/users/me").await?;
+        let summary = ask("/usage/summary").await?;
         Ok(json!({ "account": account, "summary": summary["summary"] }))
     }
 }
 
-/// Why an agreement stays as it was.
+/// The reason that the agreement could not be updated.
 #[derive(Debug)]
 pub enum NotChanged {
-    /// The configuration has no account.
+    /// The gateway has no marketplace account.
     NoAccount,
-    /// The database does not answer.
+    /// The database is unavailable.
     Database(sqlx::Error),
 }
 
@@ -356,7 +382,7 @@ impl Member {
         self.agreement.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes up a document that is newer than the one at hand.
+    /// Replaces the cached agreement unless `agreement` is older.
     fn keep(&self, agreement: Agreement) {
         let mut known = self.agreement.write().unwrap_or_else(PoisonError::into_inner);
         if agreement.version >= known.version {
@@ -370,7 +396,7 @@ impl Member {
         &self.config.provider.marketplace
     }
 
-    /// What was said by command counts, else what the configuration says.
+    /// Returns whether the current terms are accepted. A reply given by command overrides the configuration.
     fn agrees(&self, said: Option<&Reply>) -> bool {
         match said {
             Some(reply) => reply.agrees && reply.terms == TERMS_VERSION,
@@ -386,7 +412,7 @@ impl Member {
         self.market().sells && self.agrees(self.agreement().selling.as_ref()) && self.publications().next().is_some()
     }
 
-    /// What is on sale: what the configuration says, but for what was said by command since.
+    /// Returns the publications that are for sale. Changes made by command override the configuration.
     fn publications(&self) -> impl Iterator<Item = Publication> {
         let agreement = self.agreement();
         let configured = self.market().publish.iter().filter(|one| !agreement.sold.contains_key(&one.pool)).cloned();
@@ -394,7 +420,8 @@ impl Member {
         configured.chain(sold).collect::<Vec<_>>().into_iter()
     }
 
-    /// The key of this cluster: made of secrets that no other has together.
+    /// Returns this cluster's signing key. It is derived from the cluster ID and the account secret, a combination that
+    /// no other party has.
     fn signing(&self) -> Option<Arc<SigningKey>> {
         if let Some(signing) = self.signing.get() {
             return Some(signing.clone());
@@ -406,7 +433,7 @@ impl Member {
     }
 }
 
-/// Reads one of the headers above.
+/// Returns the value of a marketplace header, or an empty string if it is missing or invalid.
 fn said<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }

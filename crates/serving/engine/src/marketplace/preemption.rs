@@ -1,27 +1,28 @@
-//! Room for one of our own requests: the youngest answer that runs for a buyer ends, on this node or else on another one.
+//! Frees capacity for a local request by preempting the newest response that runs for a buyer. This node is tried
+//! first, then the other nodes.
 
 use super::Marketplace;
 use base::clock;
 use raft::{KnownSetting, Setting, SettingsMessage, Version};
 use std::time::Duration;
 
-/// As what nodes ask each other for room, among the settings that they give each other.
+/// The setting name that marks a preemption request in the settings exchange between nodes.
 const ROOM: &str = "marketplace/room";
 
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
 const WITHIN: Duration = Duration::from_millis(500);
 
-/// How long nobody is asked again after no node had anything to end.
+/// The time for which other nodes are not queried again after none had a sale to preempt.
 const EMPTY_FOR: Duration = Duration::from_secs(1);
 
 impl Marketplace {
-    /// Ends the youngest answer of a pool that is sold, on one node.
+    /// Preempts the newest sold response in `pool` on one node.
     pub async fn make_room(self, pool: String) {
         let Some(member) = self.member() else { return };
         if member.sales.end_youngest(&pool) {
             return;
         }
-        // Others who wait get the same answer for a while.
+        // Concurrent callers wait on this lock and reuse a negative result for a while.
         let mut empty_until = member.empty_until.lock().await;
         if clock::boot() < *empty_until || !member.publications().any(|publication| publication.pool == pool) {
             return;
@@ -31,7 +32,7 @@ impl Marketplace {
         for other in group.members().iter().filter(|other| other.id != own) {
             let asked = Setting { name: ROOM.to_owned(), version: Version::default(), body: pool.as_bytes().to_vec() };
             let message = SettingsMessage { given: vec![asked], known: Vec::new() };
-            // One that does not answer has no room to give.
+            // A node that does not respond is treated as having nothing to preempt.
             if group.exchange(other.id, message, WITHIN).await.is_ok_and(|answer| is_of_room(&answer)) {
                 return;
             }
@@ -39,7 +40,7 @@ impl Marketplace {
         *empty_until = clock::boot() + EMPTY_FOR;
     }
 
-    /// Answers another node that asks for room; none where it asks for something else.
+    /// Handles a preemption request from another node. Returns `None` if `message` is not a preemption request.
     pub fn asked_for_room(&self, message: &SettingsMessage) -> Option<SettingsMessage> {
         let asked = message.given.first().filter(|setting| setting.name == ROOM)?;
         let pool = String::from_utf8_lossy(&asked.body);

@@ -1,30 +1,40 @@
-//! What was bought and sold, on its way to the marketplace: a file for each answer, which stays until the marketplace has it.
+//! Delivers usage reports for bought and sold responses. Each report is stored in its own file until the marketplace
+//! acknowledges it.
 
-use super::service::Service;
+use super::client::Service;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::oneshot::{self, Receiver, Sender};
 
-/// Rows of one call.
+/// The maximum number of rows in one request to the marketplace.
 const ROWS_MAX: usize = 100;
 
 /// The maximum number of rows that wait in memory for a slow or full disk.
 const QUEUED_MAX: usize = 50_000;
 
-/// The files. Clones share them.
+/// The on-disk queue of usage reports. Clones share the same queue.
 #[derive(Clone, Debug)]
 pub(super) struct Reports(Arc<Inner>);
+
+/// A row that is not on disk yet.
+#[derive(Debug)]
+struct Unwritten {
+    file_name: String,
+    contents: String,
+    written: Sender<()>,
+}
 
 #[derive(Debug)]
 struct Inner {
     folder: PathBuf,
-    /// Whether there may be any.
+    /// Whether there may be report files to send.
     is_waiting: AtomicBool,
-    /// The file names and contents of rows that are not on disk yet, oldest first.
-    queue: Mutex<VecDeque<(String, String)>>,
+    /// The rows that are waiting to be written, oldest first.
+    queue: Mutex<VecDeque<Unwritten>>,
     /// Held by the thread that writes the queue.
     writer: Mutex<()>,
     /// Whether a thread is about to write the queue. It limits a stalled disk to one waiting thread.
@@ -32,7 +42,7 @@ struct Inner {
 }
 
 impl Inner {
-    fn queue(&self) -> MutexGuard<'_, VecDeque<(String, String)>> {
+    fn queue(&self) -> MutexGuard<'_, VecDeque<Unwritten>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -41,14 +51,16 @@ impl Inner {
         let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         self.is_write_due.store(false, Ordering::SeqCst);
         loop {
-            let Some((name, row)) = self.queue().front().cloned() else { return Ok(()) };
-            let path = self.folder.join(name);
+            let next = self.queue().front().map(|row| (self.folder.join(&row.file_name), row.contents.clone()));
+            let Some((path, row)) = next else { return Ok(()) };
             let half = path.with_extension("tmp");
             std::fs::create_dir_all(&self.folder)?;
             std::fs::write(&half, row)?;
             std::fs::rename(half, path)?;
             self.is_waiting.store(true, Ordering::Release);
-            self.queue().pop_front();
+            if let Some(row) = self.queue().pop_front() {
+                let _ = row.written.send(());
+            }
         }
     }
 }
@@ -64,17 +76,21 @@ impl Reports {
         }))
     }
 
-    /// Queues a row, which another thread writes to disk immediately. A second row for the same response replaces the first.
-    pub(super) fn put(&self, side: &str, row: &Value) {
+    /// Queues a row, which another thread writes to disk immediately. A second row for the same response replaces the
+    /// first.
+    ///
+    /// The receiver completes when the row is on disk.
+    pub(super) fn put(&self, side: &str, row: &Value) -> Receiver<()> {
         let request = &row["request_id"];
         let name = Sha256::new().chain_update(side).chain_update(row["pass_id"].to_string());
-        let entry = (hex::encode(name.chain_update(request.to_string()).finalize()), row.to_string());
+        let file_name = hex::encode(name.chain_update(request.to_string()).finalize());
+        let (written, receiver) = oneshot::channel();
         let mut queue = self.0.queue();
         if queue.len() >= QUEUED_MAX {
-            tracing::error!(side, %request, "too many marketplace reports are waiting for the disk; this response will not be paid");
-            return;
+            tracing::error!(side, %request, "too many marketplace reports are waiting to be written to disk; this response will not be paid for");
+            return receiver;
         }
-        queue.push_back(entry);
+        queue.push_back(Unwritten { file_name, contents: row.to_string(), written });
         drop(queue);
         if let Ok(runtime) = tokio::runtime::Handle::try_current()
             && !self.0.is_write_due.swap(true, Ordering::SeqCst)
@@ -83,6 +99,7 @@ impl Reports {
             // The job that calls `flush` retries and reports a failure.
             runtime.spawn_blocking(move || inner.write_queue());
         }
+        receiver
     }
 
     /// Waits until all queued rows are on disk.
@@ -94,7 +111,7 @@ impl Reports {
         jobs::blocking::run(move || inner.write_queue()).await
     }
 
-    /// Sends what waits. Says how many rows the marketplace has now.
+    /// Sends a batch of pending reports. Returns the number of rows that the marketplace acknowledged.
     pub(super) async fn send_waiting(&self, service: &Service) -> Result<usize, String> {
         if !self.0.is_waiting.swap(false, Ordering::AcqRel) {
             return Ok(0);
@@ -107,7 +124,7 @@ impl Reports {
             Ok(rows) => self.send(service, rows).await,
             Err(cause) => Err(cause),
         };
-        // Others may wait behind these, and these themselves where they did not arrive.
+        // More reports may be pending, or this batch may need a retry.
         if sent != Ok(0) {
             self.0.is_waiting.store(true, Ordering::Release);
         }
@@ -120,12 +137,12 @@ impl Reports {
         let answer = answer.map_err(|cause| cause.to_string())?;
         let said = answer["rows"].as_array().cloned().unwrap_or_default();
         if said.len() != files.len() {
-            return Err("the marketplace has not answered for each row".to_owned());
+            return Err("the marketplace did not acknowledge every usage report".to_owned());
         }
         for row in said.iter().filter(|row| row["state"] == "refused") {
-            tracing::warn!(request = %row["request_id"], problem = %row["problem"], "the marketplace does not take an answer into its books");
+            tracing::warn!(request = %row["request_id"], problem = %row["problem"], "the marketplace rejected a usage report");
         }
-        // A file that cannot be deleted is sent again, and counts once.
+        // A file that cannot be deleted is sent again, but the marketplace counts it only once.
         jobs::blocking::run(move || files.iter().for_each(|file| _ = std::fs::remove_file(file))).await;
         Ok(said.len())
     }
@@ -145,7 +162,7 @@ fn read(folder: &Path) -> std::io::Result<Vec<(PathBuf, Value)>> {
         match serde_json::from_slice(&std::fs::read(&path)?) {
             Ok(row) => rows.push((path, row)),
             Err(error) => {
-                tracing::error!(path = %path.display(), %error, "a note for the marketplace is broken; it is set aside");
+                tracing::error!(path = %path.display(), %error, "set aside a corrupt marketplace report file");
                 std::fs::rename(&path, path.with_extension("broken"))?;
             }
         }
@@ -166,23 +183,24 @@ mod tests {
         let folder = dir.path().join("reports");
         std::fs::write(&folder, "a file in place of the folder").unwrap();
         let reports = Reports::open(folder.clone());
-        reports.put("buyer", &json!({ "pass_id": "p", "request_id": "a" }));
+        let mut written = reports.put("buyer", &json!({ "pass_id": "p", "request_id": "a" }));
         assert!(reports.flush().await.is_err());
+        assert_eq!(written.try_recv(), Err(oneshot::error::TryRecvError::Empty));
         std::fs::remove_file(&folder).unwrap();
         reports.flush().await.unwrap();
+        assert_eq!(written.await, Ok(()));
         assert_eq!(read(&folder).unwrap().len(), 1);
     }
 
     #[tokio::test]
-    async fn a_row_is_there_once_until_it_is_told_and_a_broken_one_does_not_hold_up_others() {
+    async fn a_row_is_stored_once_until_reported_and_a_corrupt_row_does_not_block_others() {
         let dir = tempfile::tempdir().unwrap();
         let reports = Reports::open(dir.path().join("reports"));
         let row =
             |request: &str, tokens: u64| json!({ "pass_id": "p", "request_id": request, "prompt_tokens": tokens });
         for (request, tokens) in [("a", 1), ("b", 2), ("a", 3)] {
-            reports.put("buyer", &row(request, tokens));
+            reports.put("buyer", &row(request, tokens)).await.unwrap();
         }
-        reports.flush().await.unwrap();
         std::fs::write(dir.path().join("reports/broken"), "{").unwrap();
         let mut rows: Vec<Value> = read(&dir.path().join("reports")).unwrap().into_iter().map(|(_, row)| row).collect();
         rows.sort_by_key(|row| row["prompt_tokens"].as_u64());

@@ -1,17 +1,18 @@
-//! What runs here for buyers, so that the youngest can end when one of our own finds no place.
+//! Tracks the responses that this node runs for buyers, so that the newest can be preempted when a local request lacks
+//! capacity.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio_util::sync::CancellationToken;
 
-/// Answers that are sold and have not ended. Clones share them.
+/// The sold responses that are in progress. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sales(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// By their numbers; the youngest has the highest.
+    /// The running sales by sequence number. The newest sale has the highest number.
     running: Mutex<BTreeMap<u64, Sale>>,
     next: AtomicU64,
 }
@@ -22,29 +23,30 @@ struct Sale {
     ended: CancellationToken,
 }
 
-/// An answer that runs for a buyer, until this is dropped.
+/// A guard that registers a response as running for a buyer until it is dropped.
 #[derive(Debug)]
 pub struct RunningSale {
     sales: Sales,
     number: u64,
-    /// Cancelled when its capacity is taken back.
+    /// A token that is canceled when the sale is preempted.
     pub ended: CancellationToken,
 }
 
 impl Sales {
     fn running(&self) -> MutexGuard<'_, BTreeMap<u64, Sale>> {
-        // Each change is one insertion or removal.
+        // Poisoning is harmless because each update is a single insertion or removal.
         self.0.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn begin(&self, pool: &Arc<str>) -> RunningSale {
-        let (number, ended) = (self.0.next.fetch_add(1, Ordering::Relaxed), CancellationToken::new());
+        let number = self.0.next.fetch_add(1, Ordering::Relaxed);
+        let ended = CancellationToken::new();
         let sale = Sale { pool: pool.clone(), ended: ended.clone() };
         self.running().insert(number, sale);
         RunningSale { sales: self.clone(), number, ended }
     }
 
-    /// Ends the youngest that uses a pool; false where there is none.
+    /// Preempts the newest sale in `pool`. Returns `false` if there is none.
     pub(super) fn end_youngest(&self, pool: &str) -> bool {
         let running = self.running();
         let youngest = running.values().rfind(|sale| *sale.pool == *pool && !sale.ended.is_cancelled());
@@ -63,11 +65,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_youngest_of_a_pool_ends_first_and_each_once() {
+    fn the_newest_sale_of_a_pool_is_preempted_first_and_each_only_once() {
         let sales = Sales::default();
         let [a, b] = ["a", "b"].map(Arc::from);
         let old = sales.begin(&a);
-        let (young, other) = (sales.begin(&a), sales.begin(&b));
+        let young = sales.begin(&a);
+        let other = sales.begin(&b);
         assert!(sales.end_youngest("a") && young.ended.is_cancelled() && !old.ended.is_cancelled());
         assert!(sales.end_youngest("a") && old.ended.is_cancelled());
         assert!(!sales.end_youngest("a") && !other.ended.is_cancelled());

@@ -1,9 +1,11 @@
-//! Who serves a model: asked of the marketplace, and remembered for five minutes. Asked again ahead of need, so that requests do not wait.
+//! Discovers the suppliers of a model through the marketplace and caches them for five minutes. Entries are refreshed
+//! before they expire, so that requests do not wait.
 
-use super::service::{NoAnswer, Service};
+use super::client::{NoAnswer, Service};
 use crate::routing::{HeldPass, Supplier, Target};
 use base::clock;
 use http::Method;
+use market_protocol::money::{COMMISSION_PERCENT, Price};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
@@ -11,34 +13,33 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use store::config::{self, MarketplaceMode};
 use store::private_file;
-use trade::money::{COMMISSION_PERCENT, Price};
 
-/// How long what was found serves without another question.
+/// The time for which a discovery result is fresh.
 const FRESH_US: u64 = 300_000_000;
-/// How old it may be before it is asked again beside the requests that it serves.
+/// The age at which a cached result is refreshed in the background while it continues to serve requests.
 const AHEAD_US: u64 = 240_000_000;
-/// How long it serves at the most while the marketplace is away.
+/// The maximum age of a cached result that is used while the marketplace is unavailable.
 const KEPT_US: u64 = 24 * 3_600_000_000;
-/// How soon a question is asked again that had no answer.
+/// The minimum delay before a failed discovery is retried.
 const AGAIN_US: u64 = 5_000_000;
 
-/// That nobody serves a model is old sooner: a seller may have come.
+/// Returns the time for which a result is fresh. An empty result expires sooner, because a seller may have appeared.
 fn fresh_for(suppliers: &[Arc<Target>], fresh_us: u64) -> u64 {
     if suppliers.is_empty() { AGAIN_US } else { fresh_us }
 }
 
-/// Passes are not renewed more often than that.
+/// The minimum interval between pass renewals.
 const RENEWED_US: u64 = 500_000;
 
-/// What the marketplace said of a model.
+/// The marketplace's discovery response for one model.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Said {
-    /// When, in microseconds of the wall clock.
+    /// The wall-clock time of the discovery, in microseconds.
     at_us: u64,
     providers: Vec<Provider>,
 }
 
-/// One who serves a model.
+/// A supplier in a discovery response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Provider {
     provider_id: String,
@@ -51,7 +52,7 @@ struct Provider {
     left_nano_usd: u64,
     #[serde(default)]
     lasting_pass: Option<String>,
-    /// What the marketplace takes on top. Those of before do not say, and take five.
+    /// The commission that the marketplace adds to the price. Older marketplace versions omit the field and charge 5%.
     #[serde(default = "usual_percent")]
     commission_percent: u64,
     #[serde(default)]
@@ -62,16 +63,16 @@ fn usual_percent() -> u64 {
     COMMISSION_PERCENT
 }
 
-/// Suppliers of a model, the best first, and when they were found.
+/// The cached suppliers of a model, best first, and the time of their discovery.
 #[derive(Clone, Debug, Default)]
 struct Known {
     at_us: u64,
     suppliers: Vec<Arc<Target>>,
-    /// The last question had no answer.
+    /// The time and cause of the last discovery failure, if the last attempt failed.
     failed: Option<(u64, NoAnswer)>,
 }
 
-/// Everybody who was found. Clones share it.
+/// The cache of discovered suppliers. Clones share the same cache.
 #[derive(Clone, Debug)]
 pub(super) struct Supply(Arc<Inner>);
 
@@ -81,18 +82,18 @@ struct Inner {
     config: config::Marketplace,
     mode: MarketplaceMode,
     is_offline: bool,
-    /// Why the marketplace is away, as far as it is known to be.
+    /// The error from the last marketplace health check, if it failed.
     away: Mutex<Option<NoAnswer>>,
-    /// Where what was found outlives the process, where it may have to.
+    /// The file that persists discovery results across restarts, if the mode requires that.
     file: Option<PathBuf>,
     said: Mutex<BTreeMap<String, Said>>,
     known: Mutex<HashMap<Arc<str>, Known>>,
-    /// Held by whoever asks, so that others wait for the same answer.
+    /// The lock held during discovery, so that concurrent callers wait for the same result.
     asking: tokio::sync::Mutex<()>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Whatever stands there is whole: each change is one insertion.
+    // Poisoning is harmless because each update is a single insertion.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -102,7 +103,7 @@ impl Supply {
         let said: BTreeMap<String, Said> = match private_file::read(&file) {
             Ok(said) => said.filter(|_| is_kept).unwrap_or_default(),
             Err(error) => {
-                tracing::warn!(path = %file.display(), %error, "suppliers that were found before cannot be read");
+                tracing::warn!(path = %file.display(), %error, "failed to read the saved list of suppliers");
                 BTreeMap::new()
             }
         };
@@ -123,10 +124,11 @@ impl Supply {
         }))
     }
 
-    /// The suppliers of a model, the best first, and whether the marketplace is away.
+    /// Returns the suppliers of a model, best first, and whether the marketplace is unavailable.
     ///
     /// # Errors
-    /// Why there is none, where the marketplace did not say so.
+    ///
+    /// Returns an error if the marketplace gives no result and no cached result can be used.
     pub(super) async fn of(&self, model: &Arc<str>) -> Result<(Vec<Arc<Target>>, bool), NoAnswer> {
         let now = clock::wall_us();
         let known = self.known(model);
@@ -141,7 +143,8 @@ impl Supply {
         }
         if known.at_us > 0 && age < fresh_for(&known.suppliers, FRESH_US) {
             if age > AHEAD_US {
-                let (supply, model) = (self.clone(), model.clone());
+                let supply = self.clone();
+                let model = model.clone();
                 tokio::spawn(async move { supply.ask(&model, AHEAD_US).await });
             }
             return Ok((known.suppliers, known.failed.is_some()));
@@ -155,7 +158,8 @@ impl Supply {
         }
     }
 
-    /// Sees whether the marketplace is there, where nobody is to be served without it.
+    /// Checks the marketplace's health in fail-closed mode, where no request is served while the marketplace is
+    /// unavailable.
     pub(super) async fn look(&self) {
         if self.0.mode == MarketplaceMode::FailClosed && !self.0.is_offline {
             let answer = self.0.service.ask(Method::GET, "/health", None).await;
@@ -163,15 +167,15 @@ impl Supply {
         }
     }
 
-    /// Gets new passes for a model: those at hand are spent, or will be soon.
+    /// Fetches new passes for a model whose current passes are exhausted or nearly exhausted.
     pub(super) async fn renew(&self, model: &Arc<str>) {
         if !self.0.is_offline {
-            // Why not is in the log, and what is there goes on for as long as it is good.
+            // `ask` logs any failure. The current passes stay in use for as long as they are valid.
             let _ = self.ask(model, RENEWED_US).await;
         }
     }
 
-    /// How calls to suppliers went since this was last asked, as the marketplace wants to know it.
+    /// Returns and resets each supplier's request statistics, in the format of the marketplace's health reports.
     pub(super) fn take_health(&self) -> Vec<Value> {
         let known: Vec<Arc<Target>> =
             locked(&self.0.known).values().flat_map(|known| known.suppliers.iter().cloned()).collect();
@@ -191,23 +195,28 @@ impl Supply {
         locked(&self.0.known).get(model).cloned().unwrap_or_default()
     }
 
-    /// Asks, unless somebody has meanwhile.
+    /// Queries the marketplace for a model's suppliers, unless another task has refreshed them in the meantime.
     async fn ask(&self, model: &Arc<str>, fresh_us: u64) -> Result<Vec<Arc<Target>>, NoAnswer> {
         let _one = self.0.asking.lock().await;
-        let (known, now) = (self.known(model), clock::wall_us());
+        let known = self.known(model);
+        let now = clock::wall_us();
         if known.at_us > 0 && now.saturating_sub(known.at_us) < fresh_for(&known.suppliers, fresh_us) {
             return Ok(known.suppliers);
         }
         if let Some((at_us, cause)) = known.failed.clone().filter(|(at_us, _)| now.saturating_sub(*at_us) < AGAIN_US) {
-            tracing::debug!(at_us, model = &**model, "the marketplace is not asked again yet");
+            tracing::debug!(
+                at_us,
+                model = &**model,
+                "skipping supplier discovery because the last attempt was too recent"
+            );
             return Err(cause);
         }
-        // Nothing else leaves: this is what the operator agreed to.
+        // The terms that the operator accepted allow sending only these fields.
         let wanted = json!({ "model": &**model, "region": self.0.config.region, "max_price": self.0.config.max_price_usd_per_million });
         let answer = self.0.service.ask(Method::POST, "/v1/marketplace/discover", Some(&wanted)).await;
         let read = answer.and_then(|mut said| {
             let providers = serde_json::from_value::<Vec<Provider>>(said["providers"].take());
-            providers.map_err(|error| NoAnswer::Away(format!("its answer cannot be read: {error}")))
+            providers.map_err(|error| NoAnswer::Away(format!("the response cannot be parsed: {error}")))
         });
         match read {
             Ok(mut providers) => {
@@ -219,7 +228,7 @@ impl Supply {
                 Ok(suppliers)
             }
             Err(cause) => {
-                tracing::warn!(model = &**model, %cause, "no suppliers are found");
+                tracing::warn!(model = &**model, %cause, "supplier discovery failed");
                 locked(&self.0.known).entry(model.clone()).or_default().failed = Some((now, cause.clone()));
                 Err(cause)
             }
@@ -235,14 +244,15 @@ impl Supply {
             all.insert(model, said);
             let written = serde_json::to_vec(&*all).map_err(std::io::Error::other);
             if let Err(error) = written.and_then(|bytes| private_file::write(&file, &bytes)) {
-                tracing::warn!(path = %file.display(), %error, "suppliers are not remembered over a restart");
+                tracing::warn!(path = %file.display(), %error, "failed to save the list of suppliers; it will be lost on restart");
             }
         })
         .await;
     }
 }
 
-/// The targets that they are. Those that were there before keep what is known of them, and get their new pass.
+/// Converts discovered suppliers to targets. A target that is already in `before` keeps its state and receives the new
+/// pass.
 fn suppliers(providers: &[Provider], before: &[Arc<Target>]) -> Vec<Arc<Target>> {
     providers.iter().filter_map(|provider| target(provider, before)).collect()
 }
@@ -254,7 +264,7 @@ fn target(provider: &Provider, before: &[Arc<Target>]) -> Option<Arc<Target>> {
         output_nano_usd_per_1k: per_1k(provider.output_usd_per_million),
         commission_percent: provider.commission_percent,
     };
-    let (id, until_s) = trade::pass::content(&provider.pass)?;
+    let (id, until_s) = market_protocol::pass::content(&provider.pass)?;
     let pass = HeldPass {
         id,
         until_s,
@@ -278,13 +288,13 @@ fn target(provider: &Provider, before: &[Arc<Target>]) -> Option<Arc<Target>> {
     match Target::of_supplier(&name, supplier, region) {
         Ok(target) => Some(Arc::new(target)),
         Err(error) => {
-            tracing::warn!(endpoint = provider.endpoint, error, "a supplier cannot be called");
+            tracing::warn!(endpoint = provider.endpoint, error, "skipping a supplier whose endpoint cannot be used");
             None
         }
     }
 }
 
-/// What people see of suppliers.
+/// Formats suppliers for display.
 pub(super) fn shown(suppliers: &[Arc<Target>]) -> Vec<Value> {
     let suppliers = suppliers.iter().filter_map(|target| Some((target, target.supplier.as_ref()?)));
     let usd = |nano_usd: u64| nano_usd as f64 / 1e6;

@@ -1,25 +1,25 @@
-//! The limits of every pool, and what is used of them.
+//! Exports the limits of each pool and their usage.
 
 use super::text::Family;
-use crate::board::PoolGauge;
+use crate::limit_status::PoolGauge;
 
 pub(super) fn write(out: &mut Vec<u8>, pools: &[PoolGauge]) {
-    let mut family = Family::gauge(out, "tokligence_capacity_limit", "the limit");
+    let mut family = Family::gauge(out, "tokligence_capacity_limit", "Value of each model limit.");
     each(pools, |labels, limit, _| family.put(labels, limit));
     let mut family = Family::gauge(
         out,
         "tokligence_capacity_usage",
-        "what all nodes together use of a limit: the same number on each of them",
+        "Cluster-wide usage of each model limit. Every node reports the same value.",
     );
     each(pools, |labels, _, used| family.put(labels, used));
-    let help = "what all nodes together use of a limit, from 0 to 1: the same number on each of them";
+    let help = "Cluster-wide utilization of each model limit, from 0 to 1. Every node reports the same value.";
     let mut family = Family::gauge(out, "tokligence_capacity_utilization", help);
     each(pools, |labels, limit, used| {
         family.put(labels, if limit == 0 { 1.0 } else { (used as f64 / limit as f64).clamp(0.0, 1.0) });
     });
 }
 
-/// Tells of each limit that there is: its labels, what it is, and what is used of it.
+/// Calls `put` with the labels, the value and the usage of each limit that is set.
 fn each(pools: &[PoolGauge], mut put: impl FnMut(&[(&str, &str)], u64, u64)) {
     for pool in pools {
         let limits = &pool.limits;

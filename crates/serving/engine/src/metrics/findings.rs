@@ -1,20 +1,32 @@
-//! What a node finds wrong with itself, and how much room it has.
+//! Exports the issues that a node has detected in itself, and its disk and file usage.
 
 use super::text::Family;
 use store::usage::Journal;
 
-/// Writes a gauge for each kind that stands, so that alerts go by it.
+/// Writes a gauge for each active kind of issue, for use in alerts, followed by the resource gauges.
 pub fn write(out: &mut Vec<u8>, kinds: &[String], journal: &Journal) {
-    let mut family = Family::gauge(out, "tokligence_finding", "1 while `gateway doctor` finds this wrong");
+    let mut family =
+        Family::gauge(out, "tokligence_finding", "Active issues that `gateway doctor` reports, with the value 1.");
     for kind in kinds {
         family.put(&[("kind", kind)], 1);
     }
-    let mut family = Family::gauge(out, "tokligence_disk_free_bytes", "room left on the disk of data_dir");
-    family.put(&[("of", "data_dir")], journal.disk().map_or(0, |(free, _)| free));
     let mut family =
-        Family::gauge(out, "tokligence_usage_waiting_bytes", "what of the journal the database has not taken");
+        Family::gauge(out, "tokligence_disk_free_bytes", "Free space on the disk that contains the data directory.");
+    family.put(&[("of", "data_dir")], journal.disk().map_or(0, |(free, _)| free));
+    let mut family = Family::gauge(
+        out,
+        "tokligence_usage_waiting_bytes",
+        "Size of the usage records that have not been written to the database yet.",
+    );
     family.put(&[("of", "journal")], journal.waiting_bytes());
-    let open = jobs::blocking::in_place(|| std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count));
-    let mut family = Family::gauge(out, "tokligence_open_files", "files and connections that the process has open");
+    let open = jobs::blocking::in_place(|| {
+        // Since Linux 6.2, the directory's size is the number of open files. Listing 10,000 of them takes tens of
+        // milliseconds.
+        match std::fs::metadata("/proc/self/fd").map_or(0, |directory| directory.len()) {
+            0 => std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count),
+            open => open as usize,
+        }
+    });
+    let mut family = Family::gauge(out, "tokligence_open_files", "Files and connections that the process has open.");
     family.put(&[("of", "process")], open);
 }

@@ -8,7 +8,8 @@ use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
 /// Registers the metrics of a node's jobs.
 ///
 /// # Errors
-/// When the registry already has a metric with one of the names.
+///
+/// Returns an error if the registry already has a metric with one of the names.
 pub fn register(registry: &Registry, jobs: Jobs) -> prometheus::Result<()> {
     let descriptions = Families::new()?.all().into_iter().flat_map(Collector::desc).cloned().collect();
     registry.register(Box::new(JobCollector { jobs, descriptions }))
@@ -30,10 +31,10 @@ impl Families {
     fn new() -> prometheus::Result<Self> {
         let last_success = Opts::new(
             "tokligence_job_last_success_timestamp_seconds",
-            "Unix time of a background job's last successful run on this node; absent until the first one",
+            "Unix time of a background job's last successful run on this node. Absent until the first success.",
         );
-        let failures = Opts::new("tokligence_job_failures_total", "failed runs of a background job");
-        let panics = Opts::new("tokligence_job_panics_total", "panics of a background job");
+        let failures = Opts::new("tokligence_job_failures_total", "Failed runs of a background job.");
+        let panics = Opts::new("tokligence_job_panics_total", "Panics in a background job.");
         Ok(Self {
             last_success: IntGaugeVec::new(last_success, &["name"])?,
             failures: IntCounterVec::new(failures, &["name"])?,

@@ -1,16 +1,19 @@
-//! The replicas of models, by this node's copy of the ledger: the same on every node.
+//! Exports replica metrics from this node's copy of the ledger. Every node reports the same values.
 
 use super::text::Family;
 use crate::replicas::Replicas;
 use ledger::state::{ReplicaRow, ReplicaStatus, State};
 
-/// Writes how many are wanted and there, and how full each is.
+/// Writes the desired and current replica counts, and the capacity and usage of each replica.
 pub fn write(out: &mut Vec<u8>, replicas: &Replicas) {
     replicas.with_state(|state| {
-        let mut wanted =
-            Family::gauge(out, "tokligence_replicas_wanted", "replicas that a model needs for what runs and waits");
+        let mut wanted = Family::gauge(
+            out,
+            "tokligence_replicas_wanted",
+            "Replicas that a model needs for its running and queued requests.",
+        );
         state.replica_sets().for_each(|(model, set)| wanted.put(&[("model", model)], set.wanted));
-        let mut there = Family::gauge(out, "tokligence_replicas", "replicas of a model");
+        let mut there = Family::gauge(out, "tokligence_replicas", "Current number of replicas of a model.");
         for (model, set) in state.replica_sets() {
             for status in
                 [ReplicaStatus::Starting, ReplicaStatus::Ready, ReplicaStatus::Failing, ReplicaStatus::Leaving]
@@ -21,10 +24,17 @@ pub fn write(out: &mut Vec<u8>, replicas: &Replicas) {
                 );
             }
         }
-        let limit =
-            Family::gauge(out, "tokligence_replica_limit", "requests and tokens of KV memory that a replica takes");
+        let limit = Family::gauge(
+            out,
+            "tokligence_replica_limit",
+            "Capacity of a replica, in concurrent requests and KV cache tokens.",
+        );
         each(limit, state, |row| [Some(row.slots), row.reading.kv_tokens.map(u64::from)]);
-        let usage = Family::gauge(out, "tokligence_replica_usage", "what is held of them");
+        let usage = Family::gauge(
+            out,
+            "tokligence_replica_usage",
+            "Reserved capacity of a replica, in concurrent requests and KV cache tokens.",
+        );
         each(usage, state, |row| [Some(row.placed()), Some(row.kv_held())]);
     });
 }

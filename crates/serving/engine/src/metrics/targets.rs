@@ -1,4 +1,4 @@
-//! How the calls of every target ended, and where its circuit stands.
+//! Exports the request outcomes and the circuit breaker state of each target.
 
 use super::text::Family;
 use crate::circuits::Circuits;
@@ -8,7 +8,7 @@ use ledger::time::Stamp;
 use raft::Leader;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Writes what is known of targets. Those of one name are counted together.
+/// Writes the per-target metrics. Targets with the same name are aggregated.
 pub fn write(out: &mut Vec<u8>, pools: &Pools, circuits: &Circuits) {
     let pools = pools.all();
     let mut sums: BTreeMap<(&str, &str), u64> = BTreeMap::new();
@@ -17,7 +17,7 @@ pub fn write(out: &mut Vec<u8>, pools: &Pools, circuits: &Circuits) {
             *sums.entry((&target.name, outcome)).or_default() += count;
         }
     }
-    let help = "calls of upstreams, by target and how they ended";
+    let help = "Upstream requests, by target and outcome.";
     let mut family = Family::counter(out, "tokligence_upstream_calls_total", help);
     for ((provider, outcome), count) in sums {
         family.put(&[("outcome", outcome), ("provider", provider)], count);
@@ -28,12 +28,12 @@ pub fn write(out: &mut Vec<u8>, pools: &Pools, circuits: &Circuits) {
             *causes.entry((&target.name, cause)).or_default() += count;
         }
     }
-    let help = "calls of upstreams that failed, by target and cause";
+    let help = "Failed upstream requests, by target and cause.";
     let mut family = Family::counter(out, "tokligence_upstream_errors_total", help);
     for ((provider, cause), count) in causes {
         family.put(&[("cause", cause), ("provider", provider)], count);
     }
-    let help = "circuit of each target: 0 closed, 1 open, 2 a probe is out, or the next request is one";
+    let help = "Circuit breaker state of each target: 0 is closed, 1 is open and 2 is half-open.";
     let mut family = Family::gauge(out, "tokligence_circuit_breaker_state", help);
     let names: BTreeSet<&str> = pools.iter().flat_map(|pool| &pool.targets).map(|target| &*target.name).collect();
     for name in names {

@@ -1,10 +1,12 @@
-//! Families of metrics written as text at once. A catalogue of thousands of models has tens of thousands of series, which a registry
-//! would sort, copy and format for a second of processor time with each look at them.
+//! Writes metric families directly in the Prometheus text format.
+//!
+//! A catalog with thousands of models has tens of thousands of series. A registry would spend a second of CPU time per
+//! scrape to sort, copy and format them.
 
 use std::fmt::Display;
 use std::io::Write;
 
-/// A family in the making. One without a series is not written, as in a registry.
+/// A writer for one metric family. As in a registry, a family without any series is omitted.
 pub(crate) struct Family<'a> {
     out: &'a mut Vec<u8>,
     name: &'static str,
@@ -45,7 +47,7 @@ impl<'a> Family<'a> {
     }
 }
 
-/// Writes a label's text in the form that Prometheus reads.
+/// Writes a label value, escaped for the Prometheus text format.
 fn escape(out: &mut Vec<u8>, text: &str) {
     let is_plain = |byte: &u8| !matches!(byte, b'\\' | b'"' | b'\n');
     if text.as_bytes().iter().all(is_plain) {
@@ -66,7 +68,7 @@ mod tests {
     use prometheus::{Encoder, GaugeVec, Opts, Registry, TextEncoder};
 
     #[test]
-    fn a_family_reads_as_one_of_the_registry_does() {
+    fn a_family_is_formatted_like_a_registry_family() {
         let series = [("tokens", "a\"b\\c\nd", 0.65), ("tokens", "plain", 1.0)];
         let registry = Registry::new();
         let gauges = GaugeVec::new(Opts::new("name", "what it is"), &["dimension", "model"]).unwrap();

@@ -1,19 +1,19 @@
-//! How near the gateway's own count of a prompt comes to the provider's.
+//! Measures how closely the gateway's input token counts match the counts that providers report.
 
 use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry};
 use store::config::Tokenizer;
 
-/// Counted tokens for each reported one: below 1 too little was reserved.
+/// Buckets for the ratio of counted to reported tokens. A ratio below 1 means that too few tokens were reserved.
 const RATIO_BUCKETS: [f64; 11] = [0.5, 0.8, 0.9, 0.95, 1.0, 1.05, 1.1, 1.25, 1.5, 2.0, 4.0];
 
-/// One histogram for each way of counting.
+/// The token count ratio histograms, one per tokenizer.
 #[derive(Debug)]
 pub struct Counting(Vec<(Tokenizer, Histogram)>);
 
 impl Counting {
-    /// Makes and registers them.
+    /// Creates and registers the histograms.
     pub(super) fn new(registry: &Registry) -> prometheus::Result<Self> {
-        let help = "tokens of a prompt as counted here, for each token that the provider reports";
+        let help = "Ratio of the gateway's input token count to the count that the provider reports.";
         let ratio = HistogramVec::new(
             HistogramOpts::new("tokligence_prompt_count_ratio", help).buckets(RATIO_BUCKETS.to_vec()),
             &["tokenizer"],
@@ -22,7 +22,7 @@ impl Counting {
         Ok(Self(Tokenizer::COUNTING.map(|it| (it, ratio.with_label_values(&[it.as_str()]))).to_vec()))
     }
 
-    /// Takes note of a prompt that was counted here and by its provider.
+    /// Records the ratio of the gateway's token count for a prompt to the provider's count.
     pub fn compared(&self, tokenizer: Tokenizer, counted: u64, reported: u64) {
         let ratio = self.0.iter().find(|(own, _)| *own == tokenizer);
         if let Some((_, ratio)) = ratio.filter(|_| reported > 0) {
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prompt_without_a_report_is_not_compared() {
+    fn a_prompt_without_reported_usage_is_not_compared() {
         let counting = Counting::new(&Registry::new()).unwrap();
         counting.compared(Tokenizer::Bytes, 10, 0);
         counting.compared(Tokenizer::Bytes, 10, 8);

@@ -4,11 +4,11 @@ use ledger::model::Priority;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-/// The requests that share a turn in the queue.
+/// A group of requests that share a turn in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Class {
     pub priority: Priority,
-    /// The key's id, or `None` for all requests without a valid key.
+    /// The API key's ID, or `None` for all requests without a valid key.
     pub key: Option<[u8; 16]>,
 }
 
@@ -25,14 +25,15 @@ pub(super) struct Queued<T> {
     pub(super) item: T,
 }
 
-/// The position of a class: its priority, the virtual time at which its next item is paid for, and a sequence number that breaks ties.
+/// The position of a class: its priority, the virtual time at which its next item is paid for, and a sequence number
+/// that breaks ties.
 type Turn = (Priority, u64, u64);
 
-/// Fair queueing by virtual finish times. Within a class, items keep their order.
+/// A fair queue that is ordered by virtual finish time.
 pub(super) struct FairQueue<T> {
-    /// No list is empty.
+    /// The queued items by class. No list is empty.
     items: HashMap<Class, VecDeque<Queued<T>>>,
-    /// Each class in `items` has one turn.
+    /// The service order. Each class in `items` has exactly one turn.
     turns: BTreeMap<Turn, Class>,
     sequence: u64,
     len: usize,
@@ -66,7 +67,18 @@ impl<T> FairQueue<T> {
     }
 
     pub(super) fn pop(&mut self) -> Option<Queued<T>> {
-        self.pop_turn(*self.turns.first_key_value()?.0)
+        self.pop_in_order(|_| false)
+    }
+
+    /// Takes an item of the class whose turn it is: the newest if `newest_first` returns true for the class, and
+    /// otherwise the oldest.
+    pub(super) fn pop_in_order(&mut self, newest_first: impl FnOnce(Class) -> bool) -> Option<Queued<T>> {
+        let (turn, class) = self.turns.first_key_value()?;
+        self.pop_turn(*turn, newest_first(*class))
+    }
+
+    pub(super) fn contains(&self, class: Class) -> bool {
+        self.items.contains_key(&class)
     }
 
     /// Takes the next item of the highest waiting priority whose class has at most `backlog_max` items.
@@ -74,15 +86,16 @@ impl<T> FairQueue<T> {
         let (highest, ..) = *self.turns.first_key_value()?.0;
         let mut turns = self.turns.iter().take_while(|((priority, ..), _)| *priority == highest);
         let (turn, _) = turns.find(|(_, class)| self.items[*class].len() <= backlog_max)?;
-        self.pop_turn(*turn)
+        self.pop_turn(*turn, false)
     }
 
-    fn pop_turn(&mut self, turn: Turn) -> Option<Queued<T>> {
+    fn pop_turn(&mut self, turn: Turn, newest: bool) -> Option<Queued<T>> {
         let class = self.turns.remove(&turn)?;
         let items = self.items.get_mut(&class)?;
-        let queued = items.pop_front()?;
+        let queued = if newest { items.pop_back() } else { items.pop_front() }?;
         self.len -= 1;
-        match items.front().map(|next| next.cost) {
+        // The next item from the back is not known yet, so the class pays for the one that it took.
+        match items.front().map(|next| if newest { queued.cost } else { next.cost }) {
             Some(cost) => self.schedule(class, turn.1 + cost),
             None => _ = self.items.remove(&class),
         }

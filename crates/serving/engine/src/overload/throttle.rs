@@ -1,8 +1,10 @@
-//! Decides which requests of one runtime start, wait, or are shed. It reads no clock: each round reports its own length.
+//! Decides which requests of one runtime start, wait, or are shed. It reads no clock: each round reports its own
+//! length.
 //!
-//! The allowance of starts per round halves after a long round and grows after a short one. A request that waits too long is shed, and
-//! as in CoDel the limit is shorter for a standing queue than for a burst. The 503 responses are paced, because a client that retries
-//! at once would otherwise use the CPU for rejections.
+//! The allowance of starts per round halves after a long round and grows after a short one. A request that waits too
+//! long is shed, and as in `CoDel` the limit is shorter for a standing queue than for a burst. The 503 responses are
+//! paced, because a client that retries at once would otherwise use the CPU for rejections. A key that is being shed
+//! has its newest requests served first.
 
 use super::fair_queue::{Class, FairQueue, Queued};
 use ledger::model::Priority;
@@ -10,14 +12,16 @@ use tokio::sync::oneshot::Sender;
 
 /// The longest acceptable round. A request needs about five rounds from its first byte to its response.
 const TARGET_DELAY_US: u64 = 5_000;
-/// If rounds are longer than this with the smallest allowance, running requests use all of the CPU, and backlogs stop starting.
+/// The round length above which backlogs are paused. If rounds take this long with the smallest allowance, running
+/// requests already use all of the CPU.
 pub(super) const PAUSE_DELAY_US: u64 = 10_000;
 /// The largest allowance, in units of work per round.
 const ALLOWANCE_MAX: u64 = 128;
-/// During a pause, one request starts per round if its class has at most this many waiting.
+/// The largest backlog of a class that can still start requests during a pause, at one request per round.
 const SMALL_BACKLOG: usize = 8;
 
-/// A queue that has not been empty for this long is a standing queue. Until then, this is also the longest wait.
+/// The time after which a queue that has not been empty counts as a standing queue. Until then, this is also the
+/// longest wait.
 const BURST_US: u64 = 2_000_000;
 /// The longest wait in a standing queue.
 const STANDING_WAIT_US: u64 = 500_000;
@@ -25,12 +29,14 @@ const STANDING_WAIT_US: u64 = 500_000;
 const CROWDED_WAIT_US: u64 = 100_000;
 /// The interval of the check for requests that have waited too long.
 const EXPIRY_INTERVAL_US: u64 = 25_000;
-/// The most that one round adds to a wait. A longer round means that the process was stopped, which is not overload.
+/// The maximum time that one round adds to a wait. A longer round means that the process was stopped, which is not
+/// overload.
 const ROUND_COUNTED_US: u64 = 100_000;
 
-/// While other requests wait to start, one unit of work is rejected per this interval. That takes about 3% of a core.
-const REJECTION_INTERVAL_US: u64 = 1_000;
-/// A shed request gets its 503 within this time, whatever the pace.
+/// The interval at which one unit of work is rejected while other requests wait to start. This rate takes about 3% of a
+/// core.
+const REJECTION_INTERVAL_US: u64 = 2_000;
+/// The maximum delay before a shed request receives its 503, regardless of pacing.
 const REJECTION_DELAY_MAX_US: u64 = 30_000_000;
 
 /// The outcome of a wait.
@@ -43,17 +49,19 @@ pub enum Verdict {
 pub(super) struct Throttle {
     /// The units of work that may start in each round.
     allowance: u64,
-    /// The part of the allowance that this round has left.
+    /// The part of the allowance that is left in this round.
     credit: u64,
     /// The number of exempt requests in this round.
     exempt: u64,
     waiting: FairQueue<Sender<Verdict>>,
     /// The shed requests that have not had their response yet.
     shed: FairQueue<Sender<Verdict>>,
-    /// The number of requests that both queues should hold at most.
+    /// The maximum number of requests that this throttle and the runtime's other throttle should hold together.
     capacity: usize,
+    /// The number of requests that the other throttle holds.
+    held_elsewhere: usize,
     has_rounds: bool,
-    /// The sum of all rounds. The following times are on this clock.
+    /// The total length of all rounds. The following times are on this clock.
     clock_us: u64,
     last_empty_us: u64,
     next_expiry_us: u64,
@@ -69,6 +77,7 @@ impl Throttle {
             waiting: FairQueue::new(),
             shed: FairQueue::new(),
             capacity,
+            held_elsewhere: 0,
             has_rounds: false,
             clock_us: 0,
             last_empty_us: 0,
@@ -93,34 +102,49 @@ impl Throttle {
         self.waiting.push(Queued { class, cost, since_us: self.clock_us, item: verdict });
     }
 
+    /// Returns the number of requests that occupy a connection while they wait to start or for their 503.
+    pub(super) fn held(&self) -> usize {
+        self.waiting.len() + self.shed.len()
+    }
+
+    pub(super) fn set_held_elsewhere(&mut self, requests: usize) {
+        self.held_elsewhere = requests;
+    }
+
     pub(super) fn is_standing(&self) -> bool {
         self.clock_us - self.last_empty_us >= BURST_US
     }
 
-    /// Returns whether the caller must start reporting rounds. The credit is renewed before it runs out, so normal traffic never waits.
+    /// Returns whether the caller must start reporting rounds. The credit is renewed before it runs out, so normal
+    /// traffic never waits.
     pub(super) fn start_rounds(&mut self) -> bool {
         let is_needed = !self.has_rounds && (self.credit <= self.allowance / 2 || !self.waiting.is_empty());
         self.has_rounds |= is_needed;
         is_needed
     }
 
+    /// Adds time that counts toward the waits of requests, but is not part of a round.
+    pub(super) fn pass_time(&mut self, elapsed_us: u64) {
+        self.clock_us += elapsed_us.min(ROUND_COUNTED_US);
+    }
+
     /// Ends a round of this length, and starts or sheds requests. Returns whether the caller must report another round.
     pub(super) fn end_round(&mut self, delay_us: u64) -> bool {
-        self.clock_us += delay_us.min(ROUND_COUNTED_US);
+        self.pass_time(delay_us);
         self.allowance = next_allowance(self.allowance, delay_us);
         self.credit = self.allowance + std::mem::take(&mut self.exempt);
         self.expire();
         self.start_waiting();
-        if self.waiting.is_empty() {
-            self.last_empty_us = self.clock_us;
-        }
         self.reject_shed();
         self.has_rounds = !self.waiting.is_empty() || !self.shed.is_empty();
+        if !self.has_rounds {
+            self.last_empty_us = self.clock_us;
+        }
         self.has_rounds
     }
 
     fn is_crowded(&self) -> bool {
-        self.waiting.len() + self.shed.len() > self.capacity
+        self.held() + self.held_elsewhere > self.capacity
     }
 
     fn expire(&mut self) {
@@ -129,13 +153,12 @@ impl Throttle {
         }
         self.next_expiry_us = self.clock_us + EXPIRY_INTERVAL_US;
         let wait_max_us = match self.is_standing() {
-            true if self.waiting.len() > self.capacity => CROWDED_WAIT_US,
+            true if self.waiting.len() + self.held_elsewhere > self.capacity => CROWDED_WAIT_US,
             true => STANDING_WAIT_US,
             false => BURST_US,
         };
         for mut queued in self.waiting.take_older(self.clock_us.saturating_sub(wait_max_us)) {
-            // Rejections are shared by key alone, so that no flood delays the 503 of another key.
-            queued.class.priority = Priority(0);
+            queued.class = class_when_shed(queued.class);
             self.shed.push(queued);
         }
         for queued in self.shed.take_older(self.clock_us.saturating_sub(REJECTION_DELAY_MAX_US)) {
@@ -149,8 +172,11 @@ impl Throttle {
         {
             let _ = queued.item.send(Verdict::Start);
         }
+        // Part of the backlog of a key that is being shed will be shed regardless of order. Its newest requests are
+        // still in the CPU caches and have live clients.
+        let newest_first = |class: Class| self.shed.contains(class_when_shed(class));
         while self.credit > 0
-            && let Some(queued) = self.waiting.pop()
+            && let Some(queued) = self.waiting.pop_in_order(newest_first)
         {
             // A request whose client has disconnected costs nothing.
             if queued.item.send(Verdict::Start).is_ok() {
@@ -159,9 +185,10 @@ impl Throttle {
         }
     }
 
-    /// Sends the 503 responses that the pace allows, those that unused credit pays for, and those over the capacity.
+    /// Sends the 503 responses that pacing or unused credit allows, plus any that are needed to stay within the
+    /// capacity.
     fn reject_shed(&mut self) {
-        // The pace does not save up for more than one long round.
+        // Unused pacing time accumulates for at most one long round.
         self.next_rejection_us = self.next_rejection_us.max(self.clock_us.saturating_sub(PAUSE_DELAY_US));
         let mut spare = self.credit;
         while (self.next_rejection_us <= self.clock_us || spare > 0 || self.is_crowded())
@@ -177,6 +204,12 @@ impl Throttle {
             }
         }
     }
+}
+
+/// Returns the class of a request in the rejection queue. That queue ignores priority, so that no flood delays another
+/// key's 503.
+fn class_when_shed(class: Class) -> Class {
+    Class { priority: Priority(0), ..class }
 }
 
 fn next_allowance(allowance: u64, delay_us: u64) -> u64 {

@@ -1,4 +1,4 @@
-//! Finds where the replicas of a model are: in a list, by DNS, at Kubernetes, or by a command.
+//! Discovers the addresses of a model's replicas from a static list, DNS, Kubernetes or a command.
 
 use ledger::state::REPLICAS_MAX;
 use reqwest::Url;
@@ -17,11 +17,13 @@ use tokio::io::AsyncReadExt;
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
 const PRINTED_BYTES_MAX: u64 = 1 << 20;
 
-/// How the C libraries of Linux and macOS say that a name has no address, as a headless Service has none without pods. Only their words tell
-/// that from a resolver that does not answer.
+/// The messages with which the C libraries of Linux and macOS report that a name has no address.
+///
+/// A headless Service without pods has no address. Only the message text distinguishes this case from an unresponsive
+/// resolver.
 const NO_ADDRESS: [&str; 4] = ["not known", "No address", "does not resolve", "no usable address"];
 
-/// Addresses as `HOST:PORT`, and whether whoever names each takes it for ready.
+/// The discovered `HOST:PORT` addresses, each with whether the discovery source reports it as ready.
 pub(super) type Found = BTreeMap<Arc<str>, bool>;
 
 pub(super) struct Finder {
@@ -35,7 +37,7 @@ impl Finder {
         Self { config, base, of_kubernetes: None }
     }
 
-    /// Those that are there now, or why nobody knows.
+    /// Returns the current replica addresses, or the reason that discovery failed.
     pub(super) async fn find(&mut self) -> Result<Found, String> {
         let port = self.base.port_or_known_default().unwrap_or(80);
         let found = async {
@@ -47,16 +49,16 @@ impl Finder {
                 FindReplicas::Kubernetes => Ok(endpoints(&self.slices().await?, port)),
             }
         };
-        let found = tokio::time::timeout(FOUND_WITHIN, found).await.map_err(|_| "the search took more than 10 s")??;
+        let found = tokio::time::timeout(FOUND_WITHIN, found).await.map_err(|_| "discovery timed out after 10 s")??;
         if found.len() > REPLICAS_MAX {
-            return Err(format!("{} were found, and a model has {REPLICAS_MAX} at the most", found.len()));
+            return Err(format!("found {} replicas, but a model can have at most {REPLICAS_MAX}", found.len()));
         }
         Ok(found)
     }
 
-    /// The EndpointSlices of the Service. Its token is read each time, since Kubernetes replaces it.
+    /// Fetches the Service's `EndpointSlice` objects. The token is read on every call, because Kubernetes rotates it.
     async fn slices(&mut self) -> Result<Value, String> {
-        let (namespace, name) = self.config.service().ok_or("`service` is no NAMESPACE/NAME")?;
+        let (namespace, name) = self.config.service().ok_or("`service` must have the form NAMESPACE/NAME")?;
         let dir = Path::new(&self.config.kubernetes_dir);
         let client = match self.of_kubernetes.take() {
             Some(client) => client,
@@ -77,7 +79,7 @@ impl Finder {
         let answer = request
             .send()
             .await
-            .map_err(|_| "Kubernetes cannot be reached at `kubernetes_url`, or `ca.crt` is not of it")?;
+            .map_err(|_| "cannot connect to the Kubernetes API; check `kubernetes_url` and `ca.crt`")?;
         self.of_kubernetes = Some(client);
         match answer.status().as_u16() {
             200 => answer
@@ -85,22 +87,25 @@ impl Finder {
                 .await
                 .ok()
                 .filter(|list| list["items"].is_array())
-                .ok_or_else(|| "Kubernetes sent no list".to_owned()),
-            401 | 403 => {
-                Err(format!("Kubernetes refuses: let the gateway's service account list endpointslices in {namespace}"))
-            }
-            status => Err(format!("Kubernetes answers with {status}")),
+                .ok_or_else(|| "the Kubernetes API did not return a list of endpoints".to_owned()),
+            401 | 403 => Err(format!(
+                "the Kubernetes API denied access; allow the gateway's service account to list \
+                 endpointslices in namespace {namespace}"
+            )),
+            status => Err(format!("the Kubernetes API returned HTTP status {status}")),
         }
     }
 }
 
-/// Addresses with spaces, commas or line breaks between them; `#` begins a comment.
+/// Parses addresses that are separated by whitespace, commas or semicolons. `#` starts a comment.
 fn listed(text: &str, port: u16) -> Result<Found, String> {
     let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.split('#').next().unwrap_or_default());
     let words = lines.flat_map(|line| line.split([' ', '\t', ',', ';'])).filter(|word| !word.trim().is_empty());
-    // What a command printed by mistake may be a secret.
-    let read =
-        |(at, word)| replica_address(word, port).ok_or_else(|| format!("word {} of the list is no HOST:PORT", at + 1));
+    // The error omits the entry, because a command may have printed a secret by mistake.
+    let read = |(at, word)| {
+        replica_address(word, port)
+            .ok_or_else(|| format!("entry {} of the replica list is not in the form HOST:PORT", at + 1))
+    };
     words.enumerate().map(|word| Ok((read(word)?.into(), true))).collect()
 }
 
@@ -108,9 +113,9 @@ async fn resolved(host: &str, port: u16) -> Result<Found, String> {
     let all: Vec<SocketAddr> = match tokio::net::lookup_host(format!("{host}:{port}")).await {
         Ok(all) => all.collect(),
         Err(cause) if NO_ADDRESS.iter().any(|words| cause.to_string().contains(words)) => Vec::new(),
-        Err(cause) => return Err(format!("DNS does not say where {host} is: {cause}")),
+        Err(cause) => return Err(format!("DNS lookup of {host} failed: {cause}")),
     };
-    // A machine with an address of each kind is one replica.
+    // A machine with both an IPv4 and an IPv6 address must count as one replica.
     let has_v4 = all.iter().any(SocketAddr::is_ipv4);
     Ok(all
         .iter()
@@ -119,9 +124,10 @@ async fn resolved(host: &str, port: u16) -> Result<Found, String> {
         .collect())
 }
 
-/// What a command of the node's file prints. What it has to complain about goes where the log goes.
+/// Runs a command from the node's configuration file and returns its standard output. Its standard error goes to the
+/// same place as the log.
 async fn printed(command: &str) -> Result<String, String> {
-    let failed = |cause: std::io::Error| format!("`command` cannot be run or read: {cause}");
+    let failed = |cause: std::io::Error| format!("cannot run `command` or read its output: {cause}");
     let mut shell = tokio::process::Command::new("sh");
     let mut child = shell
         .args(["-c", command])
@@ -134,21 +140,24 @@ async fn printed(command: &str) -> Result<String, String> {
     if let Some(pipe) = child.stdout.take()
         && pipe.take(PRINTED_BYTES_MAX).read_to_string(&mut text).await.map_err(failed)? as u64 == PRINTED_BYTES_MAX
     {
-        return Err("`command` prints more than 1 MB".to_owned());
+        return Err("`command` printed more than 1 MB".to_owned());
     }
     let status = child.wait().await.map_err(failed)?;
-    if status.success() { Ok(text) } else { Err(format!("`command` ended with {status}")) }
+    if status.success() { Ok(text) } else { Err(format!("`command` failed with {status}")) }
 }
 
-/// The pods of EndpointSlices, but for those that are being ended. Of several ports it is the one with this number, else the first.
+/// Returns the pod addresses in a list of `EndpointSlice` objects, excluding terminating pods. Uses `port` if a slice
+/// lists it, and otherwise the slice's first port.
 ///
-/// Source: `EndpointConditions` of discovery.k8s.io/v1, where an absent `ready` means yes, and an absent `terminating` no.
+/// Source: `EndpointConditions` in discovery.k8s.io/v1. An absent `ready` means true, and an absent `terminating` means
+/// false.
 fn endpoints(list: &Value, port: u16) -> Found {
     let each = |all: &'_ Value| all.as_array().cloned().unwrap_or_default();
     let mut slices = each(&list["items"]);
-    // A pod with an address of each kind stands in two slices.
+    // A dual-stack pod appears in two slices. Prefer its IPv4 address.
     slices.sort_by_key(|slice| slice["addressType"] != "IPv4");
-    let (mut found, mut pods) = (Found::new(), BTreeSet::new());
+    let mut found = Found::new();
+    let mut pods = BTreeSet::new();
     for slice in slices {
         let ports: Vec<u16> =
             each(&slice["ports"]).iter().filter_map(|one| one["port"].as_u64()?.try_into().ok()).collect();
@@ -175,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_one_replica_until_it_is_being_ended() {
+    fn a_pod_is_one_replica_until_it_is_terminating() {
         let pod = |uid: &str, address: &str, conditions| json!({"addresses": [address], "conditions": conditions, "targetRef": {"uid": uid}});
         let list = json!({"items": [
             {"addressType": "IPv6", "ports": [{"port": 8000}], "endpoints": [pod("a", "fd00::1", json!({})), pod("d", "fd00::4", json!({}))]},
@@ -193,9 +202,10 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_read_as_commands_print_it() {
+    fn a_replica_list_is_parsed_from_command_output() {
         let found = listed("\u{feff}# the GPUs\r\na:1, b\r\n\r\nhttp://c:3/v1 a:1 # again\n", 2).unwrap();
         assert_eq!(pairs(&found), [("a:1", true), ("b:2", true), ("c:3", true)]);
-        assert_eq!(listed("a:1 token=hunter2", 2).unwrap_err(), "word 2 of the list is no HOST:PORT");
+        let problem = listed("a:1 token=hunter2", 2).unwrap_err();
+        assert_eq!(problem, "entry 2 of the replica list is not in the form HOST:PORT");
     }
 }

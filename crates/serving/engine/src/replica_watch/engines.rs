@@ -1,4 +1,4 @@
-//! Asks one engine whether it is well, how large it is, and what it runs. Which engine it is shows in what it answers.
+//! Queries an inference engine for its health, capacity and load. The type of engine is inferred from its responses.
 
 use super::gauges;
 use crate::routing::Target;
@@ -14,18 +14,18 @@ use store::config::Replicas;
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 
-/// The slots of llama.cpp where nobody chose a number; these share one context. Source: `--parallel` and `--kv-unified` in its
-/// `tools/server/README.md`.
+/// The default number of llama.cpp slots. The default slots share one context. Source: `--parallel` and `--kv-unified`
+/// in llama.cpp's `tools/server/README.md`.
 const LLAMA_SHARED_SLOTS: u32 = 4;
 
-/// Why an engine did not say what it was asked.
+/// The reason that a query to an engine failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Trouble {
-    #[error("it takes no connection")]
+    #[error("the replica is not accepting connections")]
     Unreachable,
-    #[error("it does not answer within 5 s")]
+    #[error("the replica did not respond within 5 s")]
     Late,
-    #[error("its {0} answers with {1}")]
+    #[error("the replica's {0} endpoint returned HTTP status {1}")]
     Status(&'static str, u16),
 }
 
@@ -37,7 +37,8 @@ pub(super) struct Engine<'a> {
 }
 
 impl Engine<'_> {
-    /// vLLM, SGLang, llama.cpp and TGI have `/health`; any other is asked for its models.
+    /// Checks the engine's health. vLLM, `SGLang`, llama.cpp and TGI provide `/health`. Other engines are checked by
+    /// listing their models.
     pub(super) async fn health(&self) -> Result<(), Trouble> {
         let (path, status) = match self.get("/health").await?.0 {
             StatusCode::NOT_FOUND => ("/v1/models", self.get("/v1/models").await?.0),
@@ -46,7 +47,7 @@ impl Engine<'_> {
         if status.is_success() { Ok(()) } else { Err(Trouble::Status(path, status.as_u16())) }
     }
 
-    /// Its slots and its memory, as far as it says them elsewhere than in its metrics.
+    /// Returns the engine's slot count and KV cache size, as far as endpoints other than `/metrics` report them.
     pub(super) async fn size(&self) -> Result<Reading, Trouble> {
         for path in ["/props", "/get_server_info", "/info", "/api/version"] {
             let (status, text) = self.get(path).await?;
@@ -58,7 +59,7 @@ impl Engine<'_> {
         Ok(Reading::default())
     }
 
-    /// What it runs now. The operator's word on its size counts before its own.
+    /// Returns the engine's current load. A configured capacity overrides the capacity that the engine reports.
     pub(super) async fn reading(&self, size: Reading, config: &Replicas) -> Result<Reading, Trouble> {
         let (status, text) = self.get("/metrics").await?;
         if status == StatusCode::SERVICE_UNAVAILABLE {
@@ -73,7 +74,7 @@ impl Engine<'_> {
         })
     }
 
-    /// Asks for a path beside the version of its API.
+    /// Sends a GET request for `path`, relative to the base URL without its `/v1` suffix.
     async fn get(&self, path: &str) -> Result<(StatusCode, String), Trouble> {
         let mut url = self.base.clone();
         let root = self.base.path().trim_end_matches('/');
@@ -90,8 +91,15 @@ impl Engine<'_> {
     }
 }
 
-/// Sources: `GET /props` of llama.cpp; `get_server_info` in SGLang's `http_server.py`; `Info` in TGI's `router/src/lib.rs`, whose later
-/// releases name no memory; Ollama's FAQ, by which it runs one request at a time unless `OLLAMA_NUM_PARALLEL` says more, which no route tells.
+/// Extracts an engine's capacity from its response for `path`.
+///
+/// Sources:
+///
+/// - llama.cpp: `GET /props`.
+/// - `SGLang`: `get_server_info` in `http_server.py`.
+/// - TGI: `Info` in `router/src/lib.rs`. Later releases do not report the memory size.
+/// - Ollama: the FAQ. Ollama runs one request at a time unless `OLLAMA_NUM_PARALLEL` is higher, and no route reports
+///   that setting.
 fn size_in(path: &str, said: &Value) -> Option<Reading> {
     let number =
         |value: &Value| value.as_u64().and_then(|number| u32::try_from(number).ok()).filter(|&number| number > 0);
@@ -117,9 +125,9 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn each_engine_says_its_size_in_its_own_place() {
-        // As llama.cpp b9222 answered with `--parallel 2 --ctx-size 4096`.
-        let llama = serde_json::from_str(include_str!("../../../tests/replicas/llama_props.json")).unwrap();
+    fn each_engine_reports_its_capacity_in_its_own_location() {
+        // Recorded from llama.cpp b9222 with `--parallel 2 --ctx-size 4096`.
+        let llama = serde_json::from_str(include_str!("../../../../../tests/replicas/llama_props.json")).unwrap();
         for (path, said, size) in [
             ("/props", llama, Some((Some(2), Some(4_096)))),
             (

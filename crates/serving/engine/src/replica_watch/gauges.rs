@@ -1,7 +1,7 @@
-//! What the `/metrics` of an engine say of its requests and its KV memory.
+//! Parses request counts and KV cache usage from an inference engine's `/metrics`.
 //!
-//! Sources: `vllm/v1/metrics/loggers.py` of vLLM, the scheduler's collector in `python/sglang/srt` of SGLang, `backends/v3/src/backend.rs` of
-//! TGI, and a recording of llama.cpp.
+//! Sources: `vllm/v1/metrics/loggers.py` in vLLM, the scheduler's collector in `python/sglang/srt` in `SGLang`,
+//! `backends/v3/src/backend.rs` in TGI, and a recording of llama.cpp.
 
 use ledger::entry::Reading;
 use std::collections::BTreeMap;
@@ -11,17 +11,17 @@ const RUNNING: [&str; 4] =
 const WAITING: [&str; 4] =
     ["vllm:num_requests_waiting", "sglang:num_queue_reqs", "llamacpp:requests_deferred", "tgi_queue_size"];
 
-/// From 0 to 1. The second is what earlier releases of vLLM call it.
+/// The metrics for KV cache utilization, from 0 to 1. Earlier vLLM releases use the second name.
 const PART_USED: [&str; 3] = ["vllm:kv_cache_usage_perc", "vllm:gpu_cache_usage_perc", "sglang:token_usage"];
 const TOKENS_USED: [&str; 2] = ["sglang:num_used_tokens", "tgi_batch_current_max_tokens"];
 
-/// Has the size of the memory in its labels.
+/// The vLLM metric whose labels contain the KV cache size.
 const VLLM_CACHE: &str = "vllm:cache_config_info";
 const TOKENS: [&str; 2] = [VLLM_CACHE, "sglang:max_total_num_tokens"];
 
-/// Reads them, over what is known of the engine's `size`.
+/// Parses an engine's metrics. `size` supplies the capacity values that the metrics do not report.
 pub(super) fn read(text: &str, size: Reading) -> Reading {
-    // One server may run several engines side by side, which add up; the GPUs of one engine all say the same.
+    // One server can run several engines, whose values are summed. All GPUs of one engine report the same value.
     let mut values: BTreeMap<&str, BTreeMap<&str, f64>> = BTreeMap::new();
     for (name, labels, value) in text.lines().filter_map(sample) {
         let engine = label(labels, "engine").or_else(|| label(labels, "dp_rank")).unwrap_or_default();
@@ -42,7 +42,7 @@ pub(super) fn read(text: &str, size: Reading) -> Reading {
     }
 }
 
-/// The name, the labels and the value of a line that is of interest.
+/// Parses a line into its name, labels and value. Returns `None` for metrics that are not used.
 fn sample(line: &str) -> Option<(&str, &str, f64)> {
     let (name, rest) = line.split_at(line.find(['{', ' '])?);
     [&RUNNING[..], &WAITING, &PART_USED, &TOKENS_USED, &TOKENS].into_iter().find(|names| names.contains(&name))?;
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_engine_is_read_by_its_own_names() {
+    fn each_engine_is_parsed_by_its_own_metric_names() {
         let vllm = r#"# TYPE vllm:num_requests_running gauge
 vllm:num_requests_running{engine="0",model_name="a b}"} 3.0
 vllm:num_requests_running{engine="1",model_name="a b}"} 4.0
@@ -84,8 +84,8 @@ sglang:num_queue_reqs{model_name="m",tp_rank="0"} 3.0
 sglang:token_usage{model_name="m",tp_rank="0"} 0.66
 sglang:max_total_num_tokens{model_name="m",tp_rank="0"} 50000.0"#;
         let tgi = "tgi_queue_size 2\ntgi_batch_current_size 5\ntgi_batch_current_max_tokens 6000 1700000000\n";
-        // As llama.cpp b9222 answered with three requests for two slots.
-        let llama = include_str!("../../../tests/replicas/llama_metrics.txt");
+        // Recorded from llama.cpp b9222 with three requests and two slots.
+        let llama = include_str!("../../../../../tests/replicas/llama_metrics.txt");
         let size = Reading { slots: Some(2), kv_tokens: Some(4_096), ..Reading::default() };
         for (text, expected) in [
             (vllm, (Some(32_000), Some(7), 1, Some(12_000))),

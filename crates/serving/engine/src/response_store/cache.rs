@@ -1,4 +1,5 @@
-//! Answers of the cache: kept as those under idempotency keys are, under the hash of their request. The ledger says which node has one.
+//! The response cache. Cached responses are stored like idempotent responses, keyed by the hash of the request. The
+//! ledger records which node has each response.
 
 use super::{AnswerRight, AnswerStore, ClaimResult, KeyedRequest, StoredAnswer, remove};
 use bytes::Bytes;
@@ -9,30 +10,36 @@ use ledger::state::CLAIMS_MAX;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::cache_terms::CacheTerms;
+use store::cache_settings::CacheTerms;
 use store::prices::Terms;
 use store::usage::{Billed, RequestId};
 
-/// The maximum time that a request waits for the cache, or for an identical request in flight, before it is served without the cache. A
-/// decision by the leader and a fetch from another node take about 1 s at the largest supported distance (150 ms).
+/// The maximum time that a request waits for the cache, or for an identical request in flight, before it is served
+/// without the cache.
+///
+/// A decision by the leader and a fetch from another node take about 1 s at the largest supported distance (150 ms).
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// Claims are counted at one of so many misses. Half of them stay for idempotency keys, which are refused without one.
+/// The number of cache misses between two counts of the ledger's claims.
+///
+/// Half of the claim limit is kept for idempotency keys, because a request with an idempotency key is rejected if it
+/// cannot get a claim.
 const COUNT_EVERY: usize = 4_096;
 
-/// Among the headers of a stored answer: what it used.
+/// The header of a stored response that records its usage.
 const USED: &str = "x-tokligence-used";
 
-/// What the cache has for a request.
+/// The result of a cache lookup.
 pub enum Cached {
-    /// Its answer, and what that used, with what its vendor takes for writing a cache.
+    /// The cached response, its usage and its provider's prompt cache write percentages.
     Hit(StoredAnswer, Box<Usage>, [u64; 2]),
-    /// Nothing: this request's answer is to be kept.
+    /// No response is cached, so this request's response should be stored.
     Miss(AnswerRight),
 }
 
 impl AnswerStore {
-    /// Looks for the answer with this name, unless a `new` one is wanted. Nothing where the cache cannot say, or is full.
+    /// Looks up the cached response for the request hash `name`. If `new` is set, any cached response is bypassed.
+    /// Returns `None` if the cache is unavailable or full.
     pub async fn cached(
         self: &Arc<Self>,
         terms: &CacheTerms,
@@ -40,10 +47,11 @@ impl AnswerStore {
         id: RequestId,
         new: bool,
     ) -> Option<Cached> {
-        let (key, asked) = (std::array::from_fn(|at| name[at]), std::array::from_fn(|at| name[16 + at]));
+        let key = std::array::from_fn(|at| name[at]);
+        let asked = std::array::from_fn(|at| name[16 + at]);
         let keyed = KeyedRequest { owner: owner(terms.scope), key, asked };
         let look = async {
-            // Others may claim it between two steps.
+            // Another request can claim the key between two steps, so try several times.
             for _ in 0..3 {
                 if let Some(claim) = self.standing(key) {
                     if claim.asked == asked
@@ -52,7 +60,7 @@ impl AnswerStore {
                     {
                         return hit(stored);
                     }
-                    // Its answer was none to keep, has made room, or is on a node that is gone.
+                    // The response was not cacheable, was evicted or is on a node that is gone.
                     self.leader.propose(vec![Op::Release { key, request: claim.request }]).await.ok()?;
                 }
                 if !self.has_claims_left() {
@@ -77,25 +85,26 @@ impl AnswerStore {
         !self.is_full.load(Ordering::Relaxed)
     }
 
-    /// The longest that an answer stays on the disk.
+    /// Returns the maximum time that a response stays on disk, in seconds.
     pub fn lasts_s(&self) -> u64 {
         self.hours.saturating_mul(3_600)
     }
 
-    /// How many answers of a cache this node has, and their bytes.
+    /// Returns the number and total size in bytes of this node's responses in a cache.
     pub fn cached_of(&self, scope: Scope) -> (u64, u64) {
         self.room.held_by(owner(scope))
     }
 
-    /// Removes those from this node's disk.
+    /// Deletes a cache's responses from this node's disk.
     pub async fn remove_cached(&self, scope: Scope) {
         let paths: Vec<_> = self.room.forget(owner(scope)).into_iter().map(|name| self.path(name)).collect();
-        // What stays is never read again, and goes with its hour.
+        // A file that cannot be deleted is never read again, and is removed with its hour's directory.
         let _ = tokio::task::spawn_blocking(move || remove(&paths)).await;
     }
 }
 
-/// A cache has a share of the disk of its own, beside that of its key's retries.
+/// Returns the owner ID of a cache. A cache has its own share of the disk, separate from its API key's idempotent
+/// responses.
 fn owner(scope: Scope) -> [u8; 16] {
     scope.id.map(|byte| !byte)
 }
@@ -103,13 +112,14 @@ fn owner(scope: Scope) -> [u8; 16] {
 fn hit(mut stored: StoredAnswer) -> Option<Cached> {
     let (_, used) = stored.headers.remove(stored.headers.iter().position(|(name, _)| name == USED)?);
     let mut parts = used.splitn(3, ' ');
-    let (prompt, completion) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let prompt = parts.next()?.parse().ok()?;
+    let completion = parts.next()?.parse().ok()?;
     let (usage, terms) = Billed::parse(parts.next().unwrap_or_default())?.usage(prompt, completion)?;
     Some(Cached::Hit(stored, Box::new(usage), terms.cache_write_percent))
 }
 
 impl StoredAnswer {
-    /// The same with what it used, by which it is priced when it is given again.
+    /// Attaches the usage by which the response is priced when it is served from the cache.
     #[must_use]
     pub fn having_used(mut self, usage: &Usage, cache_write_percent: [u64; 2]) -> Self {
         // A hit is charged at the requested model's price, whichever model produced the response.
@@ -119,7 +129,7 @@ impl StoredAnswer {
         self
     }
 
-    /// Takes its body out.
+    /// Takes the body out of the stored response, leaving it empty.
     pub fn take_body(&mut self) -> Bytes {
         std::mem::take(&mut self.body).into()
     }

@@ -1,4 +1,5 @@
-//! What answers take of this node's disk, by the API key that they belong to. A file takes whole blocks, however short it is.
+//! Tracks the disk space that stored responses use on this node, per API key. File sizes are rounded up to whole
+//! blocks.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
@@ -7,19 +8,19 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use store::disk_share::{reserve, to_free};
 
-/// What file systems give out at the least.
+/// The smallest unit of space that file systems allocate.
 const BLOCK: u64 = 4_096;
 
-/// What of a file is read for its head.
+/// The number of bytes that are read from a file to find its head.
 const HEAD_MAX: u64 = 4_096;
 
-/// An API key's id; zeros for answers of builds that did not note it.
+/// The ID of an API key. It is all zeros for responses from builds that did not record the owner.
 pub(super) type Owner = [u8; 16];
 
-/// The id of a request, which names its answer. Ids grow with time.
+/// A request ID, which is also the file name of the response. IDs increase over time.
 pub(super) type Name = [u8; 16];
 
-/// The answers that are on the disk.
+/// The disk usage of the stored responses.
 #[derive(Debug)]
 pub(super) struct DiskSpace {
     most: u64,
@@ -35,12 +36,12 @@ struct StoredSize {
 #[derive(Debug, Default)]
 struct OwnedFiles {
     total: u64,
-    /// What each takes, the oldest first.
+    /// The size of each response, oldest first.
     answers: BTreeMap<Name, u64>,
 }
 
 impl DiskSpace {
-    /// DiskSpace for so many bytes.
+    /// Creates a tracker with a capacity of `most` bytes.
     pub(super) fn new(most: u64) -> Self {
         Self { most, held: Mutex::default() }
     }
@@ -49,11 +50,12 @@ impl DiskSpace {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts an answer of so many bytes, and says which have to go for it: the oldest of its owner, and then the oldest of all. None
-    /// when there is no room for it even then.
+    /// Accounts for a new response and returns the responses to evict: first the owner's oldest, then the oldest
+    /// overall. Returns `None` if the response does not fit even after eviction.
     pub(super) fn take(&self, owner: Owner, name: Name, bytes: u64) -> Option<Vec<Name>> {
         let size = bytes.div_ceil(BLOCK) * BLOCK;
-        let (mut held, mut gone) = (self.held(), Vec::new());
+        let mut held = self.held();
+        let mut gone = Vec::new();
         loop {
             let own = held.owners.get(&owner).map_or(0, |owned| owned.total);
             let whose = match to_free(own, held.total, size, self.most)? {
@@ -67,12 +69,12 @@ impl DiskSpace {
         Some(gone)
     }
 
-    /// How many answers an owner has, and what they take.
+    /// Returns the number of an owner's responses and the space that they use.
     pub(super) fn held_by(&self, owner: Owner) -> (u64, u64) {
         self.held().owners.get(&owner).map_or((0, 0), |owned| (owned.answers.len() as u64, owned.total))
     }
 
-    /// Counts none of an owner's any more, and says which they were.
+    /// Stops tracking an owner's responses and returns their names.
     pub(super) fn forget(&self, owner: Owner) -> Vec<Name> {
         let mut held = self.held();
         let owned = held.owners.remove(&owner).unwrap_or_default();
@@ -80,7 +82,7 @@ impl DiskSpace {
         owned.answers.into_keys().collect()
     }
 
-    /// Counts no more what requests before this name have left.
+    /// Stops tracking the responses of all requests older than `name`.
     pub(super) fn forget_before(&self, name: Name) {
         let mut held = self.held();
         let held = &mut *held;
@@ -93,7 +95,7 @@ impl DiskSpace {
         });
     }
 
-    /// Counts what is there from before. Blocks.
+    /// Accounts for the responses that are already in `folder`. This function blocks.
     pub(super) fn look(&self, folder: &Path) -> io::Result<()> {
         let Ok(hours) = fs::read_dir(folder) else { return Ok(()) };
         for hour in hours {
@@ -103,7 +105,7 @@ impl DiskSpace {
                 let mut name = Name::default();
                 let is_answer =
                     file.file_name().to_str().is_some_and(|text| hex::decode_to_slice(text, &mut name).is_ok());
-                // One that is gone meanwhile takes nothing.
+                // A file that was deleted during the scan uses no space.
                 if let (true, Ok(about)) = (is_answer, file.metadata()) {
                     let size = about.len().div_ceil(BLOCK) * BLOCK;
                     self.held().add(owner(&file.path()).unwrap_or_default(), name, size);
@@ -114,7 +116,7 @@ impl DiskSpace {
     }
 }
 
-/// Whose answer a file holds.
+/// Reads the owner of a response file.
 fn owner(path: &Path) -> Option<Owner> {
     let mut head = Vec::new();
     File::open(path).ok()?.take(HEAD_MAX).read_to_end(&mut head).ok()?;
@@ -124,14 +126,14 @@ fn owner(path: &Path) -> Option<Owner> {
 impl StoredSize {
     fn add(&mut self, owner: Owner, name: Name, size: u64) {
         let owned = self.owners.entry(owner).or_default();
-        // One that was written while the folder was looked through is there twice.
+        // A response that was written during the directory scan is added twice.
         if owned.answers.insert(name, size).is_none() {
             owned.total += size;
             self.total += size;
         }
     }
 
-    /// Who has the oldest answer.
+    /// Returns the owner of the oldest response.
     fn oldest(&self) -> Option<Owner> {
         let first = |(owner, owned): (&Owner, &OwnedFiles)| owned.answers.keys().next().map(|name| (*name, *owner));
         self.owners.iter().filter_map(first).min().map(|(_, owner)| owner)
@@ -160,19 +162,20 @@ mod tests {
     }
 
     #[test]
-    fn short_answers_count_as_what_they_take_and_the_oldest_go_first() {
+    fn short_responses_count_their_disk_usage_and_the_oldest_are_evicted_first() {
         let room = DiskSpace::new(10 * BLOCK);
-        let (one, two) = ([1; 16], [2; 16]);
+        let one = [1; 16];
+        let two = [2; 16];
         for number in 0..5 {
             assert_eq!(room.take(one, name(number), 300), Some(vec![]), "{number}");
         }
-        // Alone it has half.
+        // A single owner can use half of the space.
         assert_eq!(room.take(one, name(5), 300), Some(vec![name(0)]));
         assert_eq!(room.take(two, name(6), 2 * BLOCK), Some(vec![]));
-        // Beside another it has a third, and a file of two blocks has to go for one of two.
+        // With two owners, the second can use a third. Its two-block file is evicted for another two-block file.
         assert_eq!(room.take(two, name(7), BLOCK + 1), Some(vec![name(6)]));
         assert_eq!(room.take(two, name(7), 4 * BLOCK), None);
-        // Nine of ten are taken: the oldest of all goes for a newcomer.
+        // Once nine of ten blocks are used, the oldest response overall is evicted for a new owner.
         assert_eq!(room.take([3; 16], name(8), 1), Some(vec![]));
         assert_eq!(room.take([4; 16], name(9), 1), Some(vec![]));
         assert_eq!(room.take([5; 16], name(10), 1), Some(vec![name(1)]));

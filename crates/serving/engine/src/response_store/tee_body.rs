@@ -1,5 +1,5 @@
-//! The body of a reply that is copied as it passes, and kept before the client sees its end. When the client leaves, the
-//! rest is read all the same.
+//! A response body that is copied while it is sent, and stored before the client receives its end. If the client
+//! disconnects, the rest of the body is still read.
 
 use super::{AnswerRight, StoredAnswer};
 use axum::body::Body;
@@ -12,12 +12,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::runtime::Handle;
 
-/// The body.
+/// A response body that stores a copy of itself.
 pub struct CopiedBody {
-    /// Gone once it has ended.
+    /// The wrapped body, or `None` after it has ended.
     inner: Option<Body>,
     copy: Option<Copy>,
-    /// The last bytes, which wait until the answer is kept.
+    /// The future that stores the response, and the last chunk, which is held back until the future completes.
     held: Option<(BoxFuture<'static, ()>, Option<Bytes>)>,
 }
 
@@ -28,7 +28,7 @@ struct Copy {
 }
 
 impl Copy {
-    /// Takes in what passes; false once it is more than is kept.
+    /// Appends a chunk to the copy. Returns `false` if the copy would exceed the size limit.
     fn add(&mut self, data: &[u8]) -> bool {
         let has_room = self.bytes.len() + data.len() <= self.right.bytes_max();
         if has_room {
@@ -43,18 +43,18 @@ impl Copy {
 }
 
 impl CopiedBody {
-    /// Has a reply copied on its way out.
+    /// Wraps a response so that its body is copied while it is sent.
     pub fn wrap(response: Response<Body>, right: AnswerRight) -> Response<Body> {
         let (head, body) = response.into_parts();
         let copy = Copy { kept: StoredAnswer::of(&head, right.request()), right, bytes: BytesMut::new() };
         Response::from_parts(head, Body::new(Self { inner: Some(body), copy: Some(copy), held: None }))
     }
 
-    /// Copies what passes. An answer that is too large is nobody's to have again.
+    /// Copies a chunk. A response that exceeds the size limit is not stored and cannot be replayed.
     fn copy(&mut self, data: &[u8]) {
         let fits = self.copy.as_mut().is_none_or(|copy| copy.add(data));
         if !fits && let Some(copy) = self.copy.take() {
-            tracing::warn!(request_id = %copy.right.request(), "an answer is not kept for its idempotency key: it is larger than idempotency.max_bytes");
+            tracing::warn!(request_id = %copy.right.request(), "did not store the response for an idempotency key because it is larger than idempotency.max_bytes");
         }
     }
 
@@ -111,7 +111,7 @@ impl http_body::Body for CopiedBody {
 
 impl Drop for CopiedBody {
     fn drop(&mut self) {
-        // Without a runtime the process is ending, and the answer is nobody's.
+        // Without a runtime, the process is exiting and the response cannot be stored.
         let Ok(runtime) = Handle::try_current() else { return };
         if let Some((keeping, _)) = self.held.take() {
             runtime.spawn(keeping);

@@ -1,7 +1,9 @@
-//! At which account of which vendor a conversation was last served, over all pools of this node. Its thoughts are sealed for that account:
-//! targets of the same one are preferred when its own cannot serve, and for any other the seals are taken off.
+//! Tracks which provider account last served each conversation, across all pools of this node.
 //!
-//! Only targets with an `account` take part.
+//! A conversation's reasoning blocks are signed for that account. If the conversation's own target is unavailable,
+//! other targets of the same account are preferred. For any other account, the signatures are removed.
+//!
+//! Only targets with an `account` are tracked.
 
 use dialects::conversation::Conversation;
 use lru::LruCache;
@@ -9,52 +11,55 @@ use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 use store::config::Dialect;
 
-/// Conversations that are remembered.
+/// The maximum number of conversations that are tracked.
 const MOST: NonZeroUsize = NonZeroUsize::new(65_536).unwrap();
 
-/// An account at a vendor.
+/// An account at a provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
     pub(crate) dialect: Dialect,
     pub(crate) name: Arc<str>,
 }
 
-/// Whose seals a conversation bears.
+/// The origin of the reasoning signatures in a conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seals {
-    /// The last one's.
+    /// The account that produced the latest signatures.
     pub(crate) of: Account,
-    /// There are others', too: each account would refuse some.
+    /// Whether other accounts have signed too, in which case every account would reject some signatures.
     is_mixed: bool,
 }
 
 impl Seals {
-    /// Whether an account refuses them.
+    /// Returns whether `account` would reject these signatures.
     pub(crate) fn are_foreign_to(&self, account: &Account) -> bool {
         self.is_mixed || self.of.dialect == account.dialect && self.of != *account
     }
 }
 
-/// The seals of conversations.
+/// The origins of reasoning signatures, by conversation.
 #[derive(Debug)]
 pub struct Accounts(Mutex<LruCache<u64, Seals>>);
 
 impl Default for Accounts {
     fn default() -> Self {
-        // Room is made as it is needed.
+        // An unbounded cache allocates on demand. `note` enforces the size limit.
         Self(Mutex::new(LruCache::unbounded()))
     }
 }
 
 impl Accounts {
-    /// Whose seals a conversation bears; nothing as long as no model has answered in it.
+    /// Returns the origin of a conversation's signatures, or `None` if no model has responded in it yet.
     pub(crate) fn of(&self, conversation: Conversation) -> Option<Seals> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let answered = conversation.answered?;
         known.get(&answered).cloned().or_else(|| known.get(&conversation.begun).cloned())
     }
 
-    /// An account answers in a conversation. Of several that begin alike, it is unknown which one goes on: then their seals are mixed.
+    /// Records that `account` responded in a conversation.
+    ///
+    /// Conversations with the same beginning cannot be told apart when one of them continues. If different accounts
+    /// served them, their signatures are marked as mixed.
     pub(crate) fn note(&self, conversation: Conversation, account: &Account) {
         let before = match conversation.answered {
             Some(_) => self.of(conversation),
@@ -74,9 +79,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seals_are_foreign_to_other_accounts_and_to_all_once_there_are_several() {
+    fn signatures_are_foreign_to_other_accounts_and_to_all_once_several_have_served() {
         let account = |dialect, name: &str| Account { dialect, name: name.into() };
-        let (one, other) = (account(Dialect::Anthropic, "one"), account(Dialect::Anthropic, "other"));
+        let one = account(Dialect::Anthropic, "one");
+        let other = account(Dialect::Anthropic, "other");
         let gemini = account(Dialect::Gemini, "one");
         let accounts = Accounts::default();
         let turn = |begun, answered| Conversation { begun, answered };

@@ -1,12 +1,15 @@
-//! How much of its prompts counts in a pool's limits. Our own count is on the safe side where a model's tokenizer is not known, and what a
-//! provider reads out of its cache counts little or nothing at some. Rates reserve what is usual, and settle what it was.
+//! Estimates the fraction of input tokens that counts toward a pool's limits.
+//!
+//! The gateway overestimates when a model's tokenizer is unknown, and some providers count cached tokens at a discount
+//! or not at all. Rate limits therefore reserve the typical amount and settle the actual amount.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How much one prompt counts in the mean: one part in so many.
+/// The smoothing factor. Each prompt has a weight of `1 / MEMORY` in the moving average.
 const MEMORY: u64 = 32;
 
-/// Running sums of the tokens of prompts by our own count, and of those that the limits counted in the end.
+/// Decaying sums of the input tokens that the gateway counted and of the tokens that were finally charged to the
+/// limits.
 #[derive(Debug, Default)]
 pub struct CountedPrompts {
     all: AtomicU64,
@@ -14,9 +17,10 @@ pub struct CountedPrompts {
 }
 
 impl CountedPrompts {
-    /// How many tokens of a prompt will count.
+    /// Estimates how many of `prompt` input tokens will count toward the limits.
     pub fn of(&self, prompt: u64) -> u64 {
-        let (all, counted) = (self.all.load(Ordering::Relaxed), self.counted.load(Ordering::Relaxed));
+        let all = self.all.load(Ordering::Relaxed);
+        let counted = self.counted.load(Ordering::Relaxed);
         if all == 0 {
             return prompt;
         }
@@ -24,11 +28,11 @@ impl CountedPrompts {
         u64::try_from(part).unwrap_or(prompt).max(prompt.min(1))
     }
 
-    /// Of a prompt of so many tokens, by our own count, so many counted.
+    /// Records that `counted` tokens were charged for a prompt that the gateway counted as `prompt` tokens.
     pub fn note(&self, counted: u64, prompt: u64) {
         for (sum, tokens) in [(&self.all, prompt), (&self.counted, counted)] {
             let next = |sum: u64| Some((sum - sum / MEMORY).saturating_add(tokens));
-            // The closure always gives a value.
+            // The update cannot fail, because the closure always returns `Some`.
             let _ = sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
         }
     }
@@ -39,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_comes_to_the_part_that_counts_by_tokens_and_not_by_prompts() {
+    fn the_counted_fraction_converges_weighted_by_tokens_rather_than_prompts() {
         let counted = CountedPrompts::default();
         assert_eq!(counted.of(5_000), 5_000, "nothing is known");
         for _ in 0..300 {

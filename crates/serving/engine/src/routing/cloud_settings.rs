@@ -1,4 +1,4 @@
-//! What a target at Vertex AI, Azure or Bedrock has beside what all have.
+//! The additional settings of a target at Vertex AI, Azure or Bedrock.
 
 use super::credential::Form;
 use crate::cloud::CloudIdentity;
@@ -9,29 +9,31 @@ use reqwest::Url;
 use std::sync::Arc;
 use store::config::{self, Dialect};
 
-/// The header by which Anthropic's clients ask for what is new.
+/// The header with which Anthropic clients enable beta features.
 pub(crate) const BETA: &str = "anthropic-beta";
-/// The header by which they say which version of its API they speak.
+/// The header with which Anthropic clients select the API version.
 pub(crate) const VERSION: &str = "anthropic-version";
 
-/// A target's place at a cloud.
+/// The cloud-specific settings of a target.
 #[derive(Debug)]
 pub struct AtCloud {
-    /// The API that it is called by.
+    /// The cloud API through which the target is called.
     pub api: Cloud,
-    /// Whose token it gets; none where the configuration has a key.
+    /// The identity that supplies access tokens, or `None` if an API key is configured.
     pub identity: Option<Arc<CloudIdentity>>,
     pub(crate) region: String,
     project: Option<String>,
-    /// The address of what stands beside its base URL: Bedrock's own API, and Responses beside a deployment of Azure's.
+    /// The root URL for endpoints outside the base URL: Bedrock's native API, and the Responses API next to an Azure
+    /// deployment.
     root: Option<Url>,
-    /// Whether its operator lets every beta through.
+    /// Whether the operator allows all beta features to be forwarded.
     takes_all_betas: bool,
 }
 
 impl AtCloud {
     pub(super) fn of(target: &config::Target, identity: Option<Arc<CloudIdentity>>) -> Option<Box<Self>> {
-        let (api, mut root) = (target.cloud()?, Url::parse(&target.base_url).ok()?);
+        let api = target.cloud()?;
+        let mut root = Url::parse(&target.base_url).ok()?;
         let own = if api == Cloud::Azure { "/deployments/" } else { "/anthropic/v1" };
         let above = root.path().split_once(own).map(|(above, _)| above.to_owned());
         Some(Box::new(Self {
@@ -47,7 +49,10 @@ impl AtCloud {
         }))
     }
 
-    /// How it takes a key. Sources: Google, "Get a Google Cloud API key"; `lib/azure.py` of openai; AWS, "Use an Amazon Bedrock API key".
+    /// Returns the header format in which the cloud expects an API key.
+    ///
+    /// Sources: Google, "Get a Google Cloud API key"; `lib/azure.py` in the `openai` package; AWS, "Use an Amazon
+    /// Bedrock API key".
     pub(super) fn key_form(&self, dialect: Dialect) -> Form {
         match self.api {
             Cloud::Vertex => Form::of(Dialect::Gemini, false),
@@ -56,8 +61,10 @@ impl AtCloud {
         }
     }
 
-    /// Whether it has OpenAI's own models, and whether it has Responses beside chat completions for them. The older address of Azure has
-    /// Responses in some versions only.
+    /// Returns whether the target serves OpenAI's own models, and whether it offers the Responses API for them in
+    /// addition to chat completions.
+    ///
+    /// Azure's older URL format supports the Responses API only in some versions.
     pub(super) fn has_openai(&self, model: &str) -> (bool, bool) {
         let is_gpt = model.split_once("openai.gpt-").is_some_and(|(_, rest)| !rest.starts_with("oss"));
         match self.api {
@@ -67,7 +74,7 @@ impl AtCloud {
         }
     }
 
-    /// What it is told of the headers of a client of Anthropic's.
+    /// Returns the API version and beta features to forward from an Anthropic client's headers.
     pub fn claude_headers(&self, headers: &HeaderMap) -> ClaudeHeaders {
         let said =
             headers.get_all(BETA).iter().filter_map(|value| value.to_str().ok()).flat_map(|list| list.split(','));
@@ -82,7 +89,8 @@ impl AtCloud {
         ClaudeHeaders { version: headers.get(VERSION).and_then(|value| value.to_str().ok()).map(str::to_owned), betas }
     }
 
-    /// The base URL and the whole path of one that [`Cloud::path`] gave; none at Vertex where neither target nor identity says a project.
+    /// Returns the base URL and full path for a path from [`Cloud::path`]. Returns `None` for Vertex AI if neither the
+    /// target nor the identity specifies a project.
     pub(crate) fn address<'a>(&'a self, base: &'a Url, path: &str, project: Option<&str>) -> Option<(&'a Url, String)> {
         let is_beside =
             path.starts_with(INVOKE_PATH) || self.api == Cloud::Azure && path == Wire::Responses.path("", false);

@@ -1,18 +1,21 @@
-//! The key with which a target is called. It can be replaced while the target serves: requests that run keep theirs, and the key before
-//! it is kept for a while, for when the provider refuses the new one.
+//! The provider API key of a target, which can be rotated while the target is serving.
+//!
+//! Running requests keep the key that they started with. The previous key is kept for a while as a fallback in case the
+//! provider rejects the new key.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 use store::config::{Dialect, Secret};
 
-/// How often it is logged at the most that the key before serves.
+/// The minimum interval between log messages about falling back to the previous key.
 const LOG_EVERY_US: u64 = 60_000_000;
 
-/// For how long calls begin with the key before, once an admission was over before the provider had refused the new one.
+/// The time for which requests try the previous key first, after an admission expired before the provider had rejected
+/// the new key.
 const PREVIOUS_FIRST_US: u64 = 10_000_000;
 
-/// How a target wants its key: in which header, and behind which word.
+/// The header name and value prefix with which a target expects its API key.
 #[derive(Clone, Debug)]
 pub struct Form {
     name: HeaderName,
@@ -20,7 +23,7 @@ pub struct Form {
 }
 
 impl Form {
-    /// As the dialect wants it; Azure's form of OpenAI's has a header of its own.
+    /// Returns the key header format of an API format. Azure's variant of the OpenAI API uses a different header.
     pub fn of(dialect: Dialect, is_azures: bool) -> Self {
         let (name, before) = match dialect.family().vendor().key {
             _ if is_azures => ("api-key", ""),
@@ -29,22 +32,24 @@ impl Form {
         Self { name: HeaderName::from_static(name), before }
     }
 
-    /// The header that carries a key; none for an empty one.
+    /// Builds the header for `key`. Returns `None` if the key is empty.
     ///
     /// # Errors
-    /// When no header may hold it.
+    ///
+    /// Returns an error if the key contains characters that are not allowed in a header.
     pub fn with(&self, key: &str) -> Result<Option<Credential>, &'static str> {
         if key.is_empty() {
             return Ok(None);
         }
         let text = format!("{}{key}", self.before);
-        let mut value = HeaderValue::try_from(text).map_err(|_| "holds characters that no header may hold")?;
+        let mut value =
+            HeaderValue::try_from(text).map_err(|_| "contains characters that are not allowed in an HTTP header")?;
         value.set_sensitive(true);
         Ok(Some(Credential { name: self.name.clone(), value, key_at: self.before.len() }))
     }
 }
 
-/// A header with a key. It is marked sensitive, so that `Debug` hides it.
+/// A header that carries an API key. The value is marked as sensitive, so `Debug` hides it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credential {
     name: HeaderName,
@@ -57,67 +62,69 @@ impl Credential {
         headers.insert(self.name.clone(), self.value.clone());
     }
 
-    /// The key itself.
+    /// Returns the API key without its prefix.
     pub fn key(&self) -> &[u8] {
         &self.value.as_bytes()[self.key_at..]
     }
 
-    /// The same as text, which it was made of.
+    /// Returns the API key as the text from which it was created.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(self.key()).into_owned()
     }
 }
 
-/// The key before the present one.
+/// The API key that was in use before the last rotation.
 #[derive(Clone, Debug)]
 pub struct PreviousCredential {
-    /// The key.
+    /// The previous API key.
     pub credential: Credential,
-    /// It counts until then, by the wall clock.
+    /// The wall-clock time until which the key can be used.
     pub until_us: u64,
 }
 
-/// The keys in force.
+/// The API keys that are in effect for a target.
 #[derive(Clone, Debug, Default)]
 pub struct InForce {
-    /// The key; none where the target needs none.
+    /// The current key, or `None` if the target needs no key.
     pub credential: Option<Credential>,
-    /// The one before, while it still serves.
+    /// The previous key, while it is still available as a fallback.
     pub before: Option<PreviousCredential>,
 }
 
-/// The keys of a target.
+/// The API keys of a target.
 #[derive(Debug)]
 pub struct Credentials {
-    /// How the target takes keys.
+    /// The header format in which the target expects a key.
     pub form: Form,
-    /// That of the configuration.
+    /// The key from the configuration.
     pub configured: Option<Credential>,
-    /// Written when a key is replaced, and read for as long as it takes to count two references up.
+    /// The keys in effect. The lock is written only on rotation, and readers hold it just long enough to increment two
+    /// reference counts.
     in_force: RwLock<InForce>,
     logged_us: AtomicU64,
-    /// Until then, by the wall clock, calls begin with the key before.
+    /// The wall-clock time until which requests try the previous key first.
     previous_first_until_us: AtomicU64,
 }
 
 impl Credentials {
     pub(crate) fn new(form: Form, configured: Option<Credential>) -> Self {
         let in_force = InForce { credential: configured.clone(), before: None };
-        let (logged_us, previous_first_until_us) = (AtomicU64::new(0), AtomicU64::new(0));
+        let logged_us = AtomicU64::new(0);
+        let previous_first_until_us = AtomicU64::new(0);
         Self { form, configured, in_force: RwLock::new(in_force), logged_us, previous_first_until_us }
     }
 
-    /// The keys that calls are made with now.
+    /// Returns the keys that are currently in effect.
     pub fn in_force(&self) -> InForce {
         self.in_force.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Has calls to come made with others.
+    /// Replaces the keys for future requests.
     pub fn set(&self, in_force: InForce) {
         *self.in_force.write().unwrap_or_else(PoisonError::into_inner) = in_force;
     }
 
-    /// The key that a call begins with, and the one that it goes on with where that is refused.
+    /// Returns the key to try first and the key to retry with if the provider rejects the first.
     pub(crate) fn in_order(&self) -> (Option<Credential>, Option<Credential>) {
         let InForce { credential, before } = self.in_force();
         let Some(before) = before else { return (credential, None) };
@@ -130,8 +137,10 @@ impl Credentials {
         }
     }
 
-    /// Notes that a call went on with its second key. Where that `was_late` for its admission, the next ones begin with it, or they would
-    /// be as late.
+    /// Records that a request fell back to its second key.
+    ///
+    /// If the fallback came too late for the request's admission (`was_late`), later requests try that key first.
+    /// Otherwise they would be late too.
     pub(crate) fn note_second(&self, target: &str, second: &Credential, was_late: bool) {
         let is_previous = self.in_force().before.is_some_and(|before| before.credential == *second);
         let now_us = base::clock::wall_us();
@@ -144,7 +153,7 @@ impl Credentials {
         }
     }
 
-    /// Says in the log that the provider refuses the new key, and the one before serves.
+    /// Logs that the provider rejects the new key and that the previous key is in use.
     fn log_previous(&self, target: &str, now_us: u64) {
         let logged_us = self.logged_us.load(Ordering::Relaxed);
         let is_due = logged_us == 0 || now_us >= logged_us.saturating_add(LOG_EVERY_US);
@@ -153,16 +162,18 @@ impl Credentials {
         if is_due && is_first() {
             tracing::error!(
                 provider = %target,
-                "the provider refuses the new key of this target; requests go on with the one before, for an hour after the change at the most"
+                "the provider rejected this target's new API key; using the previous key for up to one hour after \
+                 the change"
             );
         }
     }
 }
 
-/// A key as the configuration has it.
+/// Resolves a configured API key and builds its header.
 ///
 /// # Errors
-/// When it cannot be had, or no header may hold it.
+///
+/// Returns an error if the secret cannot be read or is not a valid header value.
 pub(crate) fn configured(form: &Form, key: &Secret) -> Result<Option<Credential>, String> {
     let key = key.reveal().map_err(|cause| format!("api_key: {cause}"))?;
     form.with(&key).map_err(|problem| format!("api_key: {problem}"))
@@ -173,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_dialect_has_its_header_and_no_key_is_shown() {
+    fn each_dialect_has_its_auth_header_and_no_key_is_exposed() {
         for (dialect, is_azures, name, value) in [
             (Dialect::Openai, false, "authorization", "Bearer sk-hunter2"),
             (Dialect::Openai, true, "api-key", "sk-hunter2"),

@@ -1,23 +1,23 @@
-//! Why calls of one target failed.
+//! Classifies and counts the failures of upstream requests to a target.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Why a call failed, in a way that lies with its target.
+/// The cause of a failure that is attributed to the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// Nobody listens there.
+    /// The connection was refused.
     Refused,
-    /// Its name is not known.
+    /// The host name could not be resolved.
     Dns,
-    /// The encrypted connection did not come about.
+    /// The TLS handshake failed.
     Tls,
-    /// No answer in time.
+    /// The request timed out.
     Timeout,
-    /// There was no connection for another reason, or it broke.
+    /// The connection failed for another reason, or was interrupted.
     Connection,
-    /// It answered with 5xx, or did not take the gateway's key.
+    /// The target returned a 5xx status or rejected the gateway's API key.
     Status,
 }
 
@@ -31,7 +31,7 @@ impl Cause {
         (Self::Status, "status"),
     ];
 
-    /// What kept a call from its answer.
+    /// Classifies a request that failed without a response.
     pub(crate) fn of(failure: &CallFailure) -> Self {
         let causes = || failure.causes();
         let io = causes().filter_map(|cause| cause.downcast_ref::<std::io::Error>()).map(std::io::Error::kind);
@@ -49,20 +49,21 @@ impl Cause {
 /// The evidence that an upstream did not process a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unprocessed {
-    /// It sent GOAWAY with a lower last stream ID, or closed the connection before the request was written.
+    /// The upstream sent GOAWAY with a lower last stream ID, or closed the connection before the request was written.
     ConnectionClosing,
-    /// It reset the stream with REFUSED_STREAM.
+    /// The upstream reset the stream with `REFUSED_STREAM`.
     StreamRefused,
 }
 
-/// At which point an upstream request failed.
+/// The stage at which an upstream request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailureKind {
     /// No connection could be opened, so nothing was sent.
     Connect,
     /// The upstream provably did not process the request.
     Unprocessed(Unprocessed),
-    /// An idle connection was closed within a round trip of the request. The close most likely crossed the request on the wire.
+    /// An idle connection was closed within a round trip of the request. The close most likely crossed the request on
+    /// the wire.
     IdleClose,
     /// The connection or the stream broke. The upstream may have processed the request.
     Broken,
@@ -100,13 +101,13 @@ impl CallFailure {
         })
     }
 
-    /// The chain of causes, outermost first.
+    /// Returns the chain of causes, outermost first.
     pub(crate) fn causes(&self) -> impl Iterator<Item = &(dyn Error + 'static)> + Clone {
         let outermost: &(dyn Error + 'static) = &*self.cause;
         std::iter::successors(Some(outermost), |&cause| cause.source())
     }
 
-    /// The message of the innermost cause. It never contains a URL.
+    /// Returns the message of the innermost cause. The message never contains a URL.
     pub(crate) fn root(&self) -> String {
         self.causes().last().map(ToString::to_string).unwrap_or_default()
     }
@@ -118,15 +119,15 @@ impl From<reqwest::Error> for CallFailure {
     }
 }
 
-/// So many failures in a row are no accident.
+/// The number of consecutive failures after which a target counts as persistently failing.
 const ONLY_FAILS_FROM: u64 = 5;
 
-/// What is known of one target.
+/// The failure statistics of one target.
 #[derive(Debug, Default)]
 pub struct Faults {
     counts: [AtomicU64; Cause::ALL.len()],
     last: Mutex<Option<String>>,
-    /// Calls that failed since one went well.
+    /// The number of failures since the last success.
     in_a_row: AtomicU64,
 }
 
@@ -141,17 +142,19 @@ impl Faults {
         self.in_a_row.store(0, Ordering::Relaxed);
     }
 
-    /// Whether nothing but failures came lately: with circuits turned off, nothing else shows it.
+    /// Returns whether all recent requests have failed. With circuit breakers disabled, this is the only sign of a
+    /// failing target.
     pub fn only_fails(&self) -> bool {
         self.in_a_row.load(Ordering::Relaxed) >= ONLY_FAILS_FROM
     }
 
-    /// Each count, by the name of its cause.
+    /// Returns the name and count of each failure cause.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         Cause::ALL.into_iter().map(|(cause, name)| (name, self.counts[cause as usize].load(Ordering::Relaxed)))
     }
 
-    /// What went wrong last, in words. What was mended since explains nothing that goes wrong now.
+    /// Returns the message of the last failure. Returns `None` if a request has succeeded since, because a resolved
+    /// failure does not explain current problems.
     pub fn last(&self) -> Option<String> {
         if self.in_a_row.load(Ordering::Relaxed) == 0 {
             return None;
@@ -165,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_that_was_mended_explains_none_of_now() {
+    fn a_resolved_fault_does_not_explain_current_failures() {
         let faults = Faults::default();
         faults.note(Cause::Status, "HTTP status 503".to_owned());
         assert_eq!(faults.last().as_deref(), Some("HTTP status 503"));

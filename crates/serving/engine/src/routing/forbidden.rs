@@ -1,31 +1,32 @@
-//! Whose fault a provider's 403 is. It may speak of what one client asked for, or of the gateway's key: of that when several callers get
-//! it and nobody is served.
+//! Determines whether a provider's 403 is caused by one client's request or by the gateway's API key.
 //!
-//! Each node decides by what it has seen itself: the fault of a key shows on all of them soon, and one that sees few requests passes a few
-//! more refusals on.
+//! The key is at fault if several callers receive a 403 and no request succeeds.
+//!
+//! Each node decides from its own observations. A bad key soon shows on all nodes, and a node with little traffic only
+//! forwards a few more rejections.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// So many callers have to get it.
+/// The number of distinct callers that must receive a 403 before the key is considered at fault.
 const CALLERS: usize = 3;
 
-/// Within so long.
+/// The window in which those callers must receive a 403.
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// Callers that a target has refused with 403 since it last served anybody.
+/// The callers that a target has rejected with 403 since its last successful response.
 #[derive(Debug, Default)]
 pub struct RefusedCallers {
-    /// Their ids, and when each got it last: never more than it takes.
+    /// The caller IDs, each with the time of its latest 403. The list never has more than `CALLERS` entries.
     callers: Mutex<Vec<([u8; 16], Instant)>>,
-    /// How many they are, so that a call that went well need not ask the lock.
+    /// The length of `callers`, which lets a successful request skip the lock.
     count: AtomicUsize,
 }
 
 impl RefusedCallers {
-    /// Notes that a caller gets it, and says whether it is the key's fault.
+    /// Records a 403 for `caller`. Returns whether the gateway's key is considered at fault.
     pub(crate) fn note(&self, caller: [u8; 16], now: Instant) -> bool {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if callers.len() < CALLERS {
@@ -36,12 +37,12 @@ impl RefusedCallers {
         callers.len() == CALLERS
     }
 
-    /// Whether it is the key's fault. It stays so until somebody is served.
+    /// Returns whether the gateway's key is considered at fault. This stays true until a request succeeds.
     pub fn is_the_keys(&self) -> bool {
         self.count.load(Ordering::Acquire) == CALLERS
     }
 
-    /// Somebody was served, or there is another key.
+    /// Resets the state after a successful request or a key change.
     pub fn clear(&self) {
         if self.count.load(Ordering::Acquire) > 0 {
             self.callers.lock().unwrap_or_else(PoisonError::into_inner).clear();
@@ -55,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_keys_fault_when_three_callers_hear_it_within_a_minute_and_nobody_is_served() {
+    fn the_key_is_at_fault_when_three_callers_get_403_in_a_minute_and_none_succeeds() {
         let start = Instant::now();
         let told = |heard: &[(u8, u64)]| {
             let forbidden = RefusedCallers::default();
@@ -72,8 +73,9 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_served_begins_it_anew() {
-        let (forbidden, now) = (RefusedCallers::default(), Instant::now());
+    fn any_success_resets_the_count() {
+        let forbidden = RefusedCallers::default();
+        let now = Instant::now();
         assert!(!forbidden.note([1; 16], now) && !forbidden.note([2; 16], now));
         forbidden.clear();
         assert!(!forbidden.note([3; 16], now) && !forbidden.note([1; 16], now) && forbidden.note([2; 16], now));

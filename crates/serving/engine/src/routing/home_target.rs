@@ -1,21 +1,24 @@
-//! At which target a conversation is at home: the same on every node, without a word between them. There the provider has its beginning in a
-//! cache.
+//! Assigns each conversation a home target, whose provider has the conversation's prefix cached. All nodes compute the
+//! same target without coordination.
 //!
-//! Rendezvous hashing with weights: each target draws a number from the conversation and its own name, and the best one wins, so that a target
-//! which comes or goes moves no conversation but its own. Source: Schindelhauer, Schomaker, "Weighted distributed hash tables", SPAA 2005.
+//! This is weighted rendezvous hashing. Each target gets a score from the conversation and the target's name, and the
+//! best score wins. Adding or removing a target therefore moves only that target's conversations. Source:
+//! Schindelhauer, Schomaker, "Weighted distributed hash tables", SPAA 2005.
 
-/// The number of the target, of these names and weights; none where there is no choice.
+/// Returns the index of the home target among `(name, weight)` pairs, or `None` if no target has a positive weight.
 pub(super) fn of<'a>(conversation: u64, targets: impl Iterator<Item = (&'a str, u32)>) -> Option<usize> {
     let scores = targets.enumerate().filter(|&(_, (_, weight))| weight > 0).map(|(number, (name, weight))| {
-        // In (0, 1): the exponent of a uniform number, by weight.
+        // Map the hash to a uniform number in (0, 1), then to an exponentially distributed score scaled by the weight.
         let drawn = ((spread(conversation, name) >> 11) as f64 + 0.5) / (1_u64 << 53) as f64;
         (number, -drawn.ln() / f64::from(weight))
     });
     scores.min_by(|(_, one), (_, other)| one.total_cmp(other)).map(|(number, _)| number)
 }
 
-/// The same on every machine and in every build. Source: FNV-1a, draft-eastlake-fnv; its end is that of SplitMix64, since FNV's high bits
-/// hardly differ for texts that end differently.
+/// Hashes a conversation and a target name. The result is the same on every machine and in every build.
+///
+/// This is FNV-1a (draft-eastlake-fnv) with the `SplitMix64` finalizer, because FNV's high bits barely change between
+/// inputs that differ only at the end.
 fn spread(conversation: u64, name: &str) -> u64 {
     let bytes = name.bytes().chain(conversation.to_le_bytes());
     let mut hash =
@@ -34,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn each_target_is_home_to_as_many_as_its_weight_says_and_one_that_goes_moves_no_others() {
+    fn home_targets_follow_weights_and_removing_one_moves_no_other_conversations() {
         let all = homes(&[("a", 3), ("b", 1), ("c", 0)]);
         let at = |homes: &[Option<usize>], number| homes.iter().filter(|home| **home == Some(number)).count();
         assert!((7_300..7_700).contains(&at(&all, 0)), "{}", at(&all, 0));

@@ -1,34 +1,37 @@
-//! How long one target takes until the first word of its answers: just now, lately, and usually. Pure.
+//! Moving averages of one target's time to first token: current, recent and long-term. This module does no I/O and
+//! reads no clock.
 
-use super::silence::Patience;
+use super::stall_detection::Patience;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Calls whose mean is what it takes just now, and lately.
+/// The number of requests over which the current and the recent average are taken.
 const NOW_CALLS: f64 = 3.0;
 const LATELY_CALLS: f64 = 8.0;
 
-/// What is usual is learned from so many calls at least, and from then on over so long, however many calls come: a provider that turned slow
-/// is slow, and not yet usual, when everybody has been waiting for a while.
+/// The minimum number of requests in the long-term average, and the time in seconds that it spans after that.
+///
+/// The span does not depend on the request rate, so a provider that has slowed down still counts as slow after clients
+/// have been waiting for a while.
 const USUAL_CALLS: f64 = 20.0;
 const USUAL_OVER_S: f64 = 3_600.0;
 
-/// What it takes just now is forgotten after so much time without an answer.
+/// The time without a response after which the current average is discarded.
 const NOW_LASTS: Duration = Duration::from_secs(20);
 
-/// Means over the answers of one target, in seconds.
+/// The moving averages of one target's time to first token, in seconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct AnswerTimes {
     calls: f64,
     now_s: f64,
     lately_s: f64,
     usual_s: f64,
-    /// When the last answer began.
+    /// The time at which the last response started.
     at: Option<Instant>,
 }
 
 impl AnswerTimes {
-    /// An answer began after so long.
+    /// Records a response that started after `wait`.
     pub(super) fn note(&mut self, wait: Duration, now: Instant) {
         let seconds = wait.as_secs_f64();
         let pause = self.at.map_or(Duration::MAX, |at| now.saturating_duration_since(at));
@@ -45,33 +48,38 @@ impl AnswerTimes {
         self.at = Some(now);
     }
 
-    /// What the next call may expect, where `is_idle` says that none waits there; none where nothing answered lately. A line that has gone
-    /// says nothing of the next call.
+    /// Returns the expected wait of the next request, or `None` if there was no recent response.
+    ///
+    /// `is_idle` means that no request is waiting at the target. In that case the long-term average caps the estimate,
+    /// because a queue that has drained does not delay the next request.
     pub(super) fn expected(&self, is_idle: bool, now: Instant) -> Option<Duration> {
         self.at.filter(|at| now.saturating_duration_since(*at) <= NOW_LASTS)?;
         Some(Duration::from_secs_f64(if is_idle { self.now_s.min(self.usual_s) } else { self.now_s }))
     }
 
-    /// What is usual; none before the first answer.
+    /// Returns the long-term average, or `None` before the first response.
     pub(super) fn usual(&self) -> Option<Duration> {
         self.at.map(|_| Duration::from_secs_f64(self.usual_s))
     }
 
-    /// How long it takes lately and how long it usually takes, where that is much longer.
+    /// Returns the recent and long-term averages if the recent average is much higher.
     pub(super) fn slowness(&self) -> Option<[Duration; 2]> {
         let is_slow = self.lately_s >= 1.0 && self.lately_s >= 4.0 * self.usual_s;
         is_slow.then(|| [self.lately_s, self.usual_s].map(Duration::from_secs_f64))
     }
 
-    /// How long nothing may be answered before that says anything: `least`, however quick the target usually is, and more where it has not
-    /// answered yet, since models that think take long.
+    /// Returns the thresholds after which a lack of responses marks the target as unresponsive.
+    ///
+    /// The threshold is at least `least`, however fast the target usually is. It is higher before the first response,
+    /// because reasoning models are slow.
     pub(super) fn patience(&self, least: Duration) -> Patience {
         let least = if self.at.is_some() { least } else { least * 3 };
         let usual = self.usual().unwrap_or_default();
         Patience { silence: least.max(usual * 2), together: (least * 6).max(usual * 12) }
     }
 
-    /// How long a call waits that tries whether the target answers again, given the same.
+    /// Returns the timeout for a request that probes whether the target has recovered. `least` is the same as for
+    /// `patience`.
     pub(super) fn trial(&self, least: Duration) -> Duration {
         self.usual().map_or(least * 3, |usual| (least / 3).max(usual * 4))
     }
@@ -84,7 +92,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
     const LEAST: Duration = Duration::from_secs(15);
 
-    /// So many answers, each after so many milliseconds, at so many a second.
+    /// Records `count` responses that each take `wait_ms`, at a rate of `per_s` per second.
     fn answers(times: &mut AnswerTimes, now: &mut Instant, (count, wait_ms, per_s): (u32, u32, u32)) {
         for _ in 0..count {
             *now += Duration::from_secs(1) / per_s;
@@ -93,8 +101,9 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_turned_slow_stays_slow_for_minutes_and_is_usual_within_hours() {
-        let (mut times, mut now) = (AnswerTimes::default(), Instant::now());
+    fn a_slowed_target_counts_as_slow_for_minutes_and_as_normal_within_hours() {
+        let mut times = AnswerTimes::default();
+        let mut now = Instant::now();
         answers(&mut times, &mut now, (100, 200, 10));
         assert_eq!(times.slowness(), None);
         for (count, is_slow) in [(8, true), (600, true), (4 * 3_600, false)] {
@@ -104,8 +113,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_expected_follows_three_calls_and_is_forgotten_soon() {
-        let (mut times, mut now) = (AnswerTimes::default(), Instant::now());
+    fn the_expected_time_adapts_within_three_calls_and_expires_soon() {
+        let mut times = AnswerTimes::default();
+        let mut now = Instant::now();
         assert_eq!(times.expected(false, now), None);
         answers(&mut times, &mut now, (50, 100, 10));
         answers(&mut times, &mut now, (4, 9_000, 1));
@@ -116,11 +126,12 @@ mod tests {
     }
 
     #[test]
-    fn patience_grows_with_what_is_usual() {
+    fn the_timeout_grows_with_the_usual_response_time() {
         for (wait_ms, expected) in
             [(30, [15, 90, 5]), (5_000, [15, 90, 20]), (10_000, [20, 120, 40]), (60_000, [120, 720, 240])]
         {
-            let (mut times, mut now) = (AnswerTimes::default(), Instant::now());
+            let mut times = AnswerTimes::default();
+            let mut now = Instant::now();
             answers(&mut times, &mut now, (20, wait_ms, 1));
             let seconds = |span: Duration| span.as_secs_f64().round() as u64;
             let Patience { silence, together } = times.patience(LEAST);

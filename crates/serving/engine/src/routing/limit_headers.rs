@@ -1,59 +1,67 @@
-//! Reads what the head of a provider's answer says of its limits. Each provider names them, and when they are full again, in its own way; all of
-//! them go by their own clock, which is the answer's `Date`.
+//! Parses the rate limit headers of provider responses.
 //!
-//! Sources: OpenAI, "Rate limits" (time spans: `6m0s`); Azure OpenAI and GitHub Models (whole milliseconds, as recorded in the tests of
-//! github.com/traceloop/openllmetry); Anthropic, "Rate limits" (moments, in whole seconds; token buckets of a minute); Groq, "Rate limits" (requests
-//! of a day, time spans); Cerebras, "Rate limits" (`-requests-day`, seconds with fractions); Mistral (`-req-minute`, `-req-10-second`, without a
-//! reset); Together, "Rate limits" (bare names, by the second); OpenRouter, "Limits" (bare names, with a moment in milliseconds).
+//! Each provider has its own header names and reset time format. All providers use their own clock, which the
+//! response's `Date` header reports.
+//!
+//! Sources:
+//!
+//! - OpenAI, "Rate limits": durations such as `6m0s`.
+//! - Azure OpenAI and GitHub Models: whole milliseconds, as recorded in the tests of github.com/traceloop/openllmetry.
+//! - Anthropic, "Rate limits": timestamps in whole seconds, and one-minute token buckets.
+//! - Groq, "Rate limits": requests per day, and durations.
+//! - Cerebras, "Rate limits": `-requests-day`, and fractional seconds.
+//! - Mistral: `-req-minute` and `-req-10-second`, without a reset time.
+//! - Together, "Rate limits": bare names, per second.
+//! - `OpenRouter`, "Limits": bare names, with a timestamp in milliseconds.
 
 use crate::server_time::{seconds, server_now, us_of};
 use http::header::HeaderMap;
 use std::time::Duration;
 
-/// How many kinds of limits there are: requests, tokens, tokens of prompts, tokens of answers.
+/// The number of limit types: requests, total tokens, input tokens and output tokens.
 pub(super) const KINDS: usize = 4;
 
-/// The times in which limits fill. Units: seconds.
+/// The window lengths that can be inferred for a limit, in seconds.
 const WINDOWS_S: [u64; 4] = [60, 300, 3_600, 86_400];
 
-/// What stands behind a name where the window does. Units: seconds.
+/// The header name suffixes that specify a window, each with the window's length in seconds.
 const NAMED_WINDOWS: [(&str, u64); 6] =
     [("-minute", 60), ("-hour", 3_600), ("-day", 86_400), ("-month", 2_592_000), ("-10-second", 10), ("-second", 1)];
 
-/// What is said of one limit.
+/// One rate limit as reported by a provider.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SaidLimit {
-    /// What is left of it, and all of it.
+    /// The remaining units, out of a total of `most`.
     pub(super) units: u64,
     pub(super) most: Option<u64>,
-    /// In how long all of it is there again.
+    /// The time until the limit is fully replenished.
     pub(super) full_in: Duration,
-    /// In how long all of it comes back.
+    /// The time that the limit takes to refill from empty, in seconds.
     pub(super) window_s: u64,
 }
 
-/// What is known of a limit by its headers.
+/// The raw header values of one limit.
 #[derive(Clone, Copy, Debug, Default)]
 struct Said<'a> {
     most: Option<u64>,
     units: Option<u64>,
     reset: Option<&'a str>,
-    /// Azure's word for the window. Units: seconds.
+    /// The window from Azure's `renewalperiod` header, in seconds.
     renewal_s: Option<u64>,
 }
 
-/// Which limit a header speaks of, and what it says of it.
+/// A parsed header name, which identifies a limit and the attribute that the header reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Name<'a> {
     kind: usize,
-    /// The window, where the name has one.
+    /// The window in seconds, if the name specifies one.
     window_s: Option<u64>,
-    /// Its name has no word for what is limited.
+    /// Whether the name omits the resource that is limited.
     is_bare: bool,
     what: &'a str,
 }
 
-/// Whether a header speaks of limits.
+/// Returns whether `name` is a rate limit header.
 pub(super) fn is_of_limits(name: &str) -> bool {
     ["x-ratelimit-", "x-tokenlimit-", "anthropic-ratelimit-"].iter().any(|start| name.starts_with(start))
 }
@@ -81,8 +89,10 @@ fn named(name: &str) -> Option<Name<'_>> {
     Some(Name { kind, window_s, is_bare: false, what })
 }
 
-/// What the headers say of each kind of limit. Of several windows the one counts that has least left: it refuses first. `wall_us` is now by our
-/// own clock, for an answer that does not say it.
+/// Returns the reported limit of each type.
+///
+/// If a type has several windows, the window with the fewest remaining units is used, because it rejects requests
+/// first. `wall_us` is the local time, which is used if the response does not report the provider's time.
 pub(super) fn limits(headers: &HeaderMap, wall_us: u64) -> [Option<SaidLimit>; KINDS] {
     let mut found: Vec<(Name<'_>, Said<'_>)> = Vec::new();
     for (name, value) in headers.iter().filter(|(name, _)| is_of_limits(name.as_str())) {
@@ -92,7 +102,8 @@ pub(super) fn limits(headers: &HeaderMap, wall_us: u64) -> [Option<SaidLimit>; K
             found.push((name, Said::default()));
             found.len() - 1
         });
-        let (text, said) = (text.trim(), &mut found[at].1);
+        let text = text.trim();
+        let said = &mut found[at].1;
         match name.what {
             "limit" => said.most = text.parse().ok(),
             "remaining" => said.units = text.parse().ok(),
@@ -114,8 +125,9 @@ pub(super) fn limits(headers: &HeaderMap, wall_us: u64) -> [Option<SaidLimit>; K
 }
 
 fn limit(name: Name<'_>, said: Said<'_>, now_us: u64) -> Option<SaidLimit> {
-    let (units, most) = (said.units?, said.most);
-    // An account that is not set up yet has limits of nothing, at Mistral: its refusals say more.
+    let units = said.units?;
+    let most = said.most;
+    // Mistral reports limits of zero for an account that is not set up yet. Its error responses are more informative.
     if most == Some(0) {
         return None;
     }
@@ -123,7 +135,7 @@ fn limit(name: Name<'_>, said: Said<'_>, now_us: u64) -> Option<SaidLimit> {
     let window_s = name.window_s.or(said.renewal_s);
     let (full_in, is_moment) = match said.reset {
         Some(text) => reset(text, now_us, name.window_s.is_some() || name.is_bare)?,
-        // Evenly, as all others do.
+        // Without a reset time, assume that the limit refills evenly, as it does at all other providers.
         None => (Duration::from_secs(window_s.or(name.is_bare.then_some(1))?).mul_f64(used), false),
     };
     let by_second = (name.is_bare && !is_moment).then_some(1);
@@ -131,8 +143,10 @@ fn limit(name: Name<'_>, said: Said<'_>, now_us: u64) -> Option<SaidLimit> {
     Some(SaidLimit { units, most, full_in, window_s })
 }
 
-/// In how long a limit fills of which so much is used and comes back in this time. Most are of a minute; of longer ones what is used takes longer
-/// to come back, by more than the second to which some vendors round.
+/// Infers a limit's window in seconds, given that the fraction `used` refills in `full_in`.
+///
+/// Most windows are one minute. A longer window is inferred only if the refill is slower by more than the one second to
+/// which some providers round.
 fn window_of(full_in: Duration, used: f64) -> u64 {
     if used <= 0.0 {
         return WINDOWS_S[0];
@@ -141,8 +155,9 @@ fn window_of(full_in: Duration, used: f64) -> u64 {
     WINDOWS_S.into_iter().rfind(|&window_s| window_s as f64 <= whole_s).unwrap_or(WINDOWS_S[0])
 }
 
-/// In how long a limit is full again, and whether that was said as a moment. A bare whole number is of milliseconds, but for providers that say
-/// `in_seconds`.
+/// Parses a reset header. Returns the time until the limit is full, and whether the value was a timestamp.
+///
+/// A plain integer duration is in milliseconds, unless `in_seconds` is set.
 fn reset(text: &str, now_us: u64, in_seconds: bool) -> Option<(Duration, bool)> {
     let until = |at_us: u64| (Duration::from_micros(at_us.saturating_sub(now_us)), true);
     match text.parse::<u64>() {
@@ -155,9 +170,10 @@ fn reset(text: &str, now_us: u64, in_seconds: bool) -> Option<(Duration, bool)> 
     }
 }
 
-/// A time span as OpenAI writes it: `12ms`, `1s`, `6m0s`, `1h0m5.5s`, or a bare number of seconds.
+/// Parses a duration in OpenAI's format: `12ms`, `1s`, `6m0s`, `1h0m5.5s`, or a plain number of seconds.
 fn span(text: &str) -> Option<Duration> {
-    let (mut total, mut rest) = (0.0, text);
+    let mut total = 0.0;
+    let mut rest = text;
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let number: f64 = rest[..digits].parse().ok()?;
@@ -184,7 +200,7 @@ mod tests {
     use http::{HeaderName, HeaderValue};
 
     #[test]
-    fn spans_are_read_as_upstreams_write_them() {
+    fn durations_are_parsed_in_upstream_formats() {
         for (text, millis) in [("12ms", Some(12)), ("1s", Some(1_000)), ("6m0s", Some(360_000)), ("0.5", Some(500))] {
             assert_eq!(span(text), millis.map(Duration::from_millis), "{text}");
         }
@@ -197,10 +213,10 @@ mod tests {
     const DATE_SAID: &str = "Wed, 24 Jun 2026 12:00:00 GMT";
     const DATE_US: u64 = 1_782_302_400_000_000;
 
-    /// Headers as they were recorded (sources: above, and docs of the providers), and what each limit is: its kind, what is left, its window, and in
-    /// how many milliseconds it is full.
+    /// Checks recorded headers from the sources in the module docs and from provider documentation. Each expected limit
+    /// is its type, remaining units, window, and milliseconds until full.
     #[test]
-    fn each_providers_headers_mean_the_window_that_it_has() {
+    fn each_providers_headers_map_to_its_own_window() {
         type Case = (&'static str, &'static [(&'static str, &'static str)], &'static [(usize, u64, u64, u64)]);
         let cases: [Case; 10] = [
             (
@@ -319,7 +335,7 @@ mod tests {
             let pairs = said.iter().chain(&[("date", DATE_SAID)]);
             let headers: HeaderMap =
                 pairs.map(|&(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value))).collect();
-            // A node's clock that is wrong changes nothing.
+            // Clock skew on the node must not affect the result.
             for skew_s in [0, 3, 4_000] {
                 let limits = limits(&headers, DATE_US - skew_s * 1_000_000);
                 let found: Vec<_> = (0..KINDS)

@@ -1,17 +1,18 @@
-//! How the calls of one target ended, counted where they end and read when metrics are asked for.
+//! Counts one target's upstream requests by outcome. The counters are updated when a request completes and read when
+//! metrics are scraped.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How a call of an upstream ended.
+/// The outcome of an upstream request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallEnd {
-    /// Answered to the end, with 2xx.
+    /// The target returned a complete 2xx response.
     Ok,
-    /// Refused for a reason that lies with the request, or with its limits: 4xx.
+    /// The target returned a 4xx status because of the request or a rate limit.
     Refused,
-    /// Failed in a way that lies with the target: 5xx, no connection, no answer in time, a broken answer.
+    /// The target was at fault: a 5xx status, a connection failure, a timeout or a broken response.
     Failed,
-    /// Broken off on this side.
+    /// The request was canceled on the gateway's side.
     Left,
 }
 
@@ -20,7 +21,7 @@ impl CallEnd {
         [(Self::Ok, "ok"), (Self::Refused, "refused"), (Self::Failed, "failed"), (Self::Left, "left")];
 }
 
-/// Counts of one target.
+/// The outcome counters of one target.
 #[derive(Debug, Default)]
 pub struct Calls([AtomicU64; CallEnd::ALL.len()]);
 
@@ -29,7 +30,7 @@ impl Calls {
         self.0[end as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Each count, by the name of its end.
+    /// Returns the name and count of each outcome.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&'static str, u64)> + '_ {
         CallEnd::ALL.into_iter().map(|(end, name)| (name, self.0[end as usize].load(Ordering::Relaxed)))
     }

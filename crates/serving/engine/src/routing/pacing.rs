@@ -1,5 +1,6 @@
-//! How fast an upstream takes calls by what it says of its own limits, and for how long this node leaves it alone because of that. The ledger
-//! gets it as well ([`said`]), so that all nodes go by it.
+//! Paces requests to an upstream by the rate limits that it reports, and tracks how long this node must back off.
+//!
+//! The reported limits are also sent to the ledger ([`said`]), so that all nodes respect them.
 
 use super::limit_headers::{self, KINDS, SaidLimit};
 use crate::server_time::retry_after;
@@ -11,22 +12,24 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The longest that an upstream is left alone: one call then finds out whether it meant so.
+/// The maximum backoff. After this time, one request tests whether the upstream is still limiting.
 const REST_MAX: Duration = Duration::from_secs(60);
 
-/// The ledger goes by a provider's limit less one part in so many: requests do not all take as long to get there.
+/// The ledger enforces a provider's limit reduced by `1 / MARGIN`, because requests take varying times to reach the
+/// provider.
 const MARGIN: u64 = 50;
 
-/// How long a target rests after a 429 that does not say.
+/// The backoff after a 429 that specifies no retry delay.
 const REST_UNSAID: Duration = Duration::from_secs(1);
 
-/// Whether a call takes all its tokens of a limit, or one of whatever it is: what it reads and writes is not told apart here.
+/// For each limit type, whether a request consumes its token count or a single unit. Input and output tokens are not
+/// distinguished here.
 const TAKES_TOKENS: [bool; KINDS] = [false, true, false, false];
 
-/// The pace that one target allows.
+/// The rate limit state of one target.
 #[derive(Debug, Default)]
 pub struct Pace {
-    /// False as long as it never spoke of limits, which most never do.
+    /// Whether the target has ever reported a limit. Most targets never do.
     is_known: AtomicBool,
     said: Mutex<ReportedLimit>,
 }
@@ -34,42 +37,46 @@ pub struct Pace {
 #[derive(Debug, Default)]
 struct ReportedLimit {
     rest_until: Option<Instant>,
-    /// Until when nobody asks a provider whose account has nothing left to pay with.
+    /// The time until which the provider is not called because its account is out of credit.
     without_credit_until: Option<Instant>,
     limits: [Option<RemainingLimit>; KINDS],
 }
 
-/// What is left of a limit.
+/// The remaining capacity of a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct RemainingLimit {
     units: u64,
-    /// When all of it is there again, and how much that is, where it is said.
+    /// The time at which the limit is fully replenished to `most`, if that total was reported.
     full_at: Instant,
     most: Option<u64>,
     since: Instant,
 }
 
 impl RemainingLimit {
-    /// When so many units are there: what is used up comes back evenly until then.
+    /// Returns the time at which `units` are available, assuming that the limit refills evenly until `full_at`.
     fn there_at(&self, units: u64) -> Instant {
         let Some(most) = self.most.filter(|&most| most > self.units) else { return self.full_at };
         let span = self.full_at.saturating_duration_since(self.since);
-        let (missing, used) = (units.saturating_sub(self.units), most - self.units);
+        let missing = units.saturating_sub(self.units);
+        let used = most - self.units;
         self.since + span.mul_f64((missing as f64 / used as f64).min(1.0))
     }
 }
 
-/// How long a target should be left alone.
+/// The time for which a target should not be called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rest {
     pub lasts: Duration,
-    /// By its own numbers there is no room for the call. Else it has refused another one, which says less of this one: where
-    /// nobody else can take it, it may try.
+    /// Whether the reported limits have no capacity for this request.
+    ///
+    /// If `false`, the target only rejected another request, which is weaker evidence. The request can then still be
+    /// tried if no other target can serve it.
     pub has_no_room: bool,
 }
 
 impl Pace {
-    /// How long a call of so many tokens should wait, so that the upstream takes it; none if it may go now.
+    /// Returns the time that a request of `tokens` should wait for the upstream to accept it, or `None` if it can be
+    /// sent now.
     pub fn rest(&self, tokens: u64, now: Instant) -> Option<Rest> {
         if !self.is_known.load(Ordering::Acquire) {
             return None;
@@ -78,7 +85,7 @@ impl Pace {
         let limits = said.limits.iter().zip(TAKES_TOKENS).filter_map(|(left, takes_tokens)| {
             let left = left.as_ref()?;
             let units = if takes_tokens { tokens } else { 1 };
-            // What never fits is the upstream's to refuse.
+            // A request that can never fit is sent anyway, so that the upstream rejects it.
             let fits = left.most.is_none_or(|most| units <= most);
             (units > left.units && fits).then(|| left.there_at(units))
         });
@@ -89,19 +96,20 @@ impl Pace {
         (!rest.lasts.is_zero()).then_some(rest)
     }
 
-    /// The account has nothing left to pay with; whether that is new.
+    /// Records that the provider account is out of credit. Returns `true` if this was not already known.
     pub(crate) fn note_without_credit(&self, now: Instant) -> bool {
         let before = self.lock().without_credit_until.replace(now + REST_MAX);
         self.is_known.store(true, Ordering::Release);
         before.is_none()
     }
 
-    /// Whether it had nothing when it was asked last. One call a minute finds out whether that still holds.
+    /// Returns whether the account was out of credit at the last request. The state expires after a minute, so that one
+    /// request can check again.
     pub fn is_without_credit(&self, now: Instant) -> bool {
         self.is_known() && self.lock().without_credit_until.is_some_and(|until| now < until)
     }
 
-    /// A call of so many tokens begins.
+    /// Deducts a starting request of `tokens` from the remaining limits.
     pub fn begin(&self, tokens: u64) {
         if !self.is_known.load(Ordering::Acquire) {
             return;
@@ -113,7 +121,7 @@ impl Pace {
         }
     }
 
-    /// Takes in what the head of an answer says; `wall_us` is now too, by the wall clock.
+    /// Updates the state from a response's status and headers. `wall_us` is the wall-clock equivalent of `now`.
     pub(crate) fn note_answer(&self, status: u16, headers: &HeaderMap, now: Instant, wall_us: u64) {
         let refused = matches!(status, 429 | 503 | 529);
         let names_limits = headers.keys().any(|name| limit_headers::is_of_limits(name.as_str()));
@@ -142,22 +150,25 @@ impl Pace {
         self.is_known.store(true, Ordering::Release);
     }
 
-    /// Whether the upstream ever spoke of limits.
+    /// Returns whether the upstream has ever reported a limit.
     pub(crate) fn is_known(&self) -> bool {
         self.is_known.load(Ordering::Acquire)
     }
 
     fn lock(&self) -> MutexGuard<'_, ReportedLimit> {
-        // Plain values: whatever stands there can be read.
+        // Poisoning is harmless because the state consists of plain values.
         self.said.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The place of each kind among the ledger's rates.
+/// The index of each limit type in the ledger's rate array.
 const RATES: [usize; KINDS] = [1, 0, 2, 3];
 
-/// What the head of an answer says that all nodes are to know: limits, what is left of them, and for how long to leave the provider alone.
-/// Limits fill evenly up to all that they allow: Anthropic, "Rate limits" (token bucket); OpenAI's times of reset say the same.
+/// Builds the report that is shared with all nodes from a response's headers: the limits, their remaining units and the
+/// backoff.
+///
+/// Limits are assumed to refill evenly up to their full size. Source: Anthropic, "Rate limits" (token bucket). OpenAI's
+/// reset times imply the same behavior.
 pub(crate) fn said(status: u16, headers: &HeaderMap, wall_us: u64) -> ProviderReport {
     let (mut limits, mut left): (ByRate<Option<BucketLimit>>, _) = ([None; 4], [None; 4]);
     for (said, place) in limit_headers::limits(headers, wall_us).into_iter().zip(RATES) {
@@ -190,16 +201,18 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_never_spoke_of_limits_never_rests() {
-        let (pace, now) = (Pace::default(), Instant::now());
+    fn a_target_that_never_reported_limits_never_backs_off() {
+        let pace = Pace::default();
+        let now = Instant::now();
         pace.note_answer(500, &headers(&[("retry-after", "soon")]), now, 0);
         pace.note_answer(200, &headers(&[("retry-after", "9")]), now, 0);
         assert_eq!(pace.rest(u64::MAX, now), None);
     }
 
     #[test]
-    fn an_account_without_credit_is_asked_once_a_minute() {
-        let (pace, now) = (Pace::default(), Instant::now());
+    fn an_account_without_credit_is_retried_once_a_minute() {
+        let pace = Pace::default();
+        let now = Instant::now();
         assert!(!pace.is_without_credit(now));
         assert!(pace.note_without_credit(now) && !pace.note_without_credit(now), "it is news once");
         assert!(pace.is_without_credit(now + 59 * SECOND) && !pace.is_without_credit(now + REST_MAX));
@@ -208,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_rested_out_for_as_long_as_it_says_and_a_minute_at_the_most() {
+    fn a_rejection_backs_off_for_the_stated_time_up_to_a_minute() {
         let now = Instant::now();
         let date = "Mon, 01 Jan 2024 00:00:07 GMT";
         let wall_us = 1_704_067_200_000_000;
@@ -228,8 +241,9 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_is_nearly_used_up_lets_only_small_calls_through() {
-        let (pace, now) = (Pace::default(), Instant::now());
+    fn a_nearly_exhausted_limit_admits_only_small_calls() {
+        let pace = Pace::default();
+        let now = Instant::now();
         let said = [
             ("x-ratelimit-limit-tokens", "1000"),
             ("x-ratelimit-remaining-tokens", "200"),
@@ -239,7 +253,7 @@ mod tests {
         ];
         pace.note_answer(200, &headers(&said), now, 0);
         assert_eq!(pace.rest(200, now), None);
-        // 100 of the 800 that come back in 8 s are missing.
+        // The request lacks 100 of the 800 tokens that refill in 8 s.
         assert_eq!(pace.rest(300, now), no_room(SECOND));
         assert_eq!(pace.rest(2_000, now), None, "what never fits is not held back");
         pace.begin(150);
@@ -250,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ledger_hears_of_limits_by_the_minute_and_by_the_day_and_of_refusals() {
+    fn minute_limits_daily_limits_and_rejections_are_reported_to_the_ledger() {
         let openai = [
             ("x-ratelimit-limit-requests", "5000"),
             ("x-ratelimit-remaining-requests", "4999"),
@@ -276,8 +290,9 @@ mod tests {
     }
 
     #[test]
-    fn anthropic_names_moments() {
-        let (pace, now) = (Pace::default(), Instant::now());
+    fn anthropic_reports_resets_as_timestamps() {
+        let pace = Pace::default();
+        let now = Instant::now();
         let said = [
             ("anthropic-ratelimit-requests-limit", "50"),
             ("anthropic-ratelimit-requests-remaining", "3"),

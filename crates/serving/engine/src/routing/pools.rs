@@ -1,5 +1,8 @@
-//! Every pool of this gateway, by the names that requests say: aliases, exact names, then the longest wildcard. Made of the node's file and of
-//! the models that were added to it, anew whenever one of the two changes; what did not change goes on as it is.
+//! The table of all pools, which resolves requested model names: aliases first, then exact names, then the longest
+//! wildcard.
+//!
+//! The table is built from the node's configuration file and the models added at runtime, and is rebuilt when either
+//! changes. Unchanged pools keep their state.
 
 use super::{Accounts, Place, Pool, ResolvedModel, Target};
 use crate::cloud::CloudIdentities;
@@ -10,49 +13,51 @@ use std::time::Duration;
 use store::config::{AddedModels, Config, HeaderPattern, Problem};
 use tokio::sync::watch;
 
-/// No model has a longer name; what a wildcard lets through is kept in every usage row.
+/// The maximum length of a model name. A name that matches a wildcard is stored in every usage record, so it must be
+/// bounded.
 const NAME_BYTES_MAX: usize = 256;
 
-/// A pool is configured in a way that cannot be served.
+/// An error for a pool whose configuration cannot be served.
 #[derive(Debug, thiserror::Error)]
 #[error("provider.local.\"{pool}\": {problem}")]
 pub struct BadPool {
     pool: String,
-    problem: String,
+    /// The invalid setting, without the name of the pool.
+    pub problem: String,
 }
 
-/// Every pool of this gateway.
+/// All pools of this gateway.
 #[derive(Debug)]
 pub struct Pools {
-    /// Replaced as a whole.
+    /// The current lookup table, which is always replaced as a whole.
     table: RwLock<Arc<Table>>,
     configured: Mutex<Arc<Configured>>,
     /// Serializes changes. A change can wait for secret commands and the disk, so readers never take this lock.
     changing: Mutex<()>,
-    /// Grows with each change.
+    /// A counter that increases with each change.
     changes: watch::Sender<u64>,
 }
 
-/// What a node serves, and what that is made of.
+/// The configuration that a node serves, and its sources.
 #[derive(Clone, Debug, Default)]
 pub struct Configured {
-    /// The node's file.
+    /// The node's configuration file.
     pub file: Config,
-    /// What was added to it.
+    /// The models that were added at runtime.
     pub added: AddedModels,
-    /// Both together.
+    /// The file merged with the added models.
     pub served: Config,
-    /// What of the added models this node cannot serve.
+    /// The problems that prevent this node from serving some of the added models.
     pub problems: Vec<Problem>,
 }
 
-/// Other names of models, and the model that each stands for.
+/// A map from each alias to the model that it refers to.
 type Aliases = HashMap<Arc<str>, Arc<str>>;
 
 #[derive(Debug, Default)]
 struct Table {
     exact: HashMap<Arc<str>, Arc<Pool>>,
-    /// The longest pattern first.
+    /// The wildcard pools as prefix, suffix and pool, longest pattern first.
     wildcards: Vec<(String, String, Arc<Pool>)>,
     aliases: Arc<Aliases>,
     client_headers: Arc<[HeaderPattern]>,
@@ -61,32 +66,36 @@ struct Table {
 }
 
 impl Pools {
-    /// Builds those of a file.
+    /// Builds the pools of a configuration file.
     ///
     /// # Errors
-    /// When an address or a secret of a target cannot be used.
+    ///
+    /// Returns an error if a target's address or secret is unusable.
     pub fn new(config: &Config) -> Result<Self, BadPool> {
         let (table, bad) = Table::build(config, (&Config::default(), &Table::default()));
         if let Some(bad) = bad.into_iter().next() {
             return Err(bad);
         }
         let configured = Configured { file: config.clone(), served: config.clone(), ..Configured::default() };
-        let (table, configured) = (RwLock::new(Arc::new(table)), Mutex::new(Arc::new(configured)));
+        let table = RwLock::new(Arc::new(table));
+        let configured = Mutex::new(Arc::new(configured));
         Ok(Self { table, configured, changing: Mutex::default(), changes: watch::Sender::new(0) })
     }
 
-    /// What is served, and what that is made of.
+    /// Returns the served configuration and its sources.
     pub fn configured(&self) -> Arc<Configured> {
         self.configured.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Tells of changes.
+    /// Returns a receiver that is notified of each change.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Serves what `change` makes of file and added models, for requests to come. `prepare` gets the new pools before anybody is served by them.
-    /// What cannot be served is left out, and named.
+    /// Applies `change` to the file configuration and the added models, and serves the result to future requests.
+    ///
+    /// `prepare` receives the new pools before they serve any request. Pools that cannot be served are omitted and
+    /// listed in the result's problems.
     pub fn change(
         &self,
         change: impl FnOnce(&mut Config, &mut AddedModels),
@@ -94,14 +103,15 @@ impl Pools {
     ) -> Arc<Configured> {
         let _only_change = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let configured = self.configured();
-        let (mut file, mut added) = (configured.file.clone(), configured.added.clone());
+        let mut file = configured.file.clone();
+        let mut added = configured.added.clone();
         change(&mut file, &mut added);
         let (served, mut problems) = file.with(&added);
         let before = self.table();
         let (table, bad) = Table::build(&served, (&configured.served, &before));
         problems.extend(bad.into_iter().map(|BadPool { pool, problem }| Problem::new(pool, problem)));
         for problem in problems.iter().filter(|problem| !configured.problems.contains(problem)) {
-            tracing::error!(%problem, "a model that was added cannot be served on this node");
+            tracing::error!(%problem, "this node cannot serve a model that was added at runtime");
         }
         table.all().for_each(|pool| dialects::tokens::warm_up(pool.tokenizer));
         prepare(&served, &table.all().cloned().collect::<Vec<_>>());
@@ -112,10 +122,11 @@ impl Pools {
         current.clone()
     }
 
-    /// Builds one pool of a configuration that nobody is served by yet.
+    /// Builds one pool from a configuration that is not being served yet.
     ///
     /// # Errors
-    /// When it cannot be served.
+    ///
+    /// Returns an error if the pool cannot be served.
     pub fn build(&self, served: &Config, label: &str) -> Result<Option<Arc<Pool>>, BadPool> {
         let mut only = served.clone();
         only.provider.local.pools.retain(|name, _| name == label);
@@ -126,7 +137,7 @@ impl Pools {
         }
     }
 
-    /// The one target of a pool as it would be at another base URL, under another name: to try one of its replicas.
+    /// Returns a copy of a pool's single target with another name and base URL, for testing one of its replicas.
     pub fn target_at(&self, pool: &Pool, name: String, base: &Url) -> Option<Target> {
         let written = self.configured().served.provider.local.pools.get(&*pool.label)?.targets(&pool.label).pop()?;
         let target = store::config::Target { name, base_url: base.to_string(), ..written };
@@ -140,14 +151,14 @@ impl Pools {
     }
 
     fn table(&self) -> Arc<Table> {
-        // It is replaced as a whole, so whatever stands there can be read.
+        // Poisoning is harmless because the table is replaced as a whole.
         self.table.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Finds the pool of a model.
     pub fn find(&self, model: &str) -> Option<ResolvedModel> {
-        // A name may become a part of an upstream's path.
-        // Nor is there one that would move the cursor of whoever reads a list of them.
+        // A name can become part of an upstream path. Control characters could also manipulate the terminal of a user
+        // who lists the names.
         if model.len() > NAME_BYTES_MAX || model.contains("..") || model.chars().any(char::is_control) {
             return None;
         }
@@ -164,15 +175,16 @@ impl Pools {
         Some(ResolvedModel { model: alias.cloned().unwrap_or_else(|| model.into()), pool: pool.clone() })
     }
 
-    /// The pool for prompts that are too long for `found`; larger in truth, so that this comes to an end.
+    /// Returns the model for prompts that are too long for `found`. Its context window must be strictly larger, which
+    /// guarantees that a chain of such models ends.
     pub fn larger(&self, found: &ResolvedModel) -> Option<ResolvedModel> {
         let larger = self.find(found.pool.larger_model.as_deref()?)?;
         let bound = |pool: &Pool| pool.context_max.unwrap_or(u64::MAX);
         (bound(&larger.pool) > bound(&found.pool)).then_some(larger)
     }
 
-    /// Returns the current configuration of a target that was chosen for `found`. Returns `None` if the target was removed, or now
-    /// has another address or upstream model.
+    /// Returns the current configuration of a target that was chosen for `found`. Returns `None` if the target was
+    /// removed, or now has another address or upstream model.
     pub fn current_target(&self, found: &ResolvedModel, target: &Target) -> Option<Arc<Target>> {
         let pool = self.named(&found.pool.label).or_else(|| Some(self.find(&found.model)?.pool))?;
         let is_same = |current: &&Arc<Target>| {
@@ -183,35 +195,37 @@ impl Pools {
         pool.targets.iter().find(is_same).filter(|_| pool.label == found.pool.label).cloned()
     }
 
-    /// Every pool of now, exact names first.
+    /// Returns all current pools, with exact names before wildcards.
     pub fn all(&self) -> Vec<Arc<Pool>> {
         self.table().all().cloned().collect()
     }
 
-    /// The pool that has exactly this name.
+    /// Returns the pool that has exactly the name `label`.
     pub fn named(&self, label: &str) -> Option<Arc<Pool>> {
         self.table().exact.get(label).cloned()
     }
 
-    /// Every alias and the model it stands for.
+    /// Returns all aliases and the models that they refer to.
     pub fn aliases(&self) -> Arc<Aliases> {
         self.table().aliases.clone()
     }
 
-    /// Headers of clients that any of the targets gets beside those of its dialect.
+    /// Returns the client headers that any target forwards in addition to the standard headers of its API format.
     pub fn client_headers(&self) -> Arc<[HeaderPattern]> {
         self.table().client_headers.clone()
     }
 }
 
 impl Table {
-    /// Pools and targets that stand `before` as they are to be go on, with all that was learned of them.
+    /// Builds the table for `config`. Pools and targets that are unchanged from `before` are reused with all of their
+    /// runtime state.
     fn build(config: &Config, before: (&Config, &Self)) -> (Self, Vec<BadPool>) {
         let accounts = before.1.accounts.clone();
         let aliases = config.aliases.iter().map(|(alias, model)| (alias.as_str().into(), model.as_str().into()));
         let mut table = Self { aliases: Arc::new(aliases.collect()), accounts: accounts.clone(), ..Self::default() };
         table.identities = before.1.identities.clone();
-        let (mut bad, mut client_headers) = (Vec::new(), Vec::new());
+        let mut bad = Vec::new();
+        let mut client_headers = Vec::new();
         let patterns: HashMap<&str, &Arc<Pool>> =
             before.1.wildcards.iter().map(|(.., pool)| (&*pool.label, pool)).collect();
         for (label, wanted) in config.pools() {
@@ -254,7 +268,7 @@ impl Table {
     }
 }
 
-/// The target of a pool of before that is the same as `wanted`.
+/// Returns the target of the previous pool whose configuration equals `wanted`, if any.
 fn kept(
     label: &str,
     pool: &store::config::Pool,
@@ -301,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_is_too_long_is_no_model() {
+    fn an_overlong_name_resolves_to_no_model() {
         let pools = pools(&["*"], &[]);
         assert!(pools.find(&"m".repeat(NAME_BYTES_MAX)).is_some());
         assert!(pools.find(&"m".repeat(NAME_BYTES_MAX + 1)).is_none());
@@ -316,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_change_goes_on_as_it_is() {
+    fn unchanged_pools_are_preserved() {
         let mut config = Config::default();
         let target = |name: &str| config::Target {
             name: name.into(),
@@ -331,7 +345,8 @@ mod tests {
             .pools
             .insert("other".into(), config::Pool { base_url: "http://o/v1".into(), ..Default::default() });
         let pools = Pools::new(&config).unwrap();
-        let (m, other) = (pools.named("m").unwrap(), pools.named("other").unwrap());
+        let m = pools.named("m").unwrap();
+        let other = pools.named("other").unwrap();
         let mut seen = 0;
         let fields = json!({ "dialect": "loopback" }).as_object().unwrap().clone();
         let added = AddedModel { over_file: false, fields };

@@ -1,5 +1,5 @@
-//! How the prompts of a pool began lately, on this node: of those that begin alike, the first is not worth keeping in a provider's cache, and
-//! the second is.
+//! Tracks the prompt prefixes that a pool has recently seen on this node. A prefix is worth caching at the provider
+//! only from its second occurrence.
 
 use lru::LruCache;
 use std::num::NonZeroUsize;
@@ -7,19 +7,19 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long Anthropic keeps what nobody reads (platform.claude.com, prompt caching).
+/// The time for which Anthropic keeps an unused cache entry (platform.claude.com, prompt caching).
 const LATELY: Duration = Duration::from_secs(300);
 
-/// Programs that are told apart.
+/// The maximum number of distinct prefixes that are tracked.
 const MOST: NonZeroUsize = NonZeroUsize::new(1_024).unwrap();
 
-/// When each beginning was last there.
+/// The time at which each prefix was last seen, by hash.
 #[derive(Debug)]
 pub(crate) struct PromptPrefixes(Mutex<LruCache<u64, Instant>>);
 
 impl Default for PromptPrefixes {
     fn default() -> Self {
-        // Room is made as it is needed.
+        // An unbounded cache allocates on demand. `was_there_at` enforces the size limit.
         Self(Mutex::new(LruCache::unbounded()))
     }
 }
@@ -46,8 +46,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_beginning_is_known_for_five_minutes_from_when_it_was_last_there() {
-        let (beginnings, mut now) = (PromptPrefixes::default(), Instant::now());
+    fn a_prefix_is_remembered_for_five_minutes_after_its_last_use() {
+        let beginnings = PromptPrefixes::default();
+        let mut now = Instant::now();
         assert!(!beginnings.was_there_at(1, now));
         for _ in 0..3 {
             now += LATELY - Duration::from_secs(1);

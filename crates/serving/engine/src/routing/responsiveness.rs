@@ -1,27 +1,31 @@
-//! What this node sees of one target: calls that wait for the first word of their answer, how long that takes, and whether any comes at
-//! all. Measured by the calls themselves; read where a target is chosen, and by `gateway doctor`.
+//! Tracks one target's responsiveness on this node: the requests that await their first token, how long they wait, and
+//! whether any response arrives.
+//!
+//! The measurements come from real requests. Target selection and `gateway doctor` read them.
 
-use super::answer_times::AnswerTimes;
-use super::silence::Silence;
+use super::latency_averages::AnswerTimes;
+use super::stall_detection::Silence;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A silence that no request meets any more is shown for so long.
+/// The time for which an unresponsive target is still reported after the last request waited on it.
 const TOLD_FOR: Duration = Duration::from_secs(60);
 
-/// `gateway doctor` looks every other second. When more has gone by, this process itself stood still.
+/// The maximum time that one update counts. `gateway doctor` polls every two seconds, so a longer gap means that this
+/// process was stalled.
 const SPAN_MAX: Duration = Duration::from_secs(4);
 
-/// What is known of one target. Clones share it.
+/// The responsiveness of one target. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Responsiveness {
-    /// How long calls may wait, at the least, before their target is taken for silent; nothing where none ever is.
+    /// The minimum time that requests must wait before the target counts as unresponsive. Zero disables the detection.
     patience: Duration,
     record: Arc<Mutex<Record>>,
 }
 
-/// By whether an answer is streamed: a whole one begins when a streamed one would end.
+/// A pair of values, indexed by whether the response is streamed. A non-streamed response starts only when a streamed
+/// one would end.
 type ByKind<T> = [T; 2];
 
 #[derive(Debug, Default)]
@@ -29,17 +33,18 @@ struct Record {
     waiting: ByKind<u32>,
     times: ByKind<AnswerTimes>,
     silence: Silence,
-    /// Up to when the silence is reckoned, and when anybody waited last.
+    /// The time up to which `silence` has been updated. `waited` is the last time at which a request was waiting.
     reckoned: Option<Instant>,
     waited: Option<Instant>,
-    /// The number of the call that tries a silent target, and until when others leave that to it.
+    /// The number of the request that is probing an unresponsive target, and the time until which no other request can
+    /// probe.
     trial: Option<(u64, Instant)>,
     trials: u64,
 }
 
 impl Record {
     fn reckon(&mut self, least: Duration, now: Instant) {
-        // Calls may come here in another order than they read the clock.
+        // Requests can get here in a different order than they read the clock.
         let span = now.saturating_duration_since(self.reckoned.unwrap_or(now)).min(SPAN_MAX);
         self.reckoned = self.reckoned.max(Some(now));
         if self.waiting != [0, 0] && !least.is_zero() {
@@ -55,22 +60,24 @@ impl Responsiveness {
         Self { patience, ..Self::default() }
     }
 
-    /// A call goes out.
+    /// Records the start of an upstream request.
     pub fn begin(&self, streamed: bool, now: Instant) -> PendingAnswer {
-        let (kind, mut record) = (usize::from(streamed), self.lock());
+        let kind = usize::from(streamed);
+        let mut record = self.lock();
         record.reckon(self.patience, now);
         record.waiting[kind] += 1;
         PendingAnswer { at: self.clone(), kind, began: now }
     }
 
-    /// For how long the target has answered nobody; none while it answers, as far as is known.
+    /// Returns the time for which the target has been unresponsive, or `None` if it is not known to be unresponsive.
     pub fn silence(&self, now: Instant) -> Option<Duration> {
         let mut record = self.lock();
         record.reckon(self.patience, now);
         record.silence.is_total().then_some(record.silence.lasts)
     }
 
-    /// The same where somebody meets it now, with how many wait.
+    /// Returns the time for which the target has been unresponsive and the number of waiting requests, if a request was
+    /// recently affected.
     pub fn silence_met(&self, now: Instant) -> Option<(Duration, u32)> {
         let lasts = self.silence(now)?;
         let record = self.lock();
@@ -78,48 +85,50 @@ impl Responsiveness {
         Some((lasts, record.waiting.iter().sum()))
     }
 
-    /// The right to try a silent target; none while another call does.
+    /// Acquires the exclusive right to probe an unresponsive target. Returns `None` while another request is probing.
     pub(crate) fn try_alone(&self, streamed: bool, now: Instant) -> Option<Trial> {
         let mut record = self.lock();
         if record.trial.is_some_and(|(_, until)| now < until) {
             return None;
         }
         record.trials += 1;
-        let (number, patience) = (record.trials, record.times[usize::from(streamed)].trial(self.patience));
-        // A call that got no further than the head of its answer does not keep others from trying.
+        let number = record.trials;
+        let patience = record.times[usize::from(streamed)].trial(self.patience);
+        // The right expires, so that a request that stalls after the response headers does not block other probes.
         record.trial = Some((number, now + 2 * patience));
         drop(record);
         Some(Trial { of: self.clone(), number })
     }
 
-    /// How long a call waits that tries whether the target answers again.
+    /// Returns the timeout for a request that probes whether the target has recovered.
     pub fn trial_lasts(&self, streamed: bool) -> Duration {
         self.lock().times[usize::from(streamed)].trial(self.patience)
     }
 
-    /// How long the next call may expect to wait by the latest answers.
+    /// Returns the expected wait of the next request, based on the latest responses.
     pub(crate) fn expected(&self, streamed: bool, now: Instant) -> Option<Duration> {
         let record = self.lock();
         record.times[usize::from(streamed)].expected(record.waiting == [0, 0], now)
     }
 
-    /// How long calls usually wait.
+    /// Returns the long-term average wait.
     pub(crate) fn usual(&self, streamed: bool) -> Option<Duration> {
         self.lock().times[usize::from(streamed)].usual()
     }
 
-    /// How long it takes lately and how long it usually takes, where that is much longer.
+    /// Returns the recent and long-term average waits if the recent average is much higher.
     pub fn slowness(&self) -> Option<[Duration; 2]> {
         self.lock().times.iter().find_map(AnswerTimes::slowness)
     }
 
     fn lock(&self) -> MutexGuard<'_, Record> {
-        // Plain values: whatever stands there can be read.
+        // Poisoning is harmless because the record consists of plain values.
         self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A call that waits for the first word of its answer. Dropping it says that none came.
+/// A guard for a request that awaits its first token. Dropping it without calling `answered` means that no response
+/// arrived.
 #[derive(Debug)]
 pub struct PendingAnswer {
     at: Responsiveness,
@@ -128,7 +137,8 @@ pub struct PendingAnswer {
 }
 
 impl PendingAnswer {
-    /// An answer has begun; one that is none of the model's says nothing of the time that those take.
+    /// Records that a response has started. Its latency is recorded only if the model produced it (`is_models`),
+    /// because other responses are not representative.
     pub fn answered(self, is_models: bool, now: Instant) {
         let mut record = self.at.lock();
         record.reckon(self.at.patience, now);
@@ -147,7 +157,7 @@ impl Drop for PendingAnswer {
     }
 }
 
-/// The right to try a silent target. Dropping it lets another call do so.
+/// The exclusive right to probe an unresponsive target. Dropping it lets another request probe.
 #[derive(Debug)]
 pub struct Trial {
     of: Responsiveness,
@@ -166,8 +176,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_call_at_a_time_tries_a_silent_target_and_any_answer_ends_the_silence() {
-        let (target, began) = (Responsiveness::new(Duration::from_secs(15)), Instant::now());
+    fn one_call_at_a_time_probes_a_stalled_target_and_any_response_ends_the_stall() {
+        let target = Responsiveness::new(Duration::from_secs(15));
+        let began = Instant::now();
         let at = |second| began + Duration::from_secs(second);
         let looks = |from, to| (from..=to).fold(None, |_, second| target.silence(at(second)));
         target.begin(true, began).answered(true, began);
@@ -185,7 +196,7 @@ mod tests {
         assert!(target.try_alone(true, at(30)).is_none(), "the later one still tries");
         drop(later);
 
-        // Clients that leave take nothing back, and after a while there is nobody to tell of.
+        // Disconnecting clients do not reset the state, but it is no longer reported after a while.
         drop(waiting);
         assert_eq!(target.silence_met(at(80)), None);
         assert_eq!(target.silence(at(80)), Some(Duration::from_secs(20)));

@@ -1,15 +1,15 @@
-//! How many retries a pool may make.
+//! Limits the number of retries in a pool.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Retries that a pool may save up.
+/// The maximum number of retries that a pool can accumulate.
 const SAVED_MAX: u64 = 10;
 
-/// How many retries a pool may make: a part of its requests, and some saved up, so that a failing upstream does not get
-/// several times the load. This node's own.
+/// A pool's retry budget on this node: a percentage of its requests plus a small reserve. The budget keeps retries from
+/// multiplying the load on a failing upstream.
 #[derive(Debug)]
 pub(crate) struct RetryBudget {
-    /// Units: hundredths of a retry.
+    /// The available retries, in hundredths of a retry.
     saved: AtomicU64,
     percent: u64,
 }
@@ -22,7 +22,7 @@ impl RetryBudget {
 
     pub(crate) fn request(&self) {
         let more = |saved: u64| (saved < SAVED_MAX * 100).then(|| (saved + self.percent).min(SAVED_MAX * 100));
-        // Full is fine.
+        // The update fails only if the budget is already full.
         let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 

@@ -1,25 +1,26 @@
-//! Whose turn it is among the targets of a pool: each comes as often as its weight says, spread evenly. No randomness: the
-//! same requests go the same ways on every run.
+//! Smooth weighted round-robin over the targets of a pool. The order is deterministic, so the same requests go to the
+//! same targets on every run.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// A cycle of targets, by number, and where it stands.
+/// A cycle of target indexes and the current position in it.
 #[derive(Debug)]
 pub(super) struct Rotation {
-    /// The weights of the configuration.
+    /// The configured weights.
     weights: Box<[u32]>,
     cycle: RwLock<Arc<[u16]>>,
     next: AtomicUsize,
 }
 
 impl Rotation {
-    /// Spreads targets of these weights.
+    /// Creates a rotation over targets with the given weights.
     pub(super) fn new(weights: &[u32]) -> Self {
         Self { weights: weights.into(), cycle: RwLock::new(cycle(weights)), next: AtomicUsize::new(0) }
     }
 
-    /// Spreads them by other weights where any is set, for requests to come.
+    /// Overrides the weights for future requests. A target for which `weight` returns `None` uses its configured
+    /// weight.
     pub(super) fn set(&self, weight: impl Fn(usize) -> Option<u32>) {
         let weights = self.weights.iter().enumerate().map(|(target, own)| weight(target).unwrap_or(*own));
         let changed = cycle(&weights.collect::<Vec<_>>());
@@ -29,24 +30,26 @@ impl Rotation {
     }
 
     fn cycle(&self) -> Arc<[u16]> {
-        // It is replaced as a whole, so whatever stands there can be read.
+        // Poisoning is harmless because the cycle is replaced as a whole.
         self.cycle.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The turn of the next request. It keeps it for all its calls, so that retries do not shift the others' turns.
+    /// Returns the next request's position in the cycle. A request keeps its position for all attempts, so that retries
+    /// do not shift the positions of other requests.
     pub(super) fn next(&self) -> usize {
-        // With one target there is nothing to share among the processors.
+        // With a single target, avoid contention on the shared counter.
         if self.weights.len() > 1 { self.next.fetch_add(1, Ordering::Relaxed) % self.cycle().len() } else { 0 }
     }
 
-    /// The targets in the order in which a request of this turn tries them; a target may come more than once.
+    /// Returns the targets in the order in which a request at position `turn` tries them. A target can appear more than
+    /// once.
     pub(super) fn from(&self, turn: usize) -> impl Iterator<Item = usize> + use<> {
         let cycle = self.cycle();
         (0..cycle.len()).map(move |step| usize::from(cycle[(turn + step) % cycle.len()]))
     }
 }
 
-/// Each target as often as its weight says, spread evenly.
+/// Builds a cycle in which each target appears in proportion to its weight, evenly spaced.
 fn cycle(weights: &[u32]) -> Arc<[u16]> {
     let unit = weights.iter().fold(0, |unit, &weight| common_divisor(unit, weight)).max(1);
     let parts: Vec<i64> = weights.iter().map(|&weight| i64::from(weight / unit)).collect();
@@ -54,7 +57,7 @@ fn cycle(weights: &[u32]) -> Arc<[u16]> {
     let mut due = vec![0; parts.len()];
     let rotation = (0..whole).map(|_| {
         due.iter_mut().zip(&parts).for_each(|(due, part)| *due += part);
-        // Of those that have waited for most, the first.
+        // Pick the target with the most accumulated weight. Ties go to the lowest index.
         let most = (0..due.len()).rev().max_by_key(|&target| due[target]).unwrap_or(0);
         due[most] -= whole;
         u16::try_from(most).unwrap_or(u16::MAX)
@@ -71,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_target_comes_as_often_as_its_weight_says_and_evenly_spread() {
+    fn targets_are_chosen_in_proportion_to_weight_and_evenly_spread() {
         let rotation = Rotation::new(&[30, 10, 20]);
         let firsts: Vec<usize> = (0..12).filter_map(|_| rotation.from(rotation.next()).next()).collect();
         assert_eq!(firsts, [0, 2, 0, 1, 2, 0, 0, 2, 0, 1, 2, 0]);
@@ -79,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn other_weights_hold_for_requests_to_come_and_the_own_ones_come_back() {
+    fn weight_overrides_apply_to_later_requests_and_can_be_reverted() {
         let rotation = Rotation::new(&[1, 1]);
         let order = |turn| rotation.from(turn).collect::<Vec<_>>();
         rotation.set(|target| (target == 1).then_some(3));
@@ -89,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_comes_first_the_others_follow() {
+    fn the_other_targets_follow_whichever_is_first() {
         let rotation = Rotation::new(&[1, 1, 1]);
         let orders: Vec<Vec<usize>> = (0..3).map(|_| rotation.from(rotation.next()).collect()).collect();
         assert_eq!(orders, [[0, 1, 2], [1, 2, 0], [2, 0, 1]]);

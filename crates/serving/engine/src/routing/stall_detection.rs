@@ -1,32 +1,36 @@
-//! Tells a target that takes requests and answers none from one that is busy. Pure: what it goes by is for how long how many calls have waited
-//! since the last answer of any kind.
+//! Distinguishes a target that accepts requests but never responds from a target that is busy.
 //!
-//! One call that waits for long may be a model that thinks; that many do at once, and nothing else is answered, is less likely with each of
-//! them. So nothing may be answered for a while, and all calls together must have waited for much longer. Those whose clients left count, too.
+//! The logic is pure. Its only inputs are how many requests have waited since the last response of any kind, and for
+//! how long.
+//!
+//! One long wait can be a reasoning model at work. That explanation becomes less likely with each additional request
+//! that waits while nothing is returned. A target is therefore unresponsive only if it has returned nothing for a while
+//! and the total wait of all requests is much longer still. Requests whose clients have disconnected also count.
 
 use std::time::Duration;
 
-/// What a target is allowed before it is taken for silent.
+/// The thresholds that must both be exceeded before a target counts as unresponsive.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
-    /// Time without an answer.
+    /// The maximum time without a response.
     pub(super) silence: Duration,
-    /// What calls may have waited in that time, all together.
+    /// The maximum total wait of all requests during that time.
     pub(super) together: Duration,
 }
 
-/// What has been waited for since the last answer.
+/// The waiting time that has accumulated since the last response.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Silence {
-    /// Time in which anybody waited.
+    /// The time during which at least one request was waiting.
     pub(super) lasts: Duration,
-    /// Parts of the patience that are used up.
+    /// The fractions of the two `Patience` thresholds that have been used.
     of_silence: f64,
     of_together: f64,
 }
 
 impl Silence {
-    /// So much time went by without an answer, while so many calls of each kind waited.
+    /// Records that `span` passed without a response. `waiting` has the number of waiting requests and the thresholds
+    /// for each response type.
     pub(super) fn goes_on(&mut self, span: Duration, waiting: [(u32, Patience); 2]) {
         let part = |of: Duration| span.as_secs_f64() / of.as_secs_f64();
         let waiting = waiting.iter().filter(|(calls, _)| *calls > 0);
@@ -35,7 +39,7 @@ impl Silence {
         self.of_together += waiting.map(|(calls, patience)| f64::from(*calls) * part(patience.together)).sum::<f64>();
     }
 
-    /// Whether the target answers nobody, as far as is known.
+    /// Returns whether the target is considered unresponsive.
     pub(super) fn is_total(&self) -> bool {
         self.of_silence.min(self.of_together) > 1.0
     }
@@ -45,11 +49,13 @@ impl Silence {
 mod tests {
     use super::*;
 
-    /// When a target is found silent that gets a call every so often and answers none, in seconds.
+    /// Returns the seconds until a target is detected as unresponsive if it receives a request every `every_s` seconds
+    /// and never responds.
     fn found_after(every_s: u32, calls_max: u32, silence_s: u64) -> Option<u32> {
         let seconds = Duration::from_secs;
         let patience = Patience { silence: seconds(silence_s), together: seconds(6 * silence_s) };
-        let (mut silence, mut waiting) = (Silence::default(), 0);
+        let mut silence = Silence::default();
+        let mut waiting = 0;
         (0..1_000).find(|second| {
             waiting += u32::from(second % every_s == 0 && waiting < calls_max);
             silence.goes_on(seconds(1), [(0, patience), (waiting, patience)]);
@@ -58,16 +64,16 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_target_is_found_within_a_minute_and_one_that_thinks_is_left_its_time() {
+    fn a_stalled_target_is_detected_within_a_minute_and_a_reasoning_one_gets_time() {
         for (every_s, calls_max, silence_s, expected) in [
-            // Calls pile up: after the least that says anything.
+            // Requests pile up, so detection can take as little as the minimum threshold.
             (1, 600, 10, 10),
             (5, 600, 10, 22),
             (30, 600, 10, 45),
-            // Nobody else comes.
+            // Only a few requests arrive.
             (1, 3, 10, 21),
             (1, 1, 10, 60),
-            // Answers usually take a minute.
+            // Responses usually take a minute.
             (1, 600, 120, 120),
             (1, 3, 120, 241),
             (1, 1, 120, 720),

@@ -1,20 +1,23 @@
-//! Which target of a pool a conversation was last served by, on this node. It goes on there while that may be called: the provider has its
-//! beginning in a cache, and some take the thoughts that they sealed at the same account only (platform.claude.com, preserved thinking).
+//! Remembers which target of a pool last served each conversation on this node.
+//!
+//! A conversation stays on that target while the target is available. The provider has the conversation's prefix
+//! cached, and some providers accept signed reasoning blocks only from the same account (platform.claude.com, preserved
+//! thinking).
 
 use lru::LruCache;
 use std::num::NonZeroUsize;
 use std::sync::{Mutex, PoisonError};
 
-/// Conversations that are remembered.
+/// The maximum number of conversations that are remembered.
 const MOST: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
 
-/// The targets, by number, of conversations.
+/// The index of the target that last served each conversation.
 #[derive(Debug)]
 pub(crate) struct StickyTargets(Mutex<LruCache<u64, usize>>);
 
 impl Default for StickyTargets {
     fn default() -> Self {
-        // Room is made as it is needed.
+        // An unbounded cache allocates on demand. `note` enforces the size limit.
         Self(Mutex::new(LruCache::unbounded()))
     }
 }
@@ -38,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_ones_are_remembered() {
+    fn the_most_recent_conversations_are_remembered() {
         let sticky_targets = StickyTargets::default();
         for conversation in 0..=MOST.get() as u64 {
             sticky_targets.note(conversation, 1);

@@ -1,45 +1,46 @@
-//! Another company's gateway, which the marketplace found: a target like others, that wants a pass instead of a key.
+//! A supplier, which is another company's gateway found through the marketplace. It is an ordinary target, except that
+//! it requires a pass instead of an API key.
 
+use market_protocol::money;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use store::prices::Price;
-use trade::money;
 
-/// So many nodes may pay with one pass before it is spent unawares.
+/// The number of nodes that can share one pass without exhausting it unnoticed.
 const SHARED_BY: u64 = 6;
 
-/// Of so many calls the times are kept, between two reports.
+/// The maximum number of latency samples that are kept between two reports.
 const CALLS_MAX: usize = 10_000;
 
-/// Who serves behind a target of the marketplace.
+/// The supplier behind a marketplace target.
 #[derive(Debug)]
 pub struct Supplier {
-    /// The supplier's account.
+    /// The supplier's account ID.
     pub(crate) id: Box<str>,
-    /// Where its gateway is.
+    /// The URL of the supplier's gateway.
     pub(crate) endpoint: Box<str>,
-    /// The model that it sells.
+    /// The model that the supplier sells.
     pub model: Arc<str>,
-    /// What it asks for.
+    /// The supplier's price.
     pub(crate) price: money::Price,
     pass: RwLock<Arc<HeldPass>>,
-    /// What this node has paid there since it got the pass at hand, in nano-USD.
+    /// The amount that this node has spent at the supplier since it received the current pass, in nano-USD.
     pub(crate) spent: Arc<AtomicU64>,
     calls: Mutex<SupplierCalls>,
 }
 
-/// How calls to a supplier went since the last report.
+/// The statistics of requests to a supplier since the last report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SupplierCalls {
-    /// Times to the first byte of those that were answered, in milliseconds; the latest.
+    /// The times to first byte of successful requests in milliseconds, up to `CALLS_MAX` samples.
     first_bytes_ms: Vec<u64>,
     answered: u64,
     failed: u64,
 }
 
 impl SupplierCalls {
-    /// The time within which so many in a hundred were answered.
+    /// Returns the given percentile of the time to first byte, in milliseconds.
     pub(crate) fn within_ms(&self, percent: usize) -> u64 {
         let mut sorted = self.first_bytes_ms.clone();
         sorted.sort_unstable();
@@ -47,24 +48,24 @@ impl SupplierCalls {
         sorted.get(at).copied().unwrap_or(0)
     }
 
-    /// The part that was answered; none where nobody called.
+    /// Returns the fraction of requests that received a response, or `None` if there were no requests.
     pub(crate) fn success_rate(&self) -> Option<f64> {
         let all = self.answered + self.failed;
         (all > 0).then(|| self.answered as f64 / all as f64)
     }
 }
 
-/// A pass of this gateway.
+/// A pass that was issued to this gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeldPass {
     pub(crate) id: String,
-    /// Until when it is good, in seconds since 1970.
+    /// The time at which the pass expires, in Unix seconds.
     pub(crate) until_s: u64,
-    /// What it paid for when it came, at least, in nano-USD.
+    /// A lower bound on the pass's remaining budget when it was received, in nano-USD.
     pub(crate) left: u64,
-    /// As the supplier wants it.
+    /// The signed pass as it is sent to the supplier.
     pub(crate) sealed: String,
-    /// One that is good for longer, for when the marketplace is away.
+    /// A pass with a longer validity, for use while the marketplace is unavailable.
     pub(crate) lasting: Option<String>,
 }
 
@@ -85,7 +86,8 @@ impl Supplier {
         self.pass.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether its pass is to be renewed ahead of need: other nodes pay with it, too.
+    /// Returns whether the pass should be renewed early. Other nodes spend from the same pass, so this node uses only a
+    /// share of it.
     pub(crate) fn is_short(&self) -> bool {
         self.spent.load(Ordering::Relaxed) > self.pass().left / SHARED_BY
     }
@@ -95,7 +97,7 @@ impl Supplier {
         *self.pass.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(pass);
     }
 
-    /// A call was answered after a while, or was not.
+    /// Records a request's time to first byte, or a failure if `answered_after` is `None`.
     pub(crate) fn note_call(&self, answered_after: Option<Duration>) {
         let mut calls = self.calls();
         match answered_after {
@@ -109,23 +111,23 @@ impl Supplier {
         }
     }
 
-    /// How calls went since this was last asked.
+    /// Returns and resets the request statistics.
     pub(crate) fn take_calls(&self) -> SupplierCalls {
         std::mem::take(&mut *self.calls())
     }
 
     fn calls(&self) -> MutexGuard<'_, SupplierCalls> {
-        // Counts are whole after each step.
+        // Poisoning is harmless because the counts are valid after each step.
         self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What its tokens cost, the marketplace's part included.
+    /// Returns the supplier's token prices, including the marketplace commission.
     pub fn full_price(&self) -> Price {
         full_price(self.price)
     }
 }
 
-/// What a supplier's tokens cost their buyer, the marketplace's part included.
+/// Returns the token prices that a buyer pays, including the marketplace commission.
 pub fn full_price(price: money::Price) -> Price {
     let with_commission = |nano_usd: u64| nano_usd.saturating_mul(100 + price.commission_percent).div_ceil(100);
     let price = Price {
@@ -141,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_are_told_of_by_their_times_and_failures() {
+    fn calls_are_reported_by_latency_and_failures() {
         let mut calls = SupplierCalls { answered: 3, failed: 1, first_bytes_ms: vec![30, 10, 20] };
         assert_eq!((calls.within_ms(50), calls.within_ms(99), calls.success_rate()), (20, 30, Some(0.75)));
         calls = SupplierCalls::default();
@@ -149,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn p3_bill_001_a_buyers_price_has_five_percent_on_top() {
+    fn p3_bill_001_a_buyers_price_includes_a_five_percent_markup() {
         let price = money::Price {
             input_nano_usd_per_1k: 8_000_000,
             output_nano_usd_per_1k: 8_000_000,

@@ -1,14 +1,15 @@
-//! How much a model of this pool usually writes where nobody chose a cap. Rates reserve that, and settle what it was.
+//! Estimates a pool's typical output length for requests that set no output limit. Rate limits reserve the estimate and
+//! settle the actual amount.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What is expected before anything is known, and the least that an answer is ever cut to.
+/// The initial estimate in tokens, which is also the lowest limit to which a response is ever capped.
 pub const FIRST: u64 = 1_024;
 
-/// How much one answer counts in the mean: one part in so many.
+/// The smoothing factor. Each response has a weight of `1 / MEMORY` in the moving average.
 const MEMORY: u64 = 32;
 
-/// A running mean. Units: tokens of one choice.
+/// A moving average of the output tokens per choice.
 #[derive(Debug)]
 pub struct TypicalOutput(AtomicU64);
 
@@ -23,10 +24,10 @@ impl TypicalOutput {
         (self.0.load(Ordering::Relaxed) / MEMORY).max(1)
     }
 
-    /// An answer without a cap had so many.
+    /// Records the output tokens of a response that had no output limit.
     pub fn note(&self, tokens: u64) {
         let next = |sum: u64| Some((sum - sum / MEMORY).saturating_add(tokens));
-        // The closure always gives a value.
+        // The update cannot fail, because the closure always returns `Some`.
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 }
@@ -36,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_comes_to_what_answers_have() {
+    fn the_estimate_converges_to_actual_output_lengths() {
         let usual = TypicalOutput::default();
         assert_eq!(usual.tokens(), FIRST);
         for _ in 0..300 {

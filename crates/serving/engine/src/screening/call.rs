@@ -1,39 +1,39 @@
-//! What the firewall found in one call, until its row is written.
+//! Collects the guardrail matches of one upstream request until its usage record is written.
 
 use super::counts::{AnswerCounts, Counts};
 use super::findings::Findings;
 use super::requests::Blocked;
 use std::sync::Arc;
 
-/// What was found in the request and the answer of a call.
+/// The guardrail matches in the request and the response of one attempt.
 #[derive(Debug)]
 pub struct CallFindings {
     request: Findings,
     pub answer: Findings,
-    /// What filters outside found in a stream; counted already.
+    /// The matches that external guardrails found in a stream. They have already been counted.
     pub outside: Findings,
     counts: Arc<AnswerCounts>,
     team: Option<[u8; 16]>,
 }
 
 impl CallFindings {
-    /// What was found in the request was counted when it came.
+    /// Creates the collection. The matches in `request` were already counted when the request arrived.
     pub fn new(request: Findings, counts: Arc<Counts>, team: Option<[u8; 16]>) -> Self {
         let counts = Arc::new(AnswerCounts::new(counts, &request));
         Self { request, answer: Findings::default(), outside: Findings::default(), counts, team }
     }
 
-    /// Where findings are counted.
+    /// Returns the counters for matches in the response.
     pub fn counts(&self) -> Arc<AnswerCounts> {
         self.counts.clone()
     }
 
-    /// A rule ends the answer.
+    /// Records that a rule blocked the response.
     pub fn blocked(&self, by: &Blocked) {
         self.counts.refused(&by.rule, self.team);
     }
 
-    /// Counts what was found in the answer, and gives all of it for the call's row.
+    /// Counts the matches in the response, and returns all matches as text for the usage record.
     pub fn settle(&self) -> Option<Arc<str>> {
         self.counts.note(&self.answer);
         let mut all = self.request.clone();

@@ -1,7 +1,7 @@
-//! How much each rule finds, over all requests: in the metrics at once, in the database every few seconds.
+//! Counts guardrail matches per rule. The metrics are updated immediately, and the database every few seconds.
 //!
-//! What the database has not taken stays in memory, and is given to it again until it has. Each batch has a number that is written with
-//! it, so that one whose outcome is unknown is not added twice.
+//! Counts stay in memory and are retried until the database accepts them. Each batch is written with a sequence number,
+//! so that a batch with an unknown outcome is not added twice.
 
 use super::findings::Findings;
 use firewall::rules::Mode;
@@ -15,14 +15,15 @@ use std::time::Duration;
 use store::db::sql::{Query, Row, sql, sql_of};
 use store::db::{Change, Database};
 
-/// Microseconds of an hour.
+/// The number of microseconds in an hour.
 pub const HOUR_US: u64 = 3_600_000_000;
-/// How often counts are brought to the database.
+/// The interval at which counts are written to the database.
 const SHIP_EVERY: Duration = Duration::from_secs(2);
-/// Most rows of one statement; a power of two.
+/// The maximum number of rows in one statement. It must be a power of two.
 const ROWS_MAX: usize = 64;
 
-/// What was found on this node. It takes every request once, and its answer through [`AnswerCounts`].
+/// The guardrail match counters of this node. Each request is recorded once, and its response is recorded through
+/// [`AnswerCounts`].
 #[derive(Debug)]
 pub struct Counts {
     found: IntCounterVec,
@@ -30,20 +31,21 @@ pub struct Counts {
     waiting: Mutex<Batch>,
 }
 
-/// What the database does not have yet.
+/// The counts that have not been written to the database yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Batch {
-    /// Requests and findings by hour, rule and mode.
+    /// The numbers of requests and matches by hour, rule and mode.
     counts: BTreeMap<(u64, Arc<str>, &'static str), [u64; 2]>,
-    /// Refused requests by rule and team.
+    /// The number of blocked requests by rule and team.
     refusals: BTreeMap<(Arc<str>, Option<[u8; 16]>), u64>,
 }
 
 impl Counts {
-    /// Makes its metrics.
+    /// Creates the counters and registers their metrics.
     ///
     /// # Errors
-    /// When others have their names.
+    ///
+    /// Returns an error if a metric name is already registered.
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let counters = |name: &str, help: &str, labels: &[&str]| {
             let counter = IntCounterVec::new(Opts::new(name, help), labels)?;
@@ -51,24 +53,29 @@ impl Counts {
             prometheus::Result::Ok(counter)
         };
         Ok(Self {
-            found: counters("tokligence_firewall_found_total", "what firewall rules found", &["rule", "mode"])?,
+            found: counters(
+                "tokligence_firewall_found_total",
+                "Guardrail matches, by rule and mode.",
+                &["rule", "mode"],
+            )?,
             blocked: counters(
                 "tokligence_firewall_blocked_total",
-                "requests that a firewall rule refused, and answers that it ended",
+                "Requests and responses that a guardrail blocked, by rule.",
                 &["rule"],
             )?,
             waiting: Mutex::default(),
         })
     }
 
-    /// Takes note of what was found in one request.
+    /// Records the matches in one request.
     pub fn note(&self, findings: &Findings) {
         if !findings.is_empty() {
             self.add(findings, |_, _| true);
         }
     }
 
-    /// Adds findings; says of a rule and its mode whether they are the first of their request.
+    /// Adds matches to the counters. `is_first` returns whether a rule and mode are matching for the first time in this
+    /// request.
     fn add(&self, findings: &Findings, mut is_first: impl FnMut(&Arc<str>, Mode) -> bool) {
         let hour = base::clock::wall_us() / HOUR_US;
         let mut waiting = self.waiting();
@@ -80,7 +87,7 @@ impl Counts {
         }
     }
 
-    /// Takes note that a rule refused a request of a team, or ended the answer. The webhook will get it.
+    /// Records that a rule blocked a team's request or its response. The event is later sent to the webhook.
     pub fn refused(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
         self.blocked.with_label_values(&[&**rule]).inc();
         *self.waiting().refusals.entry((rule.clone(), team)).or_default() += 1;
@@ -91,7 +98,7 @@ impl Counts {
     }
 }
 
-/// Counts what is found in the answer to a request, piece by piece: where a rule finds more, it is still one request.
+/// Counts the matches in a response chunk by chunk. Repeated matches of a rule still count as one request.
 #[derive(Debug)]
 pub struct AnswerCounts {
     counts: Arc<Counts>,
@@ -99,13 +106,13 @@ pub struct AnswerCounts {
 }
 
 impl AnswerCounts {
-    /// What was found in the request is counted already.
+    /// Creates the counter for a response. The matches in `of_request` have already been counted.
     pub(crate) fn new(counts: Arc<Counts>, of_request: &Findings) -> Self {
         let known = of_request.iter().map(|(rule, mode, _)| (rule.clone(), mode)).collect();
         Self { counts, known: Mutex::new(known) }
     }
 
-    /// Takes note of what was found in a piece of the answer, or in all of it.
+    /// Records the matches in a chunk of the response or in the whole response.
     pub(crate) fn note(&self, findings: &Findings) {
         if !findings.is_empty() {
             let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
@@ -113,26 +120,26 @@ impl AnswerCounts {
         }
     }
 
-    /// As [`Counts::refused`].
+    /// Records a blocked response. See [`Counts::refused`].
     pub(crate) fn refused(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
         self.counts.refused(rule, team);
     }
 }
 
-/// Brings a node's counts to the database.
+/// The job that writes a node's counts to the database.
 pub(crate) struct CountShipper {
     counts: Arc<Counts>,
     database: Database,
-    /// Which process this is.
+    /// The unique ID of this process.
     writer: [u8; 16],
-    /// The number of the last batch that was begun.
+    /// The sequence number of the last batch that was started.
     number: u64,
-    /// That batch, until the database has it.
+    /// The current batch, kept until the database has accepted it.
     batch: Option<Batch>,
 }
 
 impl CountShipper {
-    /// `writer` is an id that no other process has.
+    /// Creates a shipper. `writer` must be unique to this process.
     pub(crate) fn new(counts: Arc<Counts>, database: Database, writer: [u8; 16]) -> Self {
         Self { counts, database, writer, number: 0, batch: None }
     }
@@ -145,10 +152,11 @@ impl CountShipper {
         });
     }
 
-    /// Ships what there is.
+    /// Writes all pending counts to the database.
     ///
     /// # Errors
-    /// When the database does not answer; to be tried again.
+    ///
+    /// Returns an error if the database is unavailable. The next call retries the batch.
     async fn ship(&mut self) -> Result<(), sqlx::Error> {
         loop {
             if self.batch.is_none() {
@@ -172,7 +180,7 @@ impl CountShipper {
                          WHERE firewall_writers.batch < excluded.batch");
         let begun = begun.bind(self.writer).bind(self.number).bind(base::clock::wall_us());
         if change.run(begun).await? == 0 {
-            // It was taken the last time, though nobody said so.
+            // An earlier attempt committed this batch, but its acknowledgment was lost.
             return Ok(());
         }
         let counts = batch.counts.iter().map(|((hour, rule, mode), [requests, found])| {
@@ -188,7 +196,8 @@ impl CountShipper {
     }
 }
 
-/// Adds amounts to rows of a table, each of which has other keys. Their order is that of all nodes, so that none waits in a circle.
+/// Adds amounts to the rows of a table. The rows must have distinct keys. All nodes write rows in the same order, which
+/// prevents deadlocks.
 async fn add(
     change: &mut Change,
     table: &'static str,
@@ -202,7 +211,7 @@ async fn add(
     let sums = sums.collect::<Vec<_>>().join(", ");
     let mut rows: Vec<_> = rows.collect();
     while !rows.is_empty() {
-        // Powers of two, so that few statements are prepared.
+        // Use power-of-two sizes to limit the number of prepared statements.
         let count = (1 << rows.len().ilog2()).min(ROWS_MAX);
         let row = |row| (1..=width).map(move |column| format!("${}", row * width + column));
         let values = (0..count).map(|number| format!("({})", row(number).collect::<Vec<_>>().join(", ")));
@@ -217,26 +226,27 @@ async fn add(
     Ok(())
 }
 
-/// What one rule found in one mode.
+/// The match counts of one rule in one mode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleCount {
-    /// The rule.
+    /// The name of the rule.
     pub rule: String,
-    /// What it did.
+    /// The mode in which the rule matched.
     pub mode: String,
-    /// Requests in which it found something.
+    /// The number of requests with at least one match.
     pub requests: u64,
-    /// How many texts it found.
+    /// The total number of matches.
     pub found: u64,
 }
 
-/// What was found on all nodes within some hours since the Unix epoch, by rule.
+/// Returns the cluster-wide match counts by rule for a range of hours since the Unix epoch.
 pub async fn found(database: &Database, hours: Range<u64>) -> Result<Vec<RuleCount>, sqlx::Error> {
     let query =
         sql("SELECT rule, mode, CAST(sum(requests) AS BIGINT) AS requests, CAST(sum(found) AS BIGINT) AS found \
                      FROM firewall_counts WHERE hour >= $1 AND hour < $2 GROUP BY rule, mode ORDER BY rule, mode");
     let read = |row: &Row| {
-        let (requests, found) = (row.whole("requests")?, row.whole("found")?);
+        let requests = row.whole("requests")?;
+        let found = row.whole("found")?;
         Ok(RuleCount { rule: row.text("rule")?, mode: row.text("mode")?, requests, found })
     };
     database.all(query.bind(hours.start).bind(hours.end)).await?.iter().map(read).collect()
@@ -284,7 +294,7 @@ mod tests {
                 node.ship().await.unwrap();
                 node.counts.note(&findings(&[("email", Mode::Redact)]));
                 node.ship().await.unwrap();
-                // Nothing new: nothing is written.
+                // Without new counts, nothing is written.
                 node.ship().await.unwrap();
             }
             assert_eq!(all(&database).await, [row("card", "monitor", 2, 2), row("email", "redact", 6, 8)]);
@@ -294,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_in_pieces_is_of_one_request() {
+    fn a_chunked_response_counts_as_one_request() {
         let counts = counts().0;
         let of_request = findings(&[("email", Mode::Redact)]);
         counts.note(&of_request);
@@ -308,14 +318,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_batch_that_was_taken_without_a_word_is_not_added_again() {
+    async fn a_batch_committed_without_acknowledgment_is_not_added_again() {
         let dir = tempfile::tempdir().unwrap();
         let database = Database::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
         let mut node = CountShipper::new(counts().0, database.clone(), [1; 16]);
         node.counts.note(&findings(&[("email", Mode::Enforce)]));
         let batch = node.counts.waiting().clone();
         node.ship().await.unwrap();
-        // As after a connection that broke before the answer.
+        // Simulate a connection that broke before the acknowledgment arrived.
         node.batch = Some(batch);
         node.counts.note(&findings(&[("email", Mode::Enforce)]));
         node.ship().await.unwrap();
@@ -323,12 +333,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_the_database_does_not_take_waits_in_memory() {
+    async fn counts_stay_in_memory_when_the_database_write_fails() {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("sqlite:{}", dir.path().join("i.db").display());
         let database = Database::open(&url).await.unwrap();
         let mut node = CountShipper::new(counts().0, database.clone(), [1; 16]);
-        // More rules than one statement has rows.
+        // Use more rules than fit in one statement.
         let rules = (0..100).map(|rule| format!("rule_{rule:02}")).collect::<Vec<_>>();
         rules.iter().for_each(|rule| node.counts.note(&findings(&[(rule, Mode::Monitor)])));
         database.close().await;
@@ -343,7 +353,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_left_at_the_end_is_shipped() {
+    async fn remaining_counts_are_written_at_shutdown() {
         let dir = tempfile::tempdir().unwrap();
         let database = Database::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
         let node = CountShipper::new(counts().0, database.clone(), [1; 16]);
@@ -355,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn metrics_tell_what_was_found_and_refused() {
+    fn metrics_report_matches_and_rejections() {
         let (counts, registry) = counts();
         counts.note(&findings(&[("email", Mode::Enforce), ("email", Mode::Enforce)]));
         counts.refused(&"email".into(), None);

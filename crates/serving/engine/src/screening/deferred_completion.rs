@@ -1,14 +1,17 @@
-//! Ends a call when filters outside have looked at the last of its answer, so that what they find is in its row. The upstream has ended
-//! by then.
+//! Defers the completion of an attempt until external guardrails have checked the end of its response, so that the
+//! usage record includes their matches.
+//!
+//! The upstream response has already ended by then.
 
 use super::findings::Findings;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Ends a call; takes what filters outside found in its answer.
+/// A callback that completes an attempt. It receives the matches that external guardrails found in the response.
 type End = Box<dyn FnOnce(Findings) + Send>;
 
-/// The end of a call, between the one who relays its answer and the filters behind. Clones share it.
+/// The deferred completion of an attempt, shared by the response relay and the external guardrails after it. Clones
+/// share the same callback.
 #[derive(Clone, Default)]
 pub struct LateEnd(Arc<Mutex<Option<End>>>);
 
@@ -19,12 +22,13 @@ impl fmt::Debug for LateEnd {
 }
 
 impl LateEnd {
-    /// The upstream has ended, and what was relayed last is on its way to the filters.
+    /// Registers the completion callback. Call this when the upstream has ended and the last chunk is on its way
+    /// to the guardrails.
     pub fn is_due(&self, end: impl FnOnce(Findings) + Send + 'static) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(end));
     }
 
-    /// Ends the call, if it is due.
+    /// Completes the attempt if a callback is registered.
     pub(super) fn end(&self, found: &mut Findings) {
         let end = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(end) = end {

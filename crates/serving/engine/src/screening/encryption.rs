@@ -1,5 +1,5 @@
-//! What the gateway keeps of conversations whose models read stand-ins: the originals, sealed with a key that all nodes have and the
-//! database has not.
+//! Encrypts the original text of stored conversations in which the model saw placeholders. All nodes have the key, but
+//! the database does not.
 
 use super::{Firewall, InForce};
 use base64::Engine;
@@ -7,11 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::{Digest, Sha256};
 
-/// How a sealed text begins. No JSON begins so.
+/// The prefix of an encrypted text. No JSON text starts with it.
 const MARK: &str = "sealed:1:";
 
 impl Firewall {
-    /// Seals a text of a response where the rules of today replace anything; others stay as they are.
+    /// Encrypts a text of the response `id` if any current rule redacts or blocks. Otherwise returns the text
+    /// unchanged.
     pub(crate) fn sealed(&self, id: &str, text: &str) -> String {
         let in_force = self.now();
         let replaces = in_force
@@ -26,7 +27,7 @@ impl Firewall {
         if is_sealed { [MARK, &STANDARD.encode([&nonce[..], &sealed].concat())].concat() } else { text.to_owned() }
     }
 
-    /// Opens a text that is kept; none where this node does not have the key, or somebody changed it.
+    /// Decrypts a stored text. Returns `None` if this node lacks the key or the text was tampered with.
     pub(crate) fn opened(&self, id: &str, text: String) -> Option<String> {
         let Some(sealed) = text.strip_prefix(MARK) else { return Some(text) };
         let mut sealed = STANDARD.decode(sealed).ok()?;
@@ -55,7 +56,7 @@ mod tests {
     use ::firewall::rules::Mode;
 
     #[test]
-    fn what_is_sealed_opens_on_nodes_with_the_key_and_for_its_own_id_only() {
+    fn encrypted_text_decrypts_on_nodes_with_the_key_and_only_for_its_own_id() {
         let redacts = firewall(&[("email", Mode::Redact)]);
         let counts = firewall(&[("email", Mode::Monitor)]);
         let sealed = redacts.sealed("resp_1", "ann@b.de");

@@ -1,33 +1,34 @@
-//! Masked examples of what rules found in requests: the last few of each rule and key, in this node's memory alone.
+//! Keeps masked examples of guardrail matches in requests. The last few examples per rule and API key are stored, only
+//! in this node's memory.
 
 use lru::LruCache;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Examples of one rule and key.
+/// The maximum number of examples per rule and API key.
 pub const EACH: usize = 5;
-/// Pairs of a rule and a key that have some.
+/// The maximum number of rule and key pairs that have examples.
 const PAIRS_MAX: NonZeroUsize = NonZeroUsize::new(1_000).expect("it is not zero");
 
-/// One match; see [`firewall::example::masked`].
+/// A masked example of one match. See [`firewall::example::masked`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Example {
-    /// The rule that found it.
+    /// The rule that matched.
     pub rule: Arc<str>,
-    /// The key of its request.
+    /// The ID of the request's API key.
     pub key: [u8; 16],
-    /// That key's team.
+    /// The team that the key belongs to.
     pub team: Option<[u8; 16]>,
-    /// What is shown.
+    /// The masked text that is displayed.
     pub text: String,
-    /// When it was last seen.
+    /// The time at which the match was last seen.
     pub at_us: u64,
 }
 
 type Pair = (Arc<str>, [u8; 16]);
 
-/// Those of this node.
+/// The examples collected on this node.
 #[derive(Debug)]
 pub struct Examples(Mutex<LruCache<Pair, Vec<Example>>>);
 
@@ -41,13 +42,13 @@ impl Examples {
     pub(super) fn note(&self, example: Example) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let own = all.get_or_insert_mut((example.rule.clone(), example.key), Vec::new);
-        // A conversation brings the same one with each turn.
+        // A conversation repeats the same match on every turn, so remove duplicates.
         own.retain(|other| other.text != example.text);
         own.insert(0, example);
         own.truncate(EACH);
     }
 
-    /// All of them.
+    /// Returns all examples.
     pub fn all(&self) -> Vec<Example> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().flat_map(|(_, own)| own).cloned().collect()
     }

@@ -1,4 +1,4 @@
-//! What filters outside the gateway say of the texts of one request or answer.
+//! Collects and applies the verdicts of external guardrails for the texts of one request or response.
 
 use super::findings::Findings;
 use super::services::{Filter, Services, Source, Text, Verdict};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use store::identity::Caller;
 use store::usage::RequestId;
 
-/// The filters that a request has to pass, and its answer.
+/// The context for calling external guardrails on a request and its response.
 pub struct Outside {
     pub services: Arc<Services>,
     pub caller: Arc<Caller>,
@@ -27,20 +27,21 @@ impl fmt::Debug for Outside {
     }
 }
 
-/// What was said of each text, by the rules that asked.
+/// The verdicts of external guardrails, by text and rule.
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
     of_texts: HashMap<String, Vec<(u16, Verdict)>>,
-    /// Rules that have not read all, since too much was new; with how much they read, where they refuse for it.
+    /// The rules that did not check everything because there was too much new text. A rule that rejects such requests
+    /// is paired with its character limit.
     unread: Vec<(Arc<str>, Option<u64>)>,
 }
 
-/// A text that filters are asked about.
+/// A text to send to external guardrails.
 pub(crate) struct Asked {
     text: String,
-    /// The name of the member whose value it is.
+    /// The name of the JSON field that contains the text.
     member: String,
-    /// It names a tool, and no provider takes a stand-in for that.
+    /// Whether the text is a tool name. No provider accepts a placeholder as a tool name.
     is_tool: bool,
 }
 
@@ -50,19 +51,20 @@ impl Asked {
     }
 }
 
-/// What becomes of a text by them.
+/// The combined effect of the external verdicts on a text.
 pub(super) enum Outcome {
-    /// This rule refuses it.
+    /// The given rule blocks the text.
     Blocked(u16),
-    /// These places are found; and perhaps another text stands instead of it.
+    /// The text passes with the given matches. `changed` is the replacement text, if a guardrail supplied one.
     Text { found: Vec<Found>, kinds: Vec<(usize, Arc<str>)>, changed: Option<Arc<str>> },
 }
 
 impl Outside {
-    /// Asks all filters that look at these texts.
+    /// Sends the texts to all external guardrails that apply.
     ///
     /// # Errors
-    /// [`Error::RulesUnavailable`] when one does not answer that may refuse or replace.
+    ///
+    /// Returns [`Error::RulesUnavailable`] if a guardrail that can block or redact does not respond.
     pub(crate) fn ask<'a>(
         &'a self,
         by: (&'a Scanner, &'a Modes),
@@ -109,7 +111,7 @@ impl Outside {
                     }
                 }
                 Err(_) if mode.acts() => {
-                    tracing::debug!(rule = %name, "refused: an external filter gives no verdict");
+                    tracing::debug!(rule = %name, "rejected a request because an external guardrail is unavailable");
                     return Err(Error::RulesUnavailable);
                 }
                 Err(_) => {}
@@ -119,12 +121,12 @@ impl Outside {
     }
 }
 
-/// Whether any rule that looks asks a filter outside.
+/// Returns whether any enabled rule uses an external guardrail.
 pub(super) fn asks(scanner: &Scanner, modes: &Modes) -> bool {
     scanner.rules().any(|(rule, _, of)| modes[usize::from(rule)] != Mode::Disabled && of.finds.service().is_some())
 }
 
-/// The texts of a body, each once.
+/// Returns the distinct texts in a body.
 pub(super) fn texts(body: &str) -> Vec<Asked> {
     struct Texts(Vec<Asked>, HashSet<u64>, HashSet<String>);
     impl Look for Texts {
@@ -145,10 +147,10 @@ pub(super) fn texts(body: &str) -> Vec<Asked> {
     texts.0
 }
 
-/// Characters of a member's name that a filter is told.
+/// The maximum number of characters of a field name that are sent to a guardrail.
 const MEMBER_MAX: usize = 64;
 
-/// A request or one of its tools, in any dialect, as far as it names tools.
+/// The fields that declare tool names in a request or a tool, in any API format.
 #[derive(Default, Deserialize)]
 struct Tools {
     name: Option<String>,
@@ -165,18 +167,20 @@ impl Tools {
 }
 
 impl Verdicts {
-    /// Counts what a rule has not read, as `names_not_read`.
+    /// Records a finding such as `names_not_read` for each rule that did not check all of the text.
     ///
     /// # Errors
-    /// [`Error::Rule`] where that rule refuses such requests.
+    ///
+    /// Returns [`Error::Rule`] if such a rule rejects requests that it cannot check completely.
     pub(super) fn note_unread(&self, findings: &mut Findings) -> Result<(), Error> {
         for (rule, most) in &self.unread {
             findings
                 .add(&format!("{rule}_not_read").into(), if most.is_some() { Mode::Enforce } else { Mode::Monitor });
             if let Some(most) = most {
                 let problem = format!(
-                    "firewall_blocked: the rule `{rule}` reads {most} characters of a request that it has not seen before, and this one has \
-                     more; send the text in parts, or have an admin raise `--new-characters`"
+                    "firewall_blocked: Guardrail \"{rule}\" can check at most {most} characters of new text per \
+                     request, and this request has more. Send the text in smaller parts, or ask an administrator to \
+                     raise `--new-characters`."
                 );
                 return Err(Error::Rule { code: "firewall_blocked", problem });
             }
@@ -184,7 +188,7 @@ impl Verdicts {
         Ok(())
     }
 
-    /// Where filters have found something in a text, whatever their rules do with it.
+    /// Returns the matches of external guardrails in a text, regardless of the rules' modes.
     pub(super) fn places<'a>(&'a self, text: &'a str, scanner: &'a Scanner) -> impl Iterator<Item = Found> + 'a {
         let said = self.of_texts.get(text).into_iter().flatten();
         let found = said.flat_map(|(rule, verdict)| {
@@ -194,9 +198,11 @@ impl Verdicts {
         found.filter(move |found| !scanner.allows(found.rule, &text[found.at.clone()]))
     }
 
-    /// What becomes of a text; what was found is counted.
+    /// Returns the combined outcome for a text and adds its matches to `findings`.
     pub(super) fn of(&self, text: &str, (scanner, modes): (&Scanner, &Modes), findings: &mut Findings) -> Outcome {
-        let (mut found, mut kinds, mut changed) = (Vec::new(), Vec::new(), None);
+        let mut found = Vec::new();
+        let mut kinds = Vec::new();
+        let mut changed = None;
         for (rule, verdict) in self.of_texts.get(text).into_iter().flatten() {
             let mode = modes[usize::from(*rule)];
             let name = scanner.name(*rule);

@@ -1,12 +1,12 @@
-//! A stream that filters outside the gateway look at. It comes in pieces of some sentences: each goes on once they have said what they say
-//! of it.
+//! Screens a streamed response with external guardrails. The stream is buffered into segments of a few sentences, and
+//! each segment is forwarded once the guardrails have returned their verdicts.
 
-use super::answers::AnswerRules;
 use super::counts::AnswerCounts;
+use super::deferred_completion::LateEnd;
+use super::external_filters::{Asked, Verdicts};
 use super::findings::Findings;
-use super::late_end::LateEnd;
-use super::outside::{Asked, Verdicts};
 use super::requests::Blocked;
+use super::responses::AnswerRules;
 use super::streams::AnswerStream;
 use crate::envelope;
 use crate::error::Error;
@@ -24,28 +24,28 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use store::usage::RequestId;
 
-/// From so many bytes on a piece ends with a sentence, and at the latest with as many as twice that.
+/// The segment size from which a segment ends at the next sentence boundary. At twice this size, it ends regardless.
 pub(crate) const PIECE_BYTES: usize = 400;
 
-/// A stream on its way past the filters.
+/// A response body that passes a stream through external guardrails.
 pub struct OutsideStream {
-    /// Gone once it is over.
+    /// The underlying stream, or `None` once it has ended.
     inner: Option<Body>,
     rules: Arc<AnswerRules>,
     counts: Arc<AnswerCounts>,
-    /// What the filters found.
+    /// The matches that the external guardrails found.
     findings: Findings,
     late_end: LateEnd,
-    /// Knows how the stream ends in the middle.
+    /// Tracks the stream's state, so that a valid ending can be written if the stream is blocked midway.
     ends: AnswerStream,
     wire: Wire,
-    /// Makes the array that a client wants instead of events.
+    /// Converts events to a JSON array for a client that requested that format.
     framing: Option<Framing>,
     id: RequestId,
-    /// Events that wait, and the texts that they bring.
+    /// The buffered events. `texts` contains their text by lane.
     events: String,
     texts: BTreeMap<Lane, String>,
-    /// Texts that events bring whole: arguments, and what was said piece by piece before.
+    /// The complete texts in the buffered events: tool arguments, and repetitions of text that was streamed earlier.
     whole: BTreeSet<String>,
     asking: Option<BoxFuture<'static, Result<Verdicts, Error>>>,
 }
@@ -57,7 +57,7 @@ impl std::fmt::Debug for OutsideStream {
 }
 
 impl OutsideStream {
-    /// `inner` has passed the gateway's own rules.
+    /// Wraps `inner`, which has already passed the gateway's built-in rules.
     pub fn new(
         inner: Body,
         rules: Arc<AnswerRules>,
@@ -66,7 +66,9 @@ impl OutsideStream {
         id: RequestId,
     ) -> Self {
         let ends = AnswerStream::new(Arc::new(AnswerRules::none()), wire, false);
-        let (events, texts, whole) = (String::new(), BTreeMap::new(), BTreeSet::new());
+        let events = String::new();
+        let texts = BTreeMap::new();
+        let whole = BTreeSet::new();
         let framing = is_array.then(|| Framing::new(true));
         Self {
             inner: Some(inner),
@@ -85,7 +87,7 @@ impl OutsideStream {
         }
     }
 
-    /// Takes events; says whether the filters are to be asked now.
+    /// Buffers events. Returns whether the segment is complete and should be sent to the guardrails.
     fn take(&mut self, events: &str) -> bool {
         let mut is_over = false;
         for data in events.lines().filter_map(|line| line.strip_prefix("data:")) {
@@ -104,20 +106,23 @@ impl OutsideStream {
     }
 
     fn ask(&mut self) {
-        // Some dialects say a text once more when it ends. It is one text, with one verdict.
+        // Some API formats repeat a text in full when it ends. Deduplicate, so that the text gets a single verdict.
         let texts: BTreeSet<&String> = self.texts.values().chain(&self.whole).filter(|text| !text.is_empty()).collect();
-        let (rules, texts) = (self.rules.clone(), texts.into_iter().map(|text| Asked::alone(text)).collect());
+        let rules = self.rules.clone();
+        let texts = texts.into_iter().map(|text| Asked::alone(text)).collect();
         self.asking = Some(Box::pin(async move {
             let Some(outside) = &rules.outside else { return Ok(Verdicts::default()) };
             outside.ask((&rules.scanner, &rules.modes), true, texts).await
         }));
     }
 
-    /// What goes on of the events that waited.
+    /// Applies the verdicts to the buffered events and returns the bytes to forward.
     fn release(&mut self, verdicts: &Verdicts) -> Result<Bytes, Blocked> {
-        let (events, texts) = (std::mem::take(&mut self.events), std::mem::take(&mut self.texts));
+        let events = std::mem::take(&mut self.events);
+        let texts = std::mem::take(&mut self.texts);
         self.whole.clear();
-        let (mut findings, mut changed) = (Findings::default(), BTreeMap::new());
+        let mut findings = Findings::default();
+        let mut changed = BTreeMap::new();
         let mut blocked = None;
         for (lane, text) in texts {
             match self.rules.outside(&text, verdicts, &mut findings) {
@@ -152,7 +157,7 @@ impl OutsideStream {
         self.ends.pass(out.into())
     }
 
-    /// Events as the client wants them.
+    /// Converts events to the framing that the client requested.
     fn framed(&mut self, events: Bytes, is_last: bool) -> Bytes {
         let Some(framing) = &mut self.framing else { return events };
         let mut out = Vec::with_capacity(events.len());
@@ -166,12 +171,12 @@ impl OutsideStream {
         out.into()
     }
 
-    /// Ends the stream: by a rule, or since nobody can say whether it may go on.
+    /// Ends the stream because a rule blocked it or a guardrail was unavailable. Returns the final events.
     fn end(&mut self, why: Result<Blocked, Error>) -> Bytes {
         self.inner = None;
         match why {
             Ok(blocked) => {
-                tracing::warn!(request_id = %self.id, rule = %blocked.rule, "the firewall ends a stream");
+                tracing::warn!(request_id = %self.id, rule = %blocked.rule, "a guardrail stopped a stream");
                 self.ends.blocked(&blocked, 0).into()
             }
             Err(error) => envelope::event(&error, self.wire.family(), self.id).into(),
@@ -179,7 +184,7 @@ impl OutsideStream {
     }
 }
 
-/// Gathers the texts of events.
+/// A visitor that collects the texts in events.
 struct Gather<'a> {
     texts: &'a mut BTreeMap<Lane, String>,
     whole: &'a mut BTreeSet<String>,
@@ -201,7 +206,8 @@ impl Look for Gather<'_> {
     }
 }
 
-/// Puts a whole new text in the place of the first piece of each, and nothing in that of the others.
+/// A visitor that replaces the first chunk of each changed text with the whole new text, and empties the remaining
+/// chunks.
 struct Replace<'a> {
     rules: &'a AnswerRules,
     verdicts: &'a Verdicts,
@@ -211,7 +217,8 @@ struct Replace<'a> {
 
 impl Look for Replace<'_> {
     fn text(&mut self, _: &Place<'_>, text: &str) -> Option<String> {
-        // What comes whole came in pieces before, and was counted then, but for arguments of some dialects.
+        // A complete text was already streamed in chunks and counted then, except for tool arguments in some API
+        // formats.
         match self.rules.outside(text, self.verdicts, &mut Findings::default()) {
             Ok(new) => (new != text).then(|| new.into_owned()),
             Err(rule) => {
@@ -243,7 +250,7 @@ impl http_body::Body for OutsideStream {
                     Ok(Err(blocked)) => this.end(Ok(blocked)),
                     Err(error) => this.end(Err(error)),
                 };
-                // Nothing comes any more where the upstream has ended: its last events were among these.
+                // If the upstream has ended, this segment contained its last events, so the attempt can complete.
                 this.late_end.end(&mut this.findings);
                 let is_last = this.inner.is_none();
                 let out = this.framed(out, is_last);
@@ -268,7 +275,7 @@ impl http_body::Body for OutsideStream {
                     let Ok(data) = frame.into_data() else { continue };
                     let events = String::from_utf8_lossy(&data);
                     if !events.contains("data:") || events.starts_with("event: ping") {
-                        // It says that the stream lasts.
+                        // Keepalives are forwarded immediately.
                         return Poll::Ready(Some(Ok(Frame::data(data))));
                     }
                     if this.take(&events) {
@@ -282,7 +289,7 @@ impl http_body::Body for OutsideStream {
 
 impl Drop for OutsideStream {
     fn drop(&mut self) {
-        // Who relays ends the call when it is dropped.
+        // Drop the relay first, because dropping it ends the attempt.
         self.inner = None;
         self.late_end.end(&mut self.findings);
     }

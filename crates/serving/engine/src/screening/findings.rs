@@ -1,22 +1,22 @@
-//! What rules found in one request and its answer: kinds and counts, never the texts.
+//! The guardrail matches in one request and its response. Only rule names and counts are kept, never the matched text.
 
 use firewall::rules::Mode;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// Counts by rule, and by what the rule did. As text: `email=redact:2 card=monitor:1`.
+/// Match counts by rule and mode. The text form is `email=redact:2 card=monitor:1`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings(BTreeMap<(Arc<str>, Mode), u32>);
 
 impl Findings {
-    /// Counts one more.
+    /// Counts one match.
     pub(crate) fn add(&mut self, rule: &Arc<str>, mode: Mode) {
         let count = self.0.entry((rule.clone(), mode)).or_default();
         *count = count.saturating_add(1);
     }
 
-    /// Adds those of another part.
+    /// Adds the counts in `others`.
     pub fn extend(&mut self, others: Self) {
         for (of, count) in others.0 {
             let entry = self.0.entry(of).or_default();
@@ -31,17 +31,17 @@ impl Findings {
         Self(new.map(|(of, count)| (of.clone(), *count)).collect())
     }
 
-    /// Whether nothing was found.
+    /// Returns whether there are no matches.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The findings as text, for the usage row of a call; none where there are none.
+    /// Returns the text form for the usage record, or `None` if there are no matches.
     pub(crate) fn text(&self) -> Option<Arc<str>> {
         (!self.is_empty()).then(|| self.to_string().into())
     }
 
-    /// Each rule, what it did, and how often.
+    /// Returns each rule with its mode and match count.
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, Mode, u32)> {
         self.0.iter().map(|((rule, mode), count)| (rule, *mode, *count))
     }

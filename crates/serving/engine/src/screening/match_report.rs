@@ -1,4 +1,6 @@
-//! Whose texts rules found something in, by the usage rows of calls: what a rule refused has none, and stands among the refusals.
+//! Reports guardrail matches by API key or team, based on usage records.
+//!
+//! Requests that a rule blocked have no usage record. They are counted with the rejections instead.
 
 use super::counts::{HOUR_US, RuleCount};
 use std::collections::BTreeMap;
@@ -6,25 +8,26 @@ use std::ops::Range;
 use store::db::Database;
 use store::db::sql::sql;
 
-/// Whose texts are told apart.
+/// The grouping of a match report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FoundBy {
-    /// Those of each key.
+    /// Matches are grouped by API key.
     Key,
-    /// Those of each team.
+    /// Matches are grouped by team.
     Team,
 }
 
-/// What rules found, by the name of a key or a team; none for those that have no team.
+/// Returns the match counts by key name or team name. The name is `None` for keys without a team.
 ///
 /// # Errors
-/// When the database does not answer.
+///
+/// Returns an error if the database is unavailable.
 pub async fn found_by(
     database: &Database,
     hours: Range<u64>,
     by: FoundBy,
 ) -> Result<Vec<(Option<String>, RuleCount)>, sqlx::Error> {
-    // Further calls of a request found the same; their ids have a point.
+    // Later attempts of a request repeat its matches, so they are excluded. Their IDs contain a period.
     let query = sql(match by {
         FoundBy::Key => {
             "SELECT e.findings, e.n, (SELECT name FROM api_keys WHERE id = e.key_id) AS name FROM (SELECT findings, key_id, count(*) AS n \
@@ -39,8 +42,10 @@ pub async fn found_by(
     });
     let mut all: BTreeMap<(Option<String>, String, String), [u64; 2]> = BTreeMap::new();
     for row in database.all(query.bind(hours.start * HOUR_US).bind(hours.end.saturating_mul(HOUR_US))).await? {
-        let (findings, requests, name) = (row.text("findings")?, row.whole("n")?, row.optional_text("name")?);
-        // As `Findings` writes them: `email=redact:2 card=monitor:1`.
+        let findings = row.text("findings")?;
+        let requests = row.whole("n")?;
+        let name = row.optional_text("name")?;
+        // Parse the text form of `Findings`: `email=redact:2 card=monitor:1`.
         for part in findings.split(' ') {
             let Some((rule, (mode, count))) =
                 part.split_once('=').and_then(|(rule, of)| Some((rule, of.split_once(':')?)))

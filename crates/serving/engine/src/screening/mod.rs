@@ -1,26 +1,27 @@
-//! Screens requests and answers by the rules of the firewall: those that are in force on this node, and what they found.
+//! Screens requests and responses with guardrails. This module holds the rules that are in effect on this node and
+//! records their matches.
 
-mod answers;
 mod call;
 pub mod counts;
+mod deferred_completion;
+mod encryption;
 pub mod examples;
+mod external_filters;
+mod external_stream;
 mod findings;
-pub mod found_by;
-mod late_end;
-mod outside;
-mod outside_stream;
+pub mod match_report;
 mod requests;
-mod sealing;
+mod responses;
 pub(crate) mod services;
 mod streams;
 
-pub use answers::{AnswerRules, Unscreened};
 pub use call::CallFindings;
+pub use deferred_completion::LateEnd;
+pub use external_filters::Outside;
+pub use external_stream::OutsideStream;
 pub use findings::Findings;
-pub use late_end::LateEnd;
-pub use outside::Outside;
-pub use outside_stream::OutsideStream;
 pub use requests::{Screen, screen};
+pub use responses::{AnswerRules, Unscreened};
 pub use services::{Match, NamesModel};
 pub use streams::AnswerStream;
 
@@ -30,16 +31,17 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The rules as nodes have them from each other. `Debug` does not show the secret.
+/// The guardrail rules in the form that nodes exchange. `Debug` does not show the secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Document {
-    /// Grows by one with each change.
+    /// The version, which increases by one with each change.
     pub number: u64,
-    /// Of the first document, and the same ever since: what stand-ins and kept conversations are made with.
+    /// The secret used for placeholders and stored conversations. It is created with the first document and never
+    /// changes.
     pub secret: [u8; 32],
-    /// What is decided.
+    /// The current rules.
     pub rules: RuleSet,
-    /// What was decided before the last change, so that it can be undone.
+    /// The rules before the last change, kept so that the change can be undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<RuleSet>,
 }
@@ -50,30 +52,31 @@ impl fmt::Debug for Document {
     }
 }
 
-/// What is in force on this node.
+/// The guardrail state of this node.
 #[derive(Debug, Default)]
 pub struct Firewall {
     in_force: RwLock<Arc<InForce>>,
-    /// What its rules found lately.
+    /// Masked examples of recent matches.
     pub examples: Arc<examples::Examples>,
 }
 
-/// The rules of a moment.
+/// A snapshot of the rules that are in effect.
 #[derive(Debug, Default)]
 pub struct InForce {
-    /// None until there are rules.
+    /// The rules document, or `None` if no rules have been set yet.
     pub document: Option<Document>,
-    /// None where no rule looks at anything.
+    /// The compiled rules, or `None` if no rule is active.
     scanner: Option<Arc<Scanner>>,
-    /// The group has later rules, some of which refuse or redact, and this node does not know them yet.
+    /// Whether the cluster has newer rules that this node has not received yet, and some of them block or redact.
     pub(crate) is_behind: bool,
 }
 
 impl Firewall {
-    /// Puts rules in force, for requests to come.
+    /// Activates a rules document for future requests.
     ///
     /// # Errors
-    /// Names the rule that cannot be built; those before it stay in force.
+    ///
+    /// Returns an error that names the rule that cannot be compiled. The previous rules then stay in effect.
     pub fn put(&self, document: Document) -> Result<(), BadRule> {
         document.rules.check()?;
         let scanner = if document.rules.is_idle() { None } else { Some(Arc::new(Scanner::new(&document.rules)?)) };
@@ -81,7 +84,7 @@ impl Firewall {
         Ok(())
     }
 
-    /// Notes that the group has later rules than this node, or that it has them again.
+    /// Records whether this node is missing newer rules that the cluster has.
     pub fn set_behind(&self, is_behind: bool) {
         let now = self.now();
         if now.is_behind != is_behind {
@@ -94,7 +97,7 @@ impl Firewall {
         self.now().document.as_ref().map_or(0, |document| document.number)
     }
 
-    /// What is in force.
+    /// Returns the rules that are currently in effect.
     pub fn now(&self) -> Arc<InForce> {
         self.in_force.read().unwrap_or_else(PoisonError::into_inner).clone()
     }

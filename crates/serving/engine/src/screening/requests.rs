@@ -1,9 +1,9 @@
-//! Screens a request: one look at all of its texts, before anything is counted, admitted or sent.
+//! Screens a request by scanning all of its texts before it is counted, admitted or sent.
 
-use super::answers::AnswerRules;
 use super::examples::{Example, Examples};
+use super::external_filters::{Outcome, Outside, Verdicts, asks, texts};
 use super::findings::Findings;
-use super::outside::{Outcome, Outside, Verdicts, asks, texts};
+use super::responses::AnswerRules;
 use super::{Firewall, InForce};
 use crate::error::Error;
 use crate::off_reactor::{off_reactor, words_off_reactor};
@@ -11,52 +11,54 @@ use bytes::Bytes;
 use dialects::Wire;
 use dialects::strings::{self, Look, Place, Thought};
 use firewall::example::masked;
+use firewall::placeholder::StandIns;
 use firewall::rules::{Mode, Rule, Unreadable, Whose};
 use firewall::scan::{Found, Modes, Scanner, Way};
-use firewall::stand_in::StandIns;
 use firewall::text_stream::joined;
 use sha2::{Digest, Sha256};
 use simdutf8::basic::from_utf8;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What parts that nobody can read are counted as.
+/// The rule name under which content that cannot be scanned is counted.
 const UNREADABLE: &str = "unreadable";
 
-/// The most matches that are redacted in one request. Each takes up to a kilobyte for its placeholder.
+/// The maximum number of matches that are redacted in one request. Each placeholder takes up to a kilobyte.
 const REDACTED_MAX: usize = 100_000;
 const TOO_MANY_MATCHES: &str = "too many matches";
 
-/// What sealed thoughts are counted as that are left out, since a rule would change them.
+/// The rule name that counts signed reasoning blocks that were dropped because a rule would have modified them.
 const LEFT_OUT: &str = "thoughts_left_out";
 
-/// A request that was looked at.
+/// The result of screening a request.
 #[derive(Debug, Default)]
 pub(crate) struct Screened {
-    /// The request with stand-ins, where there are any.
+    /// The request body with placeholders, if anything was replaced.
     pub(crate) body: Option<String>,
-    /// What its answer needs; none where no rule looks at it and nothing has to come back.
+    /// The rules for the response, or `None` if no rule checks it and no value has to be restored.
     pub(crate) answer: Option<AnswerRules>,
 }
 
-/// Why a request goes nowhere.
+/// The reason that a guardrail blocked a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Blocked {
-    /// The rule's name.
+    /// The name of the rule.
     pub rule: Arc<str>,
 }
 
 impl From<Blocked> for Error {
     fn from(Blocked { rule }: Blocked) -> Self {
         let problem = if *rule == *UNREADABLE {
-            "firewall_blocked: it has a picture, a PDF or a file that the firewall cannot read; send its text instead"
+            "firewall_blocked: The request contains an image, PDF or file that guardrails cannot scan. Send its \
+             content as text instead."
                 .to_owned()
         } else if *rule == *TOO_MANY_MATCHES {
             "firewall_blocked: The request has more than 100,000 matches to redact, which is the limit. Split it into smaller requests."
                 .to_owned()
         } else {
             format!(
-                "firewall_blocked: the rule `{rule}` found something that may not be sent; take it out and send the rest"
+                "firewall_blocked: Guardrail \"{rule}\" found content that is not allowed. Remove that content and \
+                 try again."
             )
         };
         Self::Rule { code: "firewall_blocked", problem }
@@ -64,10 +66,11 @@ impl From<Blocked> for Error {
 }
 
 impl Firewall {
-    /// What looks at the requests and answers of a caller; none where no rule does.
+    /// Returns the rules that apply to a caller's requests and responses, or `None` if no rule applies.
     ///
     /// # Errors
-    /// [`Error::RulesUnavailable`] while others have rules that this node lacks.
+    ///
+    /// Returns [`Error::RulesUnavailable`] while this node lacks rules that other nodes have.
     pub fn screen(&self, whose: Whose<'_>) -> Result<Option<Screen>, Error> {
         let in_force = self.now();
         if in_force.is_behind {
@@ -81,7 +84,7 @@ impl Firewall {
         }
         let is_of_agent = in_force.document.as_ref().is_some_and(|document| document.rules.is_of_coding_agent(whose));
         if is_of_agent {
-            // What a model makes up for an agent ends in files: it is counted, and stays.
+            // Values that a model generates for a coding agent end up in files, so they are counted but not redacted.
             let modes = scanner.rules().zip(answer.iter());
             let counts = |((.., rule), &mode): ((_, _, &Rule), &Mode)| match mode {
                 Mode::Redact if !rule.finds.judges() => Mode::Monitor,
@@ -89,23 +92,25 @@ impl Firewall {
             };
             answer = modes.map(counts).collect();
         }
-        let (in_force, examples, Whose { key, team, .. }) = (in_force.clone(), self.examples.clone(), whose);
+        let in_force = in_force.clone();
+        let examples = self.examples.clone();
+        let Whose { key, team, .. } = whose;
         Ok(Some(Screen { in_force, request, answer, key, team, is_of_agent, examples, is_unreadable: false }))
     }
 }
 
-/// The rules that look at one request.
+/// The rules that apply to one request.
 #[derive(Clone, Debug)]
 pub struct Screen {
     in_force: Arc<InForce>,
     request: Modes,
     answer: Modes,
     key: [u8; 16],
-    /// Whose stand-ins are alike; a key without one has its own.
+    /// The team whose keys share the same placeholders. A key without a team has its own placeholders.
     team: Option<[u8; 16]>,
     is_of_agent: bool,
     examples: Arc<Examples>,
-    /// Whether it has what nobody here can read, whatever else it has.
+    /// Whether the request is known to contain content that cannot be scanned, regardless of its body.
     is_unreadable: bool,
 }
 
@@ -126,7 +131,9 @@ impl Screen {
     /// Checks that live audio may be sent, and returns the rules for its transcripts.
     ///
     /// # Errors
-    /// [`Error::Rule`] if unreadable content is blocked, and [`Error::NotScreened`] if an external filter checks responses.
+    ///
+    /// Returns [`Error::Rule`] if unreadable content is blocked, or [`Error::NotScreened`] if an external guardrail
+    /// checks responses.
     pub fn check_live_audio(self) -> Result<Option<Arc<AnswerRules>>, Error> {
         if self.in_force.scanner.as_ref().is_some_and(|scanner| asks(scanner, &self.answer)) {
             return Err(Error::NotScreened);
@@ -136,15 +143,16 @@ impl Screen {
         Ok(screened.answer.map(Arc::new))
     }
 
-    /// For a request with what nobody here can read.
+    /// Marks the request as containing content that cannot be scanned.
     pub fn with_unreadable(self) -> Self {
         Self { is_unreadable: true, ..self }
     }
 
-    /// Looks at a request.
+    /// Scans and redacts a request.
     ///
     /// # Errors
-    /// Names the rule that refuses it. What was found stands in `findings` all the same.
+    ///
+    /// Returns an error that names the rule that blocks the request. The matches are still added to `findings`.
     pub(crate) fn look(
         &self,
         wire: Wire,
@@ -162,7 +170,7 @@ impl Screen {
         look.notes_numbers = self.answer.contains(&Mode::Redact);
         let mut changed = strings::look(text, &mut look);
         if look.may_have_typed && look.acted_on <= REDACTED_MAX && !look.values.is_empty() {
-            // Now that all stand-ins are known, those that a client typed can be found.
+            // Now that all placeholders are known, a second pass can find any that the client typed literally.
             let mut again = RequestLook::new(scanner, &self.request, verdicts, std::mem::take(&mut look.values));
             again.escapes = true;
             changed = strings::look(text, &mut again);
@@ -171,7 +179,8 @@ impl Screen {
         let unreadable = look.unreadable + usize::from(self.is_unreadable);
         let RequestLook { values, found, blocked, changed_thoughts, outside, examples, acted_on, .. } = look;
         for (rule, text) in examples {
-            let (rule, at_us) = (scanner.name(rule).clone(), base::clock::wall_us());
+            let rule = scanner.name(rule).clone();
+            let at_us = base::clock::wall_us();
             self.examples.note(Example { rule, key: self.key, team: self.team, text, at_us });
         }
         findings.extend(outside);
@@ -220,22 +229,22 @@ struct RequestLook<'a> {
     scanner: &'a Scanner,
     modes: &'a Modes,
     verdicts: &'a Verdicts,
-    /// What filters outside have found.
+    /// The matches of external guardrails.
     outside: Findings,
     values: StandIns,
-    /// By rule.
+    /// The match counts, indexed by rule.
     found: Vec<u32>,
-    /// By rule, of the last text in which it found something: what a conversation has gained comes last.
+    /// A masked example per rule, from the last text that matched. The newest content of a conversation comes last.
     examples: BTreeMap<u16, String>,
-    /// A rule might replace them in the answer.
+    /// Whether to record the numbers in the request, because a rule might redact them in the response.
     notes_numbers: bool,
     blocked: Option<u16>,
-    /// The matches of rules that redact or block.
+    /// The number of matches of rules that redact or block.
     acted_on: usize,
     unreadable: usize,
     changed_thoughts: bool,
     may_have_typed: bool,
-    /// What a client typed that is a stand-in of this request is said otherwise.
+    /// Whether to escape text typed by the client that equals one of this request's placeholders.
     escapes: bool,
 }
 
@@ -278,7 +287,7 @@ impl Look for RequestLook<'_> {
         if self.notes_numbers {
             self.values.note_numbers(text);
         }
-        // Places are those of the text before.
+        // The match positions refer to the original text, so they do not apply to a replacement.
         let others = if changed.is_some() { Vec::new() } else { others };
         let text = changed.as_deref().unwrap_or(text);
         let mut found = self.scanner.find(self.modes, text, &place.member);
@@ -316,7 +325,7 @@ impl Look for RequestLook<'_> {
         if place.tool.is_some() {
             self.values.put_known(text, &mut edits);
         }
-        // In the arguments of tools they are what the model wrote itself.
+        // Placeholders in tool arguments were written by the model, not typed by the client.
         if place.thought.is_none() && place.tool.is_none() && text.contains('<') {
             if self.escapes {
                 let redacted = edits.len();
@@ -344,10 +353,12 @@ impl Look for RequestLook<'_> {
     }
 }
 
-/// Looks at a request, filters outside too; a large one where that holds up nobody.
+/// Screens a request, including with external guardrails. Large bodies are scanned on a blocking thread.
 ///
 /// # Errors
-/// [`Error::Rule`] where a rule refuses it, [`Error::RulesUnavailable`] where a filter does not answer that might.
+///
+/// Returns [`Error::Rule`] if a rule blocks the request, or [`Error::RulesUnavailable`] if a guardrail that could block
+/// it does not respond.
 pub async fn screen(
     screen: Screen,
     wire: Wire,

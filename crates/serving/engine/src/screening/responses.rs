@@ -1,36 +1,36 @@
-//! Screens answers: what rules find in them, and the request's own values that come back.
+//! Applies guardrails to responses, and restores the values that were redacted from the request.
 
+use super::external_filters::{Outcome, Outside, Verdicts, texts};
 use super::findings::Findings;
-use super::outside::{Outcome, Outside, Verdicts, texts};
 use super::requests::Blocked;
 use crate::error::Error;
 use dialects::strings::{self, Look, Place};
-use firewall::answer::{AnswerText, Goes, Step};
+use firewall::placeholder::StandIns;
+use firewall::response_filter::{AnswerText, Goes, Step};
 use firewall::rules::Mode;
 use firewall::scan::{Modes, Scanner};
-use firewall::stand_in::StandIns;
 use firewall::text_stream::joined;
 use futures_util::future::BoxFuture;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What is done with the answer of a request.
+/// The guardrail settings that apply to the response to one request.
 #[derive(Debug)]
 pub struct AnswerRules {
     pub(crate) scanner: Arc<Scanner>,
     pub(crate) modes: Modes,
-    /// The request's own values.
+    /// The values that were redacted from the request, with their placeholders.
     pub(crate) values: StandIns,
     pub(crate) trusted_tools: BTreeSet<String>,
-    /// The client is a coding agent, of which every tool is trusted.
+    /// Whether the client is a coding agent, in which case all of its tools are trusted.
     pub(crate) is_of_agent: bool,
-    /// Filters outside that look at the answer.
+    /// The external guardrails that check the response.
     pub outside: Option<Outside>,
 }
 
 impl AnswerRules {
-    /// No rules, and no values.
+    /// Returns an empty set of rules with no redacted values.
     pub(super) fn none() -> Self {
         Self {
             scanner: Arc::default(),
@@ -42,12 +42,12 @@ impl AnswerRules {
         }
     }
 
-    /// Whether a rule may change or end the answer.
+    /// Returns whether any rule can modify or block the response.
     pub(crate) fn acts(&self) -> bool {
         self.modes.iter().any(|mode| mode.acts())
     }
 
-    /// Where a text of an answer goes.
+    /// Returns the destination of a response text: a signed reasoning block, a tool or the client.
     pub(super) fn goes(&self, is_thought: bool, tool: Option<&str>) -> Goes {
         match tool {
             _ if is_thought => Goes::Sealed,
@@ -60,10 +60,11 @@ impl AnswerRules {
         findings.add(self.scanner.name(rule), self.modes[usize::from(rule)]);
     }
 
-    /// Looks at an answer in one piece, filters outside too; gives it where it is another one then.
+    /// Screens a complete response, including with external guardrails. Returns the new body if it was modified.
     ///
     /// # Errors
-    /// [`Unscreened::Blocked`] names the rule that withholds it.
+    ///
+    /// Returns [`Unscreened::Blocked`] with the rule's name if a rule blocks the response.
     pub fn screen<'a>(
         &'a self,
         body: &'a str,
@@ -78,7 +79,7 @@ impl AnswerRules {
         })
     }
 
-    /// The same, when the filters were asked.
+    /// Screens a complete response for which the verdicts of external guardrails are already available.
     pub(super) fn whole(
         &self,
         body: &str,
@@ -93,7 +94,7 @@ impl AnswerRules {
         }
     }
 
-    /// A text without what filters outside have found in it.
+    /// Applies the verdicts of external guardrails to a text. Returns the redacted text, or the rule that blocks it.
     pub(super) fn outside<'a>(
         &self,
         text: &'a str,
@@ -124,12 +125,12 @@ impl AnswerRules {
     }
 }
 
-/// Why an answer does not go on.
+/// The reason that a response is withheld from the client.
 #[derive(Debug)]
 pub enum Unscreened {
-    /// A rule withholds it.
+    /// A rule blocked the response.
     Blocked(Blocked),
-    /// It cannot be looked at.
+    /// The response could not be checked.
     Unknown(Error),
 }
 
@@ -154,7 +155,7 @@ impl From<Unscreened> for Error {
     }
 }
 
-/// Looks at texts that come whole.
+/// A visitor that screens complete, non-streamed texts.
 pub(super) struct WholeLook<'a> {
     pub(super) rules: &'a AnswerRules,
     pub(super) verdicts: &'a Verdicts,
@@ -173,7 +174,7 @@ impl Look for WholeLook<'_> {
             }
         };
         if rules.values.is_empty() && !rules.acts() {
-            // There is nothing to do but to count.
+            // Nothing can change the text, so only count the matches.
             rules
                 .scanner
                 .find(&rules.modes, &screened, &place.member)
@@ -183,7 +184,8 @@ impl Look for WholeLook<'_> {
         }
         let goes = rules.goes(place.thought.is_some(), place.tool.as_deref());
         let mut answer = AnswerText::new(rules.scanner.clone(), rules.modes.clone(), goes);
-        let (mut out, mut is_changed) = (String::new(), screened != text);
+        let mut out = String::new();
+        let mut is_changed = screened != text;
         let mut write = |step: Step<'_>| match step {
             Step::Same(text) => out.push_str(text),
             Step::Other { text, .. } => {

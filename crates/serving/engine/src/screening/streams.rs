@@ -1,49 +1,52 @@
-//! Screens an answer that comes as a stream, in the client's own dialect: its texts go on as they come, but for what could still become a
-//! match, and the rest of each goes out before the event that ends it.
+//! Screens a streamed response in the client's API format.
+//!
+//! Text is forwarded as it arrives, except for a suffix that could still become a match. The remainder of each text is
+//! flushed before the event that ends the text.
 
-use super::answers::{AnswerRules, WholeLook};
+use super::external_filters::Verdicts;
 use super::findings::Findings;
-use super::outside::Verdicts;
 use super::requests::Blocked;
+use super::responses::{AnswerRules, WholeLook};
 use bytes::Bytes;
 use dialects::Wire;
 use dialects::strings::stream::{self, Ends, Lane, What};
 use dialects::strings::{self, Look, Place};
-use firewall::answer::{AnswerText, Step};
-use firewall::json_text::JsonText;
+use firewall::json_filter::JsonText;
+use firewall::response_filter::{AnswerText, Step};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A stream on its way to the client.
+/// The screening state of one streamed response.
 #[derive(Debug)]
 pub struct AnswerStream {
     rules: Arc<AnswerRules>,
     wire: Wire,
-    /// It is a JSON array, not events.
+    /// Whether the stream is a JSON array instead of server-sent events.
     is_array: bool,
     lanes: BTreeMap<Lane, OpenText>,
-    /// The tools that are being called.
+    /// The names of the tools being called, by choice and part.
     tools: BTreeMap<(u64, u64), String>,
-    /// Events that the upstream did not number.
+    /// The number of events that were inserted, by which later sequence numbers must be shifted.
     added: u64,
-    /// The block that is open, where the dialect has those.
+    /// The open content block, in API formats that have blocks.
     open: Option<u64>,
-    /// The last event that went on.
+    /// The last event that was forwarded.
     last: String,
-    /// The response as it began, where the dialect has it.
+    /// The initial response object, in API formats that have one.
     begun: Option<String>,
     pub findings: Findings,
-    /// What comes whole at the end came in pieces before, and was counted then.
+    /// Whether any text chunks have been seen. Complete texts at the end of the stream repeat these chunks, which were
+    /// already counted.
     has_pieces: bool,
-    /// What came together with an event that a rule ended the stream at, and before it.
+    /// The output that preceded the blocked event in the same batch of events.
     before: String,
 }
 
-/// A text of which more may come.
+/// A text that can still receive more chunks.
 #[derive(Debug)]
 struct OpenText {
     text: Text,
-    /// The event that had its last piece.
+    /// The event that carried the text's last chunk.
     event: String,
 }
 
@@ -71,10 +74,12 @@ impl AnswerStream {
         }
     }
 
-    /// Takes whole events, and gives what goes on.
+    /// Screens a batch of complete events and returns the bytes to forward.
     ///
     /// # Errors
-    /// Names the rule that ends the stream; [`AnswerStream::blocked`] gives the end.
+    ///
+    /// Returns an error that names the rule that blocks the stream. [`AnswerStream::blocked`] then returns the final
+    /// events.
     pub fn pass(&mut self, events: Bytes) -> Result<Bytes, Blocked> {
         let Ok(text) = std::str::from_utf8(&events) else { return Ok(events) };
         let mut out = String::with_capacity(text.len() + 64);
@@ -116,12 +121,14 @@ impl AnswerStream {
         Ok(())
     }
 
-    /// Gives the rest of all texts, where a stream ends without saying so.
+    /// Flushes the remainder of all texts, for a stream that ends without a final event.
     ///
     /// # Errors
-    /// As [`AnswerStream::pass`].
+    ///
+    /// Returns the same errors as [`AnswerStream::pass`].
     pub fn finish(&mut self) -> Result<String, Blocked> {
-        let (mut added, mut out) = (Vec::new(), String::new());
+        let mut added = Vec::new();
+        let mut out = String::new();
         self.end_texts(&[], Ends::All, &mut added)?;
         for event in &added {
             if self.is_array { out.extend([",\r\n", event]) } else { self.write(event, &mut out) }
@@ -129,22 +136,25 @@ impl AnswerStream {
         Ok(out)
     }
 
-    /// What to do with the whole response, where filters outside look at it.
+    /// Returns the response rules if external guardrails check this response.
     pub fn outside(&self) -> Option<Arc<AnswerRules>> {
         self.rules.outside.is_some().then(|| self.rules.clone())
     }
 
-    /// The whole response that a stream had, as its client got it; none where a rule would withhold it.
+    /// Screens the assembled response of a stream, so that it matches what the client received.
+    ///
+    /// Returns `None` if a rule would block it, and `Some(None)` if it is unchanged.
     pub fn whole(&self, response: &str) -> Option<Option<String>> {
         self.rules.whole(response, &Verdicts::default(), &mut Findings::default()).ok()
     }
 
-    /// What still goes to the client when a rule ends the stream: what came before the match, and the end in the client's dialect.
+    /// Returns the final output of a stream that a rule blocked: the content before the match, followed by an ending in
+    /// the client's API format.
     pub fn blocked(&mut self, by: &Blocked, written: u64) -> String {
         let mut choices: Vec<u64> = self.lanes.keys().map(|lane| lane.choice).chain([0]).collect();
         choices.sort_unstable();
         choices.dedup();
-        // For people.
+        // Add an SSE comment that names the rule for human readers.
         let mut out = std::mem::take(&mut self.before);
         if self.wire.family().vendor().takes_comments {
             out.extend([": firewall_blocked ", &by.rule, "\n\n"]);
@@ -152,7 +162,7 @@ impl AnswerStream {
         let end = stream::filtered(self.wire, &self.last, self.open, &choices, self.begun.as_deref(), written);
         for (name, data) in end {
             if self.is_array {
-                // The comma before the event that was withheld stands there.
+                // The comma before the withheld event may already have been written.
                 let is_begun = out.trim_end().ends_with([',', '[']);
                 let before = if is_begun {
                     ""
@@ -172,7 +182,7 @@ impl AnswerStream {
         out
     }
 
-    /// Writes an event of our own.
+    /// Writes an event that the gateway generated.
     fn write(&self, event: &str, out: &mut String) {
         let name = match self.wire {
             Wire::Anthropic | Wire::Responses => {
@@ -186,14 +196,15 @@ impl AnswerStream {
         out.extend(["data: ", event, "\n\n"]);
     }
 
-    /// Looks at the data of an event; gives what it says instead, and events that have to go before it.
+    /// Screens the data of one event. Returns the replacement data if it changed, and appends any events that must
+    /// precede it to `added`.
     fn event(&mut self, event: &str, added: &mut Vec<String>) -> Result<Option<String>, Blocked> {
         if !event.starts_with('{') {
             self.end_texts(&[], Ends::All, added)?;
             return Ok(None);
         }
         let found = stream::pieces(self.wire, event);
-        // An empty piece, as some servers send along with each of another text, ends none.
+        // Some servers send an empty chunk for one text along with each chunk of another. That must not end any text.
         let says = !found.tools.is_empty() || found.pieces.iter().any(|(at, _)| at.len() > 2);
         for (choice, part, name) in found.tools {
             self.tools.insert((choice, part), name);
@@ -206,7 +217,9 @@ impl AnswerStream {
             self.end_texts(&lanes, found.ends, added)?;
         }
         self.has_pieces |= !lanes.is_empty();
-        let (rules, none, mut repeated) = (self.rules.clone(), Verdicts::default(), Findings::default());
+        let rules = self.rules.clone();
+        let none = Verdicts::default();
+        let mut repeated = Findings::default();
         let is_repeated = self.wire == Wire::Responses && self.has_pieces && lanes.is_empty();
         let findings = if is_repeated { &mut repeated } else { &mut self.findings };
         let mut look = EventLook {
@@ -239,7 +252,8 @@ impl AnswerStream {
         Ok(changed)
     }
 
-    /// Writes the rest of the texts that get no more, but for those that the event at hand has pieces of.
+    /// Flushes the texts that will receive no more chunks, except the lanes in `but`, which the current event
+    /// continues.
     fn end_texts(&mut self, but: &[Lane], ends: Ends, added: &mut Vec<String>) -> Result<(), Blocked> {
         let is_over = |lane: &Lane| {
             !but.contains(lane)
@@ -268,7 +282,8 @@ impl AnswerStream {
                 event = stream::without_probabilities(self.wire, &event).unwrap_or(event);
             }
             if let Some((at, _)) = stream::number(self.wire, &event) {
-                // It takes the number of the event at hand, which gets the next one.
+                // The inserted event takes the current event's sequence number, and the current event gets the next
+                // one.
                 let last = stream::number(self.wire, &self.last).map_or(0, |(_, number)| number + 1);
                 event.replace_range(at, &last.to_string());
                 self.last.clone_from(&event);
@@ -281,12 +296,12 @@ impl AnswerStream {
 }
 
 impl Text {
-    /// Takes the next piece, or the end; gives what goes on.
+    /// Processes the next chunk, or the end of the text if `piece` is `None`. Returns the text to forward.
     fn go_on(&mut self, piece: Option<&str>, look: &mut WholeLook<'_>) -> String {
         let WholeLook { rules, findings, blocked, .. } = look;
         let mut out = String::new();
         let mut write = |step: Step<'_>| match step {
-            // After a match that ends the stream nothing counts.
+            // Nothing counts after a match that blocks the stream.
             Step::Same(text) | Step::Other { text, .. } => out.push_str(text),
             Step::Found(rule) => rules.note(rule, findings),
             Step::Blocked(rule) => _ = blocked.get_or_insert(rule),
@@ -326,7 +341,8 @@ impl Look for EventLook<'_> {
                 _ => None,
             };
             let goes = rules.goes(lane.what == What::Thought, tool);
-            let (scanner, modes) = (rules.scanner.clone(), rules.modes.clone());
+            let scanner = rules.scanner.clone();
+            let modes = rules.modes.clone();
             let text = match lane.what {
                 What::Arguments => Text::Json(JsonText::new(scanner, modes, goes)),
                 _ => Text::Plain(AnswerText::new(scanner, modes, goes)),
@@ -345,7 +361,7 @@ impl Look for EventLook<'_> {
     }
 }
 
-/// Events with the blank lines behind them.
+/// Splits a stream into events, each including its trailing blank line.
 fn split(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = text;
     std::iter::from_fn(move || {
@@ -365,9 +381,13 @@ fn data_of(event: &str) -> String {
     lines.map(|line| line.strip_prefix(' ').unwrap_or(line)).collect::<Vec<_>>().join("\n")
 }
 
-/// Where the elements of a part of a JSON array stand.
+/// Returns the byte ranges of the top-level objects in a fragment of a JSON array.
 fn objects(text: &str) -> Vec<std::ops::Range<usize>> {
-    let (mut found, mut depth, mut start, mut is_text, mut is_escaped) = (Vec::new(), 0_usize, 0, false, false);
+    let mut found = Vec::new();
+    let mut depth = 0_usize;
+    let mut start = 0;
+    let mut is_text = false;
+    let mut is_escaped = false;
     for (at, byte) in text.bytes().enumerate() {
         match byte {
             _ if is_escaped => is_escaped = false,

@@ -1,4 +1,4 @@
-//! Requests and streams in every dialect, through the firewall and back.
+//! Round-trip tests of guardrails on requests and streams in every API format.
 
 use super::*;
 use ::firewall::rules::{Finds, For, Mode, Rule, Unreadable, Whose};
@@ -31,13 +31,13 @@ fn look(firewall: &Firewall, wire: Wire, body: &Value) -> (Value, Option<Arc<Ans
     let screen = firewall.screen(WHOSE).unwrap().unwrap();
     let mut findings = Findings::default();
     let text = body.to_string();
-    let screened = screen.look(wire, text.as_bytes(), &outside::Verdicts::default(), &mut findings).unwrap();
+    let screened = screen.look(wire, text.as_bytes(), &external_filters::Verdicts::default(), &mut findings).unwrap();
     let body = serde_json::from_str(screened.body.as_deref().unwrap_or(&text)).unwrap();
     (body, screened.answer.map(Arc::new), findings.to_string())
 }
 
 #[test]
-fn a_provider_is_told_a_stand_in_for_who_asks_and_tools_what_they_are_given() {
+fn end_user_fields_get_placeholders_and_tool_arguments_are_unchanged() {
     let firewall = firewall(&[("end_user", Mode::Redact), ("email", Mode::Redact)]);
     let asked = json!({"model": "m", "user": "ann@example.com", "safety_identifier": "Ann Example",
         "metadata": {"user_id": "d5e39c12"}, "messages": [{"role": "user", "content": "which user am I?"},
@@ -51,7 +51,7 @@ fn a_provider_is_told_a_stand_in_for_who_asks_and_tools_what_they_are_given() {
     assert_eq!(look(&firewall, Wire::Chat, &asked).0, sent, "the same each time");
 }
 
-/// A stream in which the model says these pieces, thinks and calls a tool with others.
+/// Builds a stream in which the model outputs the chunks in `said` and calls a tool with the chunks in `arguments`.
 fn stream(wire: Wire, said: &[&str], arguments: &[&str]) -> String {
     let meta = Meta {
         id: "1".to_owned(),
@@ -64,7 +64,8 @@ fn stream(wire: Wire, said: &[&str], arguments: &[&str]) -> String {
         namespaces: Vec::new(),
         custom: Vec::new(),
     };
-    let (mut writer, mut out) = (Writer::new(wire, meta), Vec::new());
+    let mut writer = Writer::new(wire, meta);
+    let mut out = Vec::new();
     let mut events = vec![Event::Start { id: None, model: None }, Event::Open(Block::Text)];
     events.extend(said.iter().map(|&piece| Event::Delta(piece.to_owned())));
     if !arguments.is_empty() {
@@ -77,7 +78,7 @@ fn stream(wire: Wire, said: &[&str], arguments: &[&str]) -> String {
     String::from_utf8(out).unwrap()
 }
 
-/// What a client reads of a stream: texts and arguments, and how it ended.
+/// The content that a client reads from a stream: the text, the tool arguments and the stop reason.
 struct Client {
     reader: Reader,
     is_tool: bool,
@@ -113,7 +114,7 @@ fn read(wire: Wire, stream: &str) -> ([String; 2], Option<Stop>) {
     (client.texts, client.stop)
 }
 
-/// What of a stream goes on, event by event.
+/// Screens a stream one event at a time and returns the forwarded output.
 fn pass(rules: &Arc<AnswerRules>, wire: Wire, stream: &str) -> (String, AnswerStream) {
     let mut screening = AnswerStream::new(rules.clone(), wire, false);
     let mut out = String::new();
@@ -131,7 +132,7 @@ fn pass(rules: &Arc<AnswerRules>, wire: Wire, stream: &str) -> (String, AnswerSt
 }
 
 #[test]
-fn a_request_has_stand_ins_and_the_answer_the_clients_own_values() {
+fn a_request_gets_placeholders_and_the_response_gets_the_original_values() {
     let firewall = firewall(&[("email", Mode::Redact), ("falcon", Mode::Redact)]);
     let body = json!({"model": "m", "messages": [{"role": "user", "content": "ann@b.de builds FALCON NINE"}]});
     let (sent, rules, findings) = look(&firewall, Wire::Chat, &body);
@@ -156,7 +157,8 @@ fn a_request_has_stand_ins_and_the_answer_the_clients_own_values() {
             let (out, screening) = pass(&rules, wire, &stream(wire, &said, &called));
             assert_eq!(read(wire, &out).0, expected, "{wire:?} cut at {cut}: {out}");
             assert!(!out.contains("eve@"), "{wire:?} cut at {cut}: {out}");
-            // The client's own address in an address, in clear, was not found in what the model said.
+            // The placeholder for the client's own email address, even inside a URL, does not count as a match in the
+            // model's output.
             assert_eq!(screening.findings.to_string(), "email=redact:1", "{wire:?} cut at {cut}");
         }
         let numbers = |out: &str| {
@@ -170,7 +172,7 @@ fn a_request_has_stand_ins_and_the_answer_the_clients_own_values() {
 }
 
 #[test]
-fn a_stream_without_findings_says_the_same() {
+fn a_stream_without_findings_keeps_its_content() {
     let firewall = firewall(&[("email", Mode::Redact)]);
     let body = json!({"model": "m", "messages": []});
     let rules = look(&firewall, Wire::Chat, &body).1.unwrap();
@@ -185,18 +187,18 @@ fn a_stream_without_findings_says_the_same() {
 }
 
 #[test]
-fn a_rule_that_enforces_ends_a_stream_properly() {
+fn an_enforcing_rule_ends_a_stream_cleanly() {
     let firewall = firewall(&[("email", Mode::Enforce)]);
     let rules = look(&firewall, Wire::Chat, &json!({"model": "m", "messages": []})).1.unwrap();
     for wire in WIRES {
         for pieces in [&["ask ann@", "b.de or so"][..], &["ask ann@b.de"]] {
             let (out, screening) = pass(&rules, wire, &stream(wire, pieces, &[]));
             let ([text, _], stop) = read(wire, &out);
-            // Anthropic's word for it is its own.
+            // Anthropic has its own stop reason for blocked content.
             assert!(matches!(stop, Some(Stop::Filter | Stop::Refusal)), "{wire:?}: {out}");
             assert_eq!(text.trim_end(), "ask", "{wire:?}: {out}");
             assert!(!out.contains("ann@"), "{out}");
-            // The same when all of it comes at once.
+            // The result is the same when all events arrive in one batch.
             let mut at_once = AnswerStream::new(rules.clone(), wire, false);
             let events = Bytes::from(stream(wire, &[pieces, &[" end"]].concat(), &[]));
             let blocked = at_once.pass(events).unwrap_err();
@@ -207,14 +209,15 @@ fn a_rule_that_enforces_ends_a_stream_properly() {
 }
 
 #[test]
-fn an_array_that_a_rule_ends_is_whole() {
+fn an_array_stream_ended_by_a_rule_is_well_formed() {
     let firewall = firewall(&[("email", Mode::Enforce)]);
     let rules = look(&firewall, Wire::Chat, &json!({"model": "m", "messages": []})).1.unwrap();
     let said = |text: &str| json!({"candidates": [{"content": {"parts": [{"text": text}]}, "index": 0}]}).to_string();
     let parts =
         ["[".to_owned() + &said("ask "), format!(",\r\n{}", said("ann@b.de or ")), format!(",\r\n{}]", said("so"))];
     for cuts in [vec![parts.concat()], parts.to_vec(), vec![format!("[{}]", said("ann@b.de or "))]] {
-        let (mut screening, mut out) = (AnswerStream::new(rules.clone(), Wire::Gemini, true), String::new());
+        let mut screening = AnswerStream::new(rules.clone(), Wire::Gemini, true);
+        let mut out = String::new();
         for part in cuts {
             match screening.pass(part.into()) {
                 Ok(events) => out.push_str(std::str::from_utf8(&events).unwrap()),
@@ -231,14 +234,15 @@ fn an_array_that_a_rule_ends_is_whole() {
 }
 
 #[test]
-fn a_refusal_names_the_rule_and_not_the_value() {
+fn a_rejection_names_the_rule_and_not_the_value() {
     let firewall = firewall(&[("email", Mode::Enforce)]);
     let screen = firewall.screen(WHOSE).unwrap().unwrap();
     let body = json!({"model": "m", "messages": [{"role": "user", "content": "ann@b.de"}]}).to_string();
     let mut findings = Findings::default();
-    let blocked = screen.look(Wire::Chat, body.as_bytes(), &outside::Verdicts::default(), &mut findings).unwrap_err();
+    let blocked =
+        screen.look(Wire::Chat, body.as_bytes(), &external_filters::Verdicts::default(), &mut findings).unwrap_err();
     let error = crate::error::Error::from(blocked);
-    assert!(error.to_string().contains("`email`") && !error.to_string().contains("ann"), "{error}");
+    assert!(error.to_string().contains("\"email\"") && !error.to_string().contains("ann"), "{error}");
     assert_eq!(findings.to_string(), "email=enforce:1");
     assert!(Firewall::default().screen(WHOSE).unwrap().is_none());
     firewall.set_behind(true);
@@ -246,7 +250,7 @@ fn a_refusal_names_the_rule_and_not_the_value() {
 }
 
 #[test]
-fn sealed_thoughts_are_never_rewritten_and_go_where_a_rule_would_change_them() {
+fn signed_reasoning_is_never_rewritten_and_is_dropped_if_a_rule_would_change_it() {
     let firewall = firewall(&[("email", Mode::Redact)]);
     let thinking = |text: &str| json!({"type": "thinking", "thinking": text, "signature": "EqQB"});
     let body = |thought: Value| {
@@ -261,7 +265,7 @@ fn sealed_thoughts_are_never_rewritten_and_go_where_a_rule_would_change_them() {
 }
 
 #[test]
-fn a_stand_in_that_a_client_typed_comes_back_as_text() {
+fn a_placeholder_typed_by_the_client_is_returned_as_text() {
     let firewall = firewall(&[("email", Mode::Redact)]);
     let ask = |text: &str| json!({"model": "m", "messages": [{"role": "user", "content": text}]});
     let (sent, _, _) = look(&firewall, Wire::Chat, &ask("ann@b.de"));
@@ -274,13 +278,14 @@ fn a_stand_in_that_a_client_typed_comes_back_as_text() {
     assert_eq!(read(Wire::Chat, &out).0[0], typed);
 }
 
-/// A sample of each built-in rule, cut at every byte, in the streams of every dialect, as text and in the arguments of a tool.
+/// Splits a sample of each built-in rule at every byte, both as text and as tool arguments, in the streams of every API
+/// format.
 #[test]
-fn nothing_passes_between_the_pieces_of_a_stream_in_any_dialect() {
+fn no_value_leaks_across_stream_chunks_in_any_dialect() {
     let rules: Vec<(&str, Mode)> = ::firewall::builtin::names().map(|name| (name, Mode::Redact)).collect();
     let rules = look(&firewall(&rules), Wire::Chat, &json!({"model": "m", "messages": []})).1.unwrap();
     let mut samples = std::collections::BTreeMap::new();
-    for line in include_str!("../../../tests/firewall/sample.jsonl").lines() {
+    for line in include_str!("../../../../../tests/firewall/sample.jsonl").lines() {
         let sample: Value = serde_json::from_str(line).unwrap();
         let text = sample["text"].as_str().unwrap().to_owned();
         let is_found = rules.scanner.find(&rules.modes, &text, "").len() == 1 && text.len() < 90;
@@ -292,7 +297,7 @@ fn nothing_passes_between_the_pieces_of_a_stream_in_any_dialect() {
     for text in samples.values() {
         let arguments = json!({ "text": text }).to_string();
         let expected = read(Wire::Chat, &pass(&rules, Wire::Chat, &stream(Wire::Chat, &[text], &[&arguments])).0).0;
-        // People read a stand-in, and a tool gets what the model wrote.
+        // The text gets a placeholder, while the tool arguments stay as the model wrote them.
         assert!(expected[0] != *text && expected[1] == arguments, "{expected:?}");
         for wire in WIRES {
             for cut in (0..=text.len()).filter(|&cut| text.is_char_boundary(cut)) {

@@ -1,23 +1,24 @@
-//! What was asked and answered, for a collector whose operator wants it. Requests hand their bytes over as they are; the task that sends to the
-//! collector reads them.
+//! Captures prompts and responses for traces, if the operator enables it. Requests hand over their raw bytes, and the
+//! export task parses them.
 
 use super::RequestTrace;
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
-use dialects::{Wire, messages};
+use dialects::{Wire, otel_messages};
 use http_body::{Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A longer text is left out. The longest prompts that models take have some 4 million letters.
+/// The maximum size of a captured text in bytes. Longer texts are omitted. The longest prompts that models accept have
+/// about 4 million characters.
 const TEXT_MAX: usize = 8 << 20;
 
-/// Texts that may wait for the collector; what comes beyond them is left out. Units: bytes.
+/// The maximum total size of the texts that are queued for the collector, in bytes. Further texts are omitted.
 const WAITING_MAX: usize = 64 << 20;
 
-/// A request or an answer that waits for the collector.
+/// A request or response body that is queued for the collector.
 #[derive(Debug)]
 pub struct Content {
     wire: Wire,
@@ -31,19 +32,19 @@ impl Content {
         self.text.len()
     }
 
-    /// Attributes that say it.
+    /// Converts the content to span attributes.
     pub(super) fn attributes(&self) -> Vec<(&'static str, String)> {
         if self.is_answer {
-            let answer = messages::answered(self.wire, &self.text);
+            let answer = otel_messages::answered(self.wire, &self.text);
             return answer.map(|text| ("gen_ai.output.messages", text)).into_iter().collect();
         }
-        let Some((instructions, asked)) = messages::asked(self.wire, &self.text) else { return Vec::new() };
+        let Some((instructions, asked)) = otel_messages::asked(self.wire, &self.text) else { return Vec::new() };
         let instructions = instructions.map(|text| ("gen_ai.system_instructions", text));
         instructions.into_iter().chain([("gen_ai.input.messages", asked)]).collect()
     }
 }
 
-/// Room for what waits.
+/// The memory budget for queued content.
 #[derive(Debug)]
 pub(super) struct Room(Arc<Semaphore>);
 
@@ -59,7 +60,7 @@ impl Room {
     }
 }
 
-/// The body of a reply whose text goes into the trace, too, once the client has it.
+/// A response body that copies its data and adds the copy to the trace after the client has received it.
 pub(super) struct CopiedBody {
     body: Body,
     trace: Arc<RequestTrace>,
@@ -83,7 +84,7 @@ impl http_body::Body for CopiedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
         let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
-        // One more letter than is kept shows that it is too long.
+        // Copying past the limit marks the text as too long, so that it is omitted rather than truncated.
         if let Some(data) = data.filter(|_| self.copy.len() <= TEXT_MAX) {
             self.copy.extend_from_slice(data);
         }
@@ -110,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_waits_has_a_bound() {
+    fn pending_content_is_bounded() {
         let room = Room::new();
         let text = Bytes::from(vec![b' '; TEXT_MAX]);
         let hold = |text: &Bytes| room.hold(Wire::Chat, text.clone(), false);

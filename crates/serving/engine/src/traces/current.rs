@@ -1,4 +1,4 @@
-//! Which trace the request at hand has, for log lines.
+//! Tracks the trace ID of the current request, for use in log lines.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -9,13 +9,13 @@ thread_local! {
     static CURRENT: Cell<Option<[u8; 16]>> = const { Cell::new(None) };
 }
 
-/// The trace of the request that this thread serves now, in hexadecimal digits.
+/// Returns the hex-encoded trace ID of the request that this thread is currently serving.
 pub fn current() -> Option<String> {
     CURRENT.get().map(hex::encode)
 }
 
-/// A future whose log lines belong to a trace. A span of `tracing` would do the same, and costs each request more than all spans for the
-/// collector.
+/// A future whose log lines carry a trace ID. A `tracing` span would do the same, but would cost each request more than
+/// all of its OTLP spans.
 pub struct Traced<F> {
     trace: [u8; 16],
     inner: F,
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_runs_in_a_trace_knows_it_and_nothing_else_does() {
+    async fn the_trace_id_is_visible_only_inside_its_trace() {
         let inner = Box::pin(async {
             tokio::task::yield_now().await;
             current()

@@ -1,6 +1,7 @@
-//! Spans to a collector, in portions, as OTLP over HTTP with JSON.
+//! Exports spans to a collector in batches, using OTLP over HTTP with JSON encoding.
 //!
-//! Source: <https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>: ids are hexadecimal, 64-bit numbers are text.
+//! Source: <https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>. IDs are hexadecimal, and 64-bit numbers
+//! are strings.
 
 use super::{Attribute, Message, Said, Span};
 use crate::server_time::retry_after;
@@ -11,18 +12,19 @@ use store::config;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 
-/// Spans of one portion.
+/// The maximum number of spans in one batch.
 const PORTION: usize = 512;
-/// What is in one portion, but for its last span. Units: bytes.
+/// The maximum size of the content in one batch in bytes, not counting its last span.
 const CONTENT_MAX: usize = 2 << 20;
 const EVERY: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// How often a portion is sent, and how long a busy collector may have it wait in all: others gather meanwhile.
+/// The maximum number of attempts per batch, and the maximum total backoff for a busy collector. The backoff is bounded
+/// because new spans accumulate in the meantime.
 const TRIES: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Where spans go.
+/// A client for the trace collector.
 pub(super) struct Collector {
     http: reqwest::Client,
     url: String,
@@ -45,7 +47,8 @@ impl Collector {
 
     /// Exports spans as they arrive.
     pub(super) async fn run(&self, waiting: &mut Receiver<Message>, reporter: &jobs::Reporter) {
-        let (mut messages, mut spans) = (Vec::with_capacity(PORTION), Vec::new());
+        let mut messages = Vec::with_capacity(PORTION);
+        let mut spans = Vec::new();
         loop {
             let count = waiting.recv_many(&mut messages, PORTION).await;
             if count == 0 {
@@ -63,7 +66,7 @@ impl Collector {
             }
             spans.clear();
             if flushed.is_empty() && count < PORTION {
-                // Others gather meanwhile.
+                // Let more spans accumulate for the next batch.
                 tokio::time::sleep(EVERY).await;
             }
             flushed.into_iter().for_each(|done| _ = done.send(()));
@@ -72,7 +75,8 @@ impl Collector {
 
     async fn send(&self, spans: &[Span]) -> Result<(), String> {
         let portion = Bytes::from(body(spans));
-        let (mut tries, mut waited) = (1, Duration::ZERO);
+        let mut tries = 1;
+        let mut waited = Duration::ZERO;
         let failed = loop {
             let (problem, wait) = match self.send_once(portion.clone()).await {
                 Ok(()) => break None,
@@ -90,7 +94,9 @@ impl Collector {
         })
     }
 
-    /// Source: <https://opentelemetry.io/docs/specs/otlp/#otlphttp-response>: these statuses ask for another try, and no other does.
+    /// Sends a batch once. Only the statuses that OTLP lists as retryable are retried.
+    ///
+    /// Source: <https://opentelemetry.io/docs/specs/otlp/#otlphttp-response>.
     async fn send_once(&self, portion: Bytes) -> Result<(), Refused> {
         let mut request = self.http.post(&self.url).header("content-type", "application/json");
         if !self.authorization.is_empty() {
@@ -103,14 +109,16 @@ impl Collector {
             return Ok(());
         }
         let wait = matches!(status, 429 | 502..=504).then(|| retry_after(answer.headers(), wall_us()));
-        Err((format!("it answered {status}"), wait))
+        Err((format!("the collector returned HTTP status {status}"), wait))
     }
 }
 
-/// What went wrong, and after how long the collector wants the same again; none where it does not, and nothing where it does not say.
+/// An export error and its retry delay. The delay is `None` if the batch must not be retried, and `Some(None)` if the
+/// collector specified no delay.
 type Refused = (String, Option<Option<Duration>>);
 
-/// Spans that go together: collectors bound what one request may bring (OpenTelemetry's takes 20 MiB).
+/// Splits spans into batches by content size. Collectors limit the request size, e.g. to 20 MiB in OpenTelemetry's
+/// collector.
 fn portions(spans: &[Span]) -> impl Iterator<Item = &[Span]> {
     let mut bytes = 0;
     spans.chunk_by(move |before, _| {
@@ -123,9 +131,10 @@ fn portions(spans: &[Span]) -> impl Iterator<Item = &[Span]> {
     })
 }
 
-/// The text of a portion. It is written piece by piece, since a tree of values costs more than all else that a span needs.
+/// Serializes a batch. The JSON is written directly, because building a value tree would cost more than all other work
+/// for a span.
 fn body(spans: &[Span]) -> Vec<u8> {
-    // What the boot clock was when the wall clock showed 0.
+    // This offset converts boot clock times to wall-clock times.
     let epoch_us = wall_us().saturating_sub(boot_us());
     let service = [
         ("service.name", Said::Word("tokligence-gateway")),
@@ -162,7 +171,7 @@ fn put_span(text: &mut Vec<u8>, span: &Span, epoch_us: u64) {
             text.extend_from_slice(word.as_bytes());
             let gap = text.len();
             put_text(text, with);
-            // What was its quote parts the two.
+            // Replace the subject's opening quote with a space to join the two parts.
             text[gap] = b' ';
         }
     }
@@ -210,14 +219,14 @@ fn put_word(text: &mut Vec<u8>, name: &str, word: &str) {
     text.extend_from_slice(b"}}");
 }
 
-/// Begins an attribute, up to the type of its value.
+/// Writes the start of an attribute, up to the type of its value.
 fn put_name(text: &mut Vec<u8>, name: &str) {
     text.extend_from_slice(if text.ends_with(b"[") { br#"{"key":""# } else { br#",{"key":""# });
     text.extend_from_slice(name.as_bytes());
     text.extend_from_slice(br#"","value":{""#);
 }
 
-/// A word with its quotes, and with what JSON wants escaped.
+/// Writes a quoted and escaped JSON string.
 fn put_text(text: &mut Vec<u8>, word: &str) {
     serde_json::to_writer(text, word).expect("memory takes what is written");
 }
@@ -240,7 +249,7 @@ mod tests {
     use store::usage::RequestId;
 
     #[test]
-    fn a_portion_is_json_as_the_protocol_has_it() {
+    fn a_batch_is_encoded_as_otlp_json() {
         let id = RequestId([0x0c; 16]);
         let span = Span {
             trace: [0x4b; 16],

@@ -1,5 +1,7 @@
-//! An S3-compatible bucket, as far as whole small objects go. Source: Amazon S3 API Reference, PutObject, GetObject and DeleteObject, and
-//! "Signature Calculations for the Authorization Header: Transferring Payload in a Single Chunk".
+//! A minimal client for S3-compatible buckets that reads and writes small objects in full.
+//!
+//! Source: Amazon S3 API Reference, `PutObject`, `GetObject` and `DeleteObject`, and "Signature Calculations for the
+//! Authorization Header: Transferring Payload in a Single Chunk".
 
 use super::Client;
 use crate::cloud::{CloudIdentity, Proof, Signed, body_hash};
@@ -12,11 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::config::Config;
 
-/// How long one try may take, and how many there are.
+/// The timeout for one attempt, and the maximum number of attempts.
 const WITHIN: Duration = Duration::from_secs(20);
 const TRIES: u32 = 3;
 
-/// The largest object that is read.
+/// The maximum size of an object that is read.
 const BYTES_MAX: usize = 16 << 20;
 
 /// A folder in a bucket.
@@ -35,10 +37,11 @@ enum Keys {
 }
 
 impl Bucket {
-    /// That of `[batches]`, if it names one.
+    /// Returns the bucket that is configured in `[batches]`, if any.
     ///
     /// # Errors
-    /// When its address or its key cannot be read.
+    ///
+    /// Returns an error if the URL is invalid or an access key cannot be read.
     pub fn of(config: &Config, client: &Client) -> Result<Option<Self>, String> {
         let own = &config.batches;
         if own.s3_url.is_empty() {
@@ -58,26 +61,29 @@ impl Bucket {
         Ok(Some(Self { client: client.clone(), url, region: own.s3_region.clone(), keys }))
     }
 
-    /// Writes an object, whose name has letters, digits and `/` alone.
+    /// Writes an object. `name` must contain only letters, digits and `/`.
     ///
     /// # Errors
-    /// Says why not, for the log.
+    ///
+    /// Returns an error message for the log if the request fails.
     pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), String> {
-        self.send(Method::PUT, name, bytes).await?.map(drop).ok_or_else(|| "there is no such bucket".to_owned())
+        self.send(Method::PUT, name, bytes).await?.map(drop).ok_or_else(|| "the bucket does not exist".to_owned())
     }
 
-    /// Reads an object; nothing where there is none.
+    /// Reads an object. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// As [`Self::put`].
+    ///
+    /// Returns an error message for the log if the request fails.
     pub async fn get(&self, name: &str) -> Result<Option<Bytes>, String> {
         self.send(Method::GET, name, Bytes::new()).await
     }
 
-    /// Removes an object, if there is one.
+    /// Deletes an object if it exists.
     ///
     /// # Errors
-    /// As [`Self::put`].
+    ///
+    /// Returns an error message for the log if the request fails.
     pub async fn delete(&self, name: &str) -> Result<(), String> {
         self.send(Method::DELETE, name, Bytes::new()).await.map(drop)
     }
@@ -92,17 +98,21 @@ impl Bucket {
                 Ok(Ok((status, body))) => {
                     let text = String::from_utf8_lossy(&body);
                     let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
-                    format!("the bucket answers {status} {}", crate::error::short(code.unwrap_or_default().0))
+                    format!(
+                        "the bucket returned HTTP status {status} {}",
+                        crate::error::short(code.unwrap_or_default().0)
+                    )
                 }
                 Ok(Err(why)) => why,
-                Err(_) => "the bucket does not answer in time".to_owned(),
+                Err(_) => "the request to the bucket timed out".to_owned(),
             };
         }
         Err(why)
     }
 
     async fn once(&self, method: Method, name: &str, body: Bytes) -> Result<(StatusCode, Bytes), String> {
-        let (url, hash) = (super::address(&self.url, &format!("/{name}")), body_hash(&body));
+        let url = super::address(&self.url, &format!("/{name}"));
+        let hash = body_hash(&body);
         let mut request = reqwest::Request::new(method.clone(), url.clone());
         let headers = request.headers_mut();
         headers.insert("x-amz-content-sha256", HeaderValue::from_str(&hash).map_err(|cause| cause.to_string())?);
@@ -110,11 +120,11 @@ impl Bucket {
         let is_signed = match &self.keys {
             Keys::Configured(proof) => proof.put_for(method.as_str(), &signed, headers),
             Keys::OfMachine(identity) => {
-                let token = identity.token().await.ok_or("this machine has no identity at AWS")?;
+                let token = identity.token().await.ok_or("no AWS credentials are available on this machine")?;
                 token.proof.put_for(method.as_str(), &signed, headers)
             }
         };
-        is_signed.ok_or("the key of the bucket holds characters that no header may hold")?;
+        is_signed.ok_or("the bucket's access key contains characters that are not allowed in an HTTP header")?;
         if method == Method::PUT {
             headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
             *request.body_mut() = Some(body.into());

@@ -1,14 +1,15 @@
-//! Calls a target at a cloud: with its key where it has one, else with the token of the machine. What comes back looks as its vendor's would.
+//! Calls a target at a cloud provider, with its API key if it has one and otherwise with the machine's access token.
+//! Responses are normalized to the model vendor's format.
 
 use super::exchange::{Checkout, Exchange};
 use super::payload::Payload;
-use super::{Answer, Client, add_needed, address, event_stream, masked};
+use super::{Answer, Client, add_needed, address, event_stream, secret_masking};
 use crate::cloud::{Signed, Token, body_hash};
 use crate::error::Error;
-use crate::gate::{Gate, Passed};
 use crate::off_reactor::off_reactor;
 use crate::routing::credential::Credential;
 use crate::routing::{AtCloud, BETA, Place, Target, VERSION};
+use crate::send_gate::{Gate, Passed};
 use dialects::cloud::{Cloud, INVOKE_PATH};
 use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -20,27 +21,29 @@ use tokio::time::Instant;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// How errors of AWS begin that speak of the credentials, and not of what they may do. Source: AWS, "Common Errors" of Bedrock and of STS.
+/// The prefixes of AWS error types that indicate invalid credentials rather than missing permissions. Source: AWS,
+/// "Common Errors" for Bedrock and STS.
 const OF_CREDENTIALS: [&str; 5] =
     ["ExpiredToken", "InvalidSignature", "UnrecognizedClient", "IncompleteSignature", "InvalidClientTokenId"];
 
-/// No answer of a model is as short as that of Bedrock to a path that it does not know.
+/// The maximum size of Bedrock's response to an unknown path. No model response is this short.
 const NO_ANSWER_BYTES_MAX: usize = 128;
-/// Counted from the response head, which this short body arrives with, so distance cannot affect it.
+/// The timeout for reading such a short body. It starts at the response head, which the body arrives with, so distance
+/// cannot affect it.
 const NO_ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// An answer is a cloud's, whose refusals may be in an envelope of its own. Stands in its extensions.
+/// A response extension that marks a response from a cloud provider, whose errors can use the cloud's own envelope.
 #[derive(Clone, Copy, Debug)]
 pub struct OfCloud;
 
-/// What a cloud is shown.
+/// The credential that is presented to a cloud provider.
 pub(super) enum Shown {
     Key(Credential),
     Token(Arc<Token>),
 }
 
 impl Shown {
-    /// What a refusal must not repeat.
+    /// Returns the secret that must be masked in error responses.
     pub(super) fn secret(&self) -> &[u8] {
         match self {
             Self::Key(key) => key.key(),
@@ -49,7 +52,7 @@ impl Shown {
     }
 }
 
-/// A request to a cloud, before anything says who sends it.
+/// A request to a cloud provider, before authentication is added.
 pub(super) struct CloudRequest<'a> {
     pub(super) target: &'a Target,
     pub(super) cloud: &'a AtCloud,
@@ -60,14 +63,14 @@ pub(super) struct CloudRequest<'a> {
 }
 
 impl Client {
-    /// Has the token of a target renewed from now on, if it has one.
+    /// Starts renewing the target's access token in the background, if it uses one.
     pub fn keep_fresh(&self, target: &Target) {
         if let Some(identity) = target.identity() {
             identity.keep_fresh(&self.jobs, || self.http_clients.for_tokens());
         }
     }
 
-    /// Who this machine is at a cloud, with a token that is renewed from now on.
+    /// Returns this machine's identity at a cloud provider, and starts renewing its token in the background.
     pub(crate) fn identity_of_machine(
         &self,
         auth: store::config::Auth,
@@ -90,15 +93,17 @@ impl Client {
         identity
     }
 
-    /// Waits for the first token of a target that needs one.
+    /// Waits for the first access token of a target that needs one.
     ///
     /// # Errors
-    /// [`Error::UpstreamToken`] when the cloud gives none.
+    ///
+    /// Returns [`Error::UpstreamToken`] if the cloud provider issues no token.
     pub async fn await_token(&self, target: &Target) -> Result<(), Error> {
         self.shown(target).await.map(drop)
     }
 
-    /// A key beats the machine's identity, also one that was set by command.
+    /// Returns the credential for a target. An API key, including one set by command, takes precedence over the
+    /// machine's identity.
     pub(super) async fn shown(&self, target: &Target) -> Result<Shown, Error> {
         if let Place::Http { credentials, .. } = &target.place
             && let Some(key) = credentials.in_force().credential
@@ -110,7 +115,8 @@ impl Client {
         token.map(Shown::Token).ok_or(Error::UpstreamToken)
     }
 
-    /// As [`Client::send`]. Where the cloud refuses a token, it is asked for another one, and the request is sent once more.
+    /// Sends a request like [`Client::send`]. If the cloud provider rejects a token, fetches a new token and retries
+    /// once.
     pub(super) async fn send_to_cloud(
         &self,
         request: CloudRequest<'_>,
@@ -153,12 +159,13 @@ impl Client {
         let body = request.body.clone();
         let exchange = Exchange { target: request.target, base, path: &path, headers, body, checkout };
         let answer = self.execute(exchange, gate, deadline).await?;
-        Ok(masked::without(answer, shown.secret(), request.base))
+        Ok(secret_masking::without(answer, shown.secret(), request.base))
     }
 }
 
 impl CloudRequest<'_> {
-    /// Its base URL, its whole path and its headers. A signature holds for minutes, so each call gets its own.
+    /// Returns the request's base URL, full path and authenticated headers. A signature is valid for only minutes, so
+    /// each attempt is signed separately.
     pub(super) async fn head(&self, shown: &Shown) -> Result<(&Url, String, HeaderMap), Error> {
         let token = if let Shown::Token(token) = shown { Some(token) } else { None };
         let project = token.and_then(|token| token.project.as_deref());
@@ -184,9 +191,11 @@ impl CloudRequest<'_> {
         Ok((base, path, headers))
     }
 
-    /// Those of the dialect, without what the cloud has in the body, or does not know.
+    /// Returns the headers of the API format, without those that the cloud provider expects in the body or does not
+    /// support.
     fn dialects_headers(&self) -> HeaderMap {
-        let (mut headers, is_invoked) = (self.headers.clone(), self.path.starts_with(INVOKE_PATH));
+        let mut headers = self.headers.clone();
+        let is_invoked = self.path.starts_with(INVOKE_PATH);
         add_needed(self.target.dialect, &mut headers);
         let is_form = headers.get(CONTENT_TYPE).is_some_and(|said| said.as_bytes().starts_with(b"multipart/"));
         if !is_form {
@@ -207,7 +216,8 @@ impl CloudRequest<'_> {
     }
 }
 
-/// Marks an answer as a cloud's, and gives one of Bedrock the status and the form that a vendor would.
+/// Marks a response as coming from a cloud provider. Also converts a Bedrock response to the status and format that the
+/// model vendor would use.
 pub(super) async fn as_of_vendor(cloud: &AtCloud, mut answer: Answer) -> Answer {
     answer.extensions_mut().insert(OfCloud);
     if !matches!(cloud.api, Cloud::Bedrock | Cloud::BedrockMantle) {
@@ -224,14 +234,14 @@ pub(super) async fn as_of_vendor(cloud: &AtCloud, mut answer: Answer) -> Answer 
             let body = tokio::time::timeout(NO_ANSWER_WITHIN, std::mem::take(answer.body_mut()).collect()).await;
             let body = body.ok().and_then(Result::ok).map(|body| body.to_bytes());
             let body = body.filter(|body| memchr::memmem::find(body, b"UnknownOperationException").is_none());
-            let unknown = r#"{"message":"Bedrock gives no answer at this path (UnknownOperationException): see `base_url` and `api`"}"#;
+            let unknown = r#"{"message":"Bedrock does not recognize this path (UnknownOperationException). Check `base_url` and `api`."}"#;
             let means = if body.is_some() { StatusCode::OK } else { StatusCode::BAD_GATEWAY };
             answer.headers_mut().remove(CONTENT_LENGTH);
             *answer.body_mut() = body.unwrap_or(unknown.into()).into();
             means
         }
         StatusCode::FORBIDDEN if is_of_credentials => StatusCode::UNAUTHORIZED,
-        // `ModelErrorException`, which another call may mend.
+        // This is a `ModelErrorException`, which a retry may resolve.
         StatusCode::FAILED_DEPENDENCY => StatusCode::BAD_GATEWAY,
         status => status,
     };

@@ -1,5 +1,7 @@
-//! Reads refusals before anybody goes by them. Some providers say in the body what others say in headers: how long to wait, and that waiting is of
-//! no use. It is put into the headers, by which all that follows goes.
+//! Normalizes upstream errors before the rest of the gateway acts on them.
+//!
+//! Some providers report in the body what others report in headers: the retry delay, or that a retry is pointless. This
+//! module copies that information into the headers, which all later code relies on.
 
 use super::Answer;
 use bytes::{Bytes, BytesMut};
@@ -11,23 +13,24 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// No refusal is longer that says such a thing.
+/// The maximum number of bytes read from an error body. Errors that contain retry information are never longer.
 const BYTES_MAX: usize = 64 << 10;
-/// Counted from the response head, which an error body arrives with, so distance cannot affect it. A later body is still relayed.
+/// The timeout for reading an error body. It starts at the response head, which the body arrives with, so distance
+/// cannot affect it. A later body is still relayed.
 const WITHIN: Duration = Duration::from_secs(2);
 
 const SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
 
-/// The account behind a target has nothing left to pay with. Stands in the extensions of an answer.
+/// A response extension that indicates that the target's provider account is out of credit.
 #[derive(Clone, Copy, Debug)]
 pub struct WithoutCredit;
 
-/// Whether an answer with this status may say more in its body.
+/// Returns whether a response with this status can have retry information in its body.
 fn may_say_more(status: u16) -> bool {
     matches!(status, 400 | 402 | 403 | 429)
 }
 
-/// Reads a refusal; any other answer stays as it is.
+/// Copies retry information from an error body into the headers. Other responses are returned unchanged.
 pub(super) async fn read(mut answer: Answer, family: Family) -> Answer {
     let status = answer.status().as_u16();
     if !may_say_more(status) {
@@ -42,7 +45,7 @@ pub(super) async fn read(mut answer: Answer, family: Family) -> Answer {
             }
         }
     };
-    // What comes later is read by whoever needs it.
+    // Data that arrives after the timeout stays in the body for later readers.
     let _ = tokio::time::timeout(WITHIN, reading).await;
     let said = said.freeze();
     let failure = dialects::failure(family, status, &said);
@@ -56,7 +59,7 @@ pub(super) async fn read(mut answer: Answer, family: Family) -> Answer {
     answer.map(|rest| reqwest::Body::wrap(ReadBody { said: Some(said), rest }))
 }
 
-/// A body whose beginning was read already.
+/// A body whose beginning has already been read into a buffer.
 struct ReadBody {
     said: Option<Bytes>,
     rest: reqwest::Body,

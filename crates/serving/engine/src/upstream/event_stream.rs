@@ -1,6 +1,7 @@
-//! Reads the binary stream in which Bedrock has the events of older Claude models, and writes them as Anthropic does.
+//! Converts the binary event stream that Bedrock uses for older Claude models to Anthropic's server-sent events.
 //!
-//! Shape: `length u32 | length of headers u32 | CRC32 | headers | payload | CRC32`, big-endian. Source: Smithy, "Amazon Event Stream Specification".
+//! The message layout is `length u32 | length of headers u32 | CRC32 | headers | payload | CRC32`, big-endian. Source:
+//! Smithy, "Amazon Event Stream Specification".
 
 use super::Answer;
 use base64::Engine;
@@ -15,26 +16,26 @@ use std::io;
 
 pub(super) const CONTENT_TYPE: &str = "application/vnd.amazon.eventstream";
 
-/// Bytes before the headers, and behind the payload.
+/// The number of bytes before the headers, and the number after the payload.
 const PRELUDE: usize = 12;
 const CHECKSUM: usize = 4;
 /// The longest message that the specification allows.
 const BYTES_MAX: usize = 25 << 20;
 
-/// A stream is not as the specification has it.
+/// An error for a stream that violates the specification.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the event stream is broken")]
+#[error("the event stream is malformed")]
 struct Broken;
 
-/// One message.
+/// One message of the event stream.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Message {
-    /// Those of its headers that are texts.
+    /// The message's string-valued headers.
     texts: Vec<(String, String)>,
     payload: Bytes,
 }
 
-/// The same answer as server-sent events. It breaks off where a message is broken or cut.
+/// Converts a response to server-sent events. The body fails at the first corrupt or truncated message.
 pub(super) fn as_sse(mut answer: Answer) -> Answer {
     answer.headers_mut().remove(http::header::CONTENT_LENGTH);
     answer.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -56,10 +57,11 @@ pub(super) fn as_sse(mut answer: Answer) -> Answer {
     })
 }
 
-/// Takes the first message, once it is whole.
+/// Removes and returns the first message in the buffer, or `None` if it is incomplete.
 fn take(held: &mut BytesMut) -> Result<Option<Message>, Broken> {
     let Some(mut prelude) = held.get(..PRELUDE) else { return Ok(None) };
-    let (length, of_headers) = (prelude.get_u32() as usize, prelude.get_u32() as usize);
+    let length = prelude.get_u32() as usize;
+    let of_headers = prelude.get_u32() as usize;
     let fits = length <= BYTES_MAX && length.checked_sub(PRELUDE + CHECKSUM).is_some_and(|room| of_headers <= room);
     if prelude.get_u32() != crc32fast::hash(&held[..8]) || !fits {
         return Err(Broken);
@@ -92,7 +94,7 @@ fn texts(mut headers: &[u8]) -> Option<Vec<(String, String)>> {
     Some(found)
 }
 
-/// Source of the names: botocore's model of bedrock-runtime, `ResponseStream`.
+/// Converts a message to an Anthropic event. The names are from `ResponseStream` in botocore's bedrock-runtime model.
 fn event(message: &Message) -> Option<Bytes> {
     let header = |name: &str| message.texts.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
     let payload = shape::tree(&message.payload[..]).unwrap_or_default();
@@ -122,7 +124,8 @@ fn event(message: &Message) -> Option<Bytes> {
 mod tests {
     use super::*;
 
-    /// `valid_with_all_headers_and_payload` and `valid_no_headers`, of the test data of the crate aws-smithy-eventstream (Apache-2.0).
+    /// The `valid_with_all_headers_and_payload` and `valid_no_headers` test vectors from the aws-smithy-eventstream
+    /// crate (Apache-2.0).
     const OFFICIAL: [&str; 2] = [
         "000000960000007a8bb495fb0474727565000566616c736501046279746502320573686f7274034e2003696e74040007a120\
          046c6f6e67050000000ba43b740005627974657306000a736f6d6520627974657303737472070008736f6d65207374720474\
@@ -131,8 +134,9 @@ mod tests {
     ];
 
     #[test]
-    fn the_official_messages_are_read_however_they_are_cut() {
-        let (mut held, mut read) = (BytesMut::new(), Vec::new());
+    fn the_official_messages_are_parsed_however_they_are_split() {
+        let mut held = BytesMut::new();
+        let mut read = Vec::new();
         for byte in hex::decode(OFFICIAL.concat()).unwrap() {
             held.extend_from_slice(&[byte]);
             read.extend(take(&mut held).unwrap());
@@ -142,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_with_any_byte_changed_is_broken() {
+    fn a_message_with_any_byte_changed_is_invalid() {
         let whole = hex::decode(OFFICIAL[0]).unwrap();
         for at in 0..whole.len() {
             let mut changed = BytesMut::from(&whole[..]);

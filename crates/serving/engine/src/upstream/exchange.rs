@@ -1,26 +1,27 @@
-//! One model request on one connection: checks the connection out, passes the gate, sends, and records what the outcome says about
-//! the target.
+//! Sends one model request on one connection: checks out the connection, passes the gate, sends the request, and
+//! records the outcome in the target's health.
 
 use super::payload::{Payload, PayloadBody};
 use super::pool::{Connection, Trust};
-use super::{Answer, Client, address, note_pace, refusals, to_cloud};
+use super::{Answer, Client, address, cloud_request, error_normalization, note_pace};
 use crate::error::Error;
-use crate::gate::Gate;
 use crate::replicas::Replica;
 use crate::routing::{CallFailure, Cause, FailureKind, Place, Target};
+use crate::send_gate::Gate;
 use http::{HeaderMap, Method, Request, StatusCode};
 use reqwest::Url;
 use tokio::time::Instant;
 
-/// The errors of a process or machine that may open no more files (errno(3): EMFILE, ENFILE).
+/// The error codes for a process or system that has run out of file descriptors (errno(3): EMFILE, ENFILE).
 const NO_MORE_FILES: [i32; 2] = [24, 23];
 
-/// The outcome of getting a connection for a request. A failure is reported when the request is sent, like any other upstream failure.
+/// The outcome of getting a connection for a request. A failure is reported when the request is sent, like any other
+/// upstream failure.
 #[derive(Debug)]
 pub struct Checkout(Result<Connection, CallFailure>);
 
 impl Checkout {
-    /// Whether a connection was obtained.
+    /// Returns whether a connection was obtained.
     pub fn is_connected(&self) -> bool {
         self.0.is_ok()
     }
@@ -35,13 +36,13 @@ pub struct Destination<'a> {
 }
 
 impl<'a> Destination<'a> {
-    /// The base URL, unless the target is not reached over HTTP.
+    /// Returns the base URL, or `None` if the target is not reached over HTTP.
     pub(super) fn base(self) -> Option<&'a Url> {
         let Place::Http { base, .. } = &self.target.place else { return None };
         Some(self.replica.map_or(base, |replica| &replica.base))
     }
 
-    /// Whether requests to it need a connection.
+    /// Returns whether requests to this destination need a connection.
     pub fn is_remote(self) -> bool {
         self.base().is_some()
     }
@@ -58,22 +59,24 @@ pub(super) struct Exchange<'a> {
     pub(super) path: &'a str,
     pub(super) headers: HeaderMap,
     pub(super) body: Payload,
-    /// The connection that was checked out for it, if any.
+    /// The connection that was checked out for the request, if any.
     pub(super) checkout: Option<Checkout>,
 }
 
 impl Client {
-    /// Returns a connection without waiting: the one that the request `kept` if it is still usable, or else a free one.
+    /// Returns a connection without waiting. Reuses `kept` if it is still usable, and otherwise takes a free
+    /// connection.
     pub fn try_checkout(&self, destination: Destination<'_>, kept: Option<Checkout>) -> Option<Checkout> {
         self.usable_now(destination.base()?, trust(destination.target), kept)
     }
 
-    /// Waits for a connection, for about `upstream.connect_timeout_ms` at most. Returns `None` if the destination needs none.
+    /// Waits for a connection, for about `upstream.connect_timeout_ms` at most. Returns `None` if the destination needs
+    /// none.
     pub async fn checkout(&self, destination: Destination<'_>) -> Option<Checkout> {
         Some(Checkout(self.pool.checkout(destination.base()?, trust(destination.target)).await))
     }
 
-    /// Whether a request to the destination would most likely have to open a connection.
+    /// Returns whether a request to the destination would most likely have to open a connection.
     pub fn is_cold(&self, destination: Destination<'_>) -> bool {
         destination.base().is_some_and(|base| !self.pool.is_warm(base, trust(destination.target)))
     }
@@ -93,7 +96,7 @@ impl Client {
         kept.or_else(|| self.pool.try_checkout(base, trust).map(Ok).map(Checkout))
     }
 
-    /// Sends a request if its gate lets it, and waits for the response head.
+    /// Sends a request if it passes its gate, and waits for the response head.
     pub(super) async fn execute(&self, exchange: Exchange<'_>, gate: Gate, deadline: Instant) -> Result<Answer, Error> {
         let Exchange { target, base, path, headers, body, checkout } = exchange;
         let started = Instant::now();
@@ -109,7 +112,8 @@ impl Client {
             None => Box::pin(self.pool.checkout(base, trust(target))).await,
         };
         let connection = connection.map_err(|failure| note_failure(target, &gate, &failure))?;
-        // Nothing may wait between the gate and the first poll of `send`. If the gate is closed, the connection returns to the pool.
+        // Nothing may wait between the gate and the first poll of `send`. If the gate is closed, the connection returns
+        // to the pool.
         if !gate.pass() {
             return Err(Error::UpstreamUnreachable);
         }
@@ -118,20 +122,20 @@ impl Client {
             Ok(Err(failure)) => Err(note_failure(target, &gate, &failure)),
             Err(_) => {
                 target.supplier.iter().for_each(|supplier| supplier.note_call(None));
-                target.faults.note(Cause::Timeout, format!("no answer in {:.0} s", started.elapsed().as_secs_f64()));
+                target.faults.note(Cause::Timeout, format!("timed out after {:.0} s", started.elapsed().as_secs_f64()));
                 Err(Error::UpstreamTimeout)
             }
         }
     }
 }
 
-/// Records a response in the target's health and pace, and normalizes its status.
+/// Records a response in the target's health and rate limit state, and normalizes its status.
 async fn note_response(target: &Target, mut answer: Answer, started: Instant) -> Answer {
     if let Some(supplier) = &target.supplier {
         supplier.note_call(answer.status().is_success().then(|| started.elapsed()));
     }
     if let Some(cloud) = &target.cloud {
-        answer = Box::pin(to_cloud::as_of_vendor(cloud, answer)).await;
+        answer = Box::pin(cloud_request::as_of_vendor(cloud, answer)).await;
     }
     let status = answer.status().as_u16();
     if status >= 500 || status == 401 {
@@ -139,15 +143,17 @@ async fn note_response(target: &Target, mut answer: Answer, started: Instant) ->
     } else {
         target.faults.went_well();
     }
-    let mut answer = refusals::read(answer, target.dialect.family()).await;
+    let mut answer = error_normalization::read(answer, target.dialect.family()).await;
     let normalized = if is_cloudflare_error(status) { StatusCode::BAD_GATEWAY } else { answer.status() };
     *answer.status_mut() = normalized;
     note_pace(target, &mut answer);
     answer
 }
 
-/// Whether Cloudflare reports that the provider behind it did not respond properly. 529 is Anthropic's overload status.
-/// Source: developers.cloudflare.com, "Cloudflare 5xx errors".
+/// Returns whether the status is Cloudflare's report that the provider behind it did not respond properly.
+///
+/// 529 is excluded because it is Anthropic's overload status. Source: developers.cloudflare.com, "Cloudflare 5xx
+/// errors".
 fn is_cloudflare_error(status: u16) -> bool {
     matches!(status, 520..=527 | 530)
 }

@@ -1,4 +1,4 @@
-//! Which headers go on: of a client's to a provider, and of a provider's to a client.
+//! Selects the headers that are forwarded from clients to providers and from providers to clients.
 
 use crate::routing::Target;
 use dialects::Family;
@@ -7,18 +7,18 @@ use std::collections::HashSet;
 use std::sync::{LazyLock, Mutex, PoisonError};
 use store::config::HeaderPattern;
 
-/// So many names of headers that were held back are remembered.
+/// The maximum number of withheld header names that are remembered.
 const NAMES_MAX: usize = 200;
 
-/// What tells servers that a request is a part of a trace. Source: <https://www.w3.org/TR/trace-context/>, 4.2.
+/// The headers that propagate a trace context. Source: <https://www.w3.org/TR/trace-context/>, 4.2.
 const OF_TRACE: [&str; 2] = ["traceparent", "tracestate"];
 
-/// Names of headers that clients sent and no provider gets, once they are in the log.
+/// The names of withheld client headers that have already been logged.
 #[derive(Debug, Default)]
 pub struct HeldBack(Mutex<HashSet<HeaderName>>);
 
 impl HeldBack {
-    /// Says once of each name how a provider would get it.
+    /// Logs each withheld header name once, with the setting that would forward it.
     fn note(&self, names: &[&HeaderName]) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let room = NAMES_MAX.saturating_sub(known.len());
@@ -29,14 +29,17 @@ impl HeldBack {
         known.extend(names.iter().take(room).map(|name| (*name).clone()));
         drop(known);
         tracing::info!(
-            "headers of clients stay here, since they may say who asks; a provider that needs one gets it with \
-             client_headers = {new:?} at its target"
+            "some client headers were not forwarded because they could identify the user; if a provider needs them, \
+             set client_headers = {new:?} on its target"
         );
     }
 }
 
-/// The client's headers that one of the targets may get: those of its own vendor, and what `patterns` let through. Values are copied, so
-/// that a request that waits does not keep its connection's read buffer, and there is no room to spare.
+/// Returns the client headers that any target might receive: the headers of the client's API format and those that
+/// match `patterns`.
+///
+/// Values are copied, so that a queued request does not retain its connection's read buffer. The map reserves no extra
+/// capacity.
 pub fn kept(headers: &HeaderMap, family: Family, patterns: &[HeaderPattern], held_back: &HeldBack) -> HeaderMap {
     let named = headers.get_all(header::CONNECTION);
     let named: Vec<&str> = named.iter().filter_map(|value| value.to_str().ok()).flat_map(|v| v.split(',')).collect();
@@ -60,7 +63,8 @@ pub fn kept(headers: &HeaderMap, family: Family, patterns: &[HeaderPattern], hel
     kept
 }
 
-/// What a target gets of them. One that is asked in another form than the client's gets nothing that the client said in its own.
+/// Returns the subset of `kept` that a target receives. A translated request gets none of the headers that are specific
+/// to the client's API format.
 pub fn for_target(kept: &HeaderMap, target: &Target, is_translated: bool) -> HeaderMap {
     let family = target.dialect.family();
     let goes_on = |name: &HeaderName| {
@@ -90,13 +94,15 @@ fn is_of_trace(name: &HeaderName) -> bool {
     OF_TRACE.contains(&name.as_str())
 }
 
-/// Whether it is one that every server understands, and that says nothing of a person.
+/// Returns whether a header is understood by every server and does not identify a user.
 fn is_plain(name: &HeaderName) -> bool {
     matches!(*name, header::CONTENT_TYPE | header::ACCEPT | header::USER_AGENT) || is_of_trace(name)
 }
 
-/// Whether no setting lets it through: it is of the connection, a credential, or our own. No compression is asked for, since answers are
-/// read as they pass.
+/// Returns whether a header is never forwarded, regardless of settings: hop-by-hop headers, credentials and the
+/// gateway's own headers.
+///
+/// `Accept-Encoding` is also dropped, because responses are parsed as they are relayed.
 fn never_goes_on(name: &HeaderName) -> bool {
     is_of_connection(name)
         || matches!(
@@ -112,19 +118,26 @@ fn never_goes_on(name: &HeaderName) -> bool {
         || name.as_str().starts_with("x-tokligence-")
 }
 
-/// Whether a header speaks of one connection only. Source: RFC 9110, 7.6.1.
+/// Returns whether a header is hop-by-hop. Source: RFC 9110, 7.6.1.
 fn is_of_connection(name: &HeaderName) -> bool {
     matches!(*name, header::CONNECTION | header::TRANSFER_ENCODING | header::TE | header::TRAILER | header::UPGRADE)
         || matches!(name.as_str(), "keep-alive" | "proxy-connection" | "proxy-authorization" | "proxy-authenticate")
 }
 
-/// Whether it speaks of the address that it came from, which is not ours: who may read it, and how else it is reached.
+/// Returns whether a header applies to the upstream's origin rather than the gateway's: CORS, HSTS and alternative
+/// services.
 fn is_of_address(name: &HeaderName) -> bool {
     matches!(*name, header::STRICT_TRANSPORT_SECURITY | header::ALT_SVC) || name.as_str().starts_with("access-control-")
 }
 
-/// The upstream's headers that the client gets: all but those of the connection and of its address, those that the gateway writes itself,
-/// cookies, which would be shared by all clients, and after a translation those of the upstream's own dialect.
+/// Returns the upstream response headers that are forwarded to the client.
+///
+/// The following headers are dropped:
+///
+/// - Hop-by-hop headers, and headers that apply to the upstream's origin.
+/// - Headers that the gateway writes itself.
+/// - Cookies, which would be shared by all clients.
+/// - After a translation, the headers of the upstream's API format.
 pub fn passed_back(headers: &HeaderMap, is_translated: bool) -> HeaderMap {
     let mut passed = HeaderMap::with_capacity(headers.len() + 18);
     for (name, value) in headers {
@@ -144,14 +157,16 @@ pub fn passed_back(headers: &HeaderMap, is_translated: bool) -> HeaderMap {
     passed
 }
 
-/// How providers name a request, the surest first. Sources: platform.openai.com/docs/api-reference/debugging-requests,
-/// docs.anthropic.com/en/api/errors, learn.microsoft.com/azure/api-management (`apim-request-id`), and Amazon Bedrock's own.
+/// The headers in which providers return their request ID, most reliable first.
+///
+/// Sources: platform.openai.com/docs/api-reference/debugging-requests, docs.anthropic.com/en/api/errors,
+/// learn.microsoft.com/azure/api-management (`apim-request-id`), and Amazon Bedrock.
 static THEIR_IDS: LazyLock<[HeaderName; 6]> = LazyLock::new(|| {
     ["x-request-id", "request-id", "apim-request-id", "x-ms-request-id", "x-amzn-requestid", "cf-ray"]
         .map(HeaderName::from_static)
 });
 
-/// The provider's own id of a request, as its answer says it.
+/// Returns the provider's request ID from the response headers.
 pub fn id_at_provider(headers: &HeaderMap) -> Option<&HeaderValue> {
     THEIR_IDS.iter().find_map(|name| headers.get(name)).filter(|id| id.len() <= 200)
 }
@@ -171,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_provider_gets_what_its_dialect_knows_and_nothing_that_says_who_asks() {
+    fn a_provider_gets_its_dialects_headers_and_none_that_identify_the_caller() {
         let mut sent = headers(&[
             "authorization",
             "x-api-key",
@@ -194,7 +209,7 @@ mod tests {
             "traceparent",
             "tracestate",
             "baggage",
-            // Login proxies and chat servers.
+            // Headers added by authentication proxies and chat servers.
             "x-openwebui-user-email",
             "x-forwarded-for",
             "x-forwarded-email",
@@ -208,7 +223,8 @@ mod tests {
             "helicone-auth",
         ]);
         sent.insert("connection", HeaderValue::from_static("keep-alive, X-Private"));
-        let (held, common) = (HeldBack::default(), ["content-type", "traceparent", "tracestate"]);
+        let held = HeldBack::default();
+        let common = ["content-type", "traceparent", "tracestate"];
         for (family, own) in Family::ALL.into_iter().zip(["openai-beta", "anthropic-beta", "x-goog-api-client"]) {
             let mut expected = [&common[..], &[own]].concat();
             expected.sort_unstable();
@@ -223,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_told_nothing_of_another_address() {
+    fn a_client_gets_no_headers_that_refer_to_another_address() {
         let said = headers(&[
             "access-control-allow-origin",
             "strict-transport-security",

@@ -1,4 +1,5 @@
-//! General HTTP clients for the two jobs that do not use the connection pool: opening WebSockets and fetching cloud tokens.
+//! General HTTP clients for the two jobs that do not use the connection pool: opening WebSockets and fetching cloud
+//! tokens.
 
 use super::proxy::ProxyRules;
 use crate::cloud::TokenClient;
@@ -26,12 +27,13 @@ impl HttpClients {
         proxies.apply(builder).build().map(Self).map_err(|cause| cause.to_string())
     }
 
-    /// The client that opens WebSockets.
+    /// Returns the client that opens WebSockets.
     pub(super) fn for_sockets(&self) -> &reqwest::Client {
         &self.0
     }
 
-    /// The client for the clouds' token services. Only HTTPS requests use a proxy, so metadata services are reached directly.
+    /// Returns the client for the clouds' token services. Only HTTPS requests use a proxy, so metadata services are
+    /// reached directly.
     pub(super) fn for_tokens(&self) -> TokenClient {
         TokenClient { plain: self.0.clone(), tls: self.0.clone() }
     }

@@ -1,4 +1,5 @@
-//! Tries a key by asking its provider for the list of models, which costs nothing.
+//! Tests a provider API key by listing the provider's models, which is free.
+//!
 //! Source: platform.openai.com, platform.claude.com and ai.google.dev, "List models", 2026-12.
 
 use super::pool::Trust;
@@ -9,35 +10,35 @@ use reqwest::Url;
 use std::time::Duration;
 use store::config::Dialect;
 
-/// The maximum time that the provider may take for each of the two requests, once a connection is open. That is five times the
-/// longest supported round trip.
+/// The maximum time that the provider may take for each of the two requests, once a connection is open. That is five
+/// times the longest supported round trip.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a provider says of a key.
+/// The result of testing a provider API key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyTrial {
-    /// It takes it.
+    /// The provider accepts the key.
     Good,
-    /// It does not.
+    /// The provider rejected the key with this HTTP status.
     Refused(u16),
-    /// It has no such list, or shows it to everybody.
+    /// The test is inconclusive, because the provider has no model list or serves it without authentication.
     Unknown(&'static str),
-    /// It could not be asked.
+    /// The provider gave no usable response.
     Unanswered(String),
 }
 
 impl Client {
-    /// Tries a key at a provider.
+    /// Tests an API key at a provider.
     pub async fn try_key(&self, dialect: Dialect, base: &Url, credential: Option<&Credential>) -> KeyTrial {
         match self.list_models(dialect, base, credential).await {
             Ok(200..=299) => match self.list_models(dialect, base, None).await {
-                Ok(200..=299) => KeyTrial::Unknown("the provider shows its models without a key, too"),
+                Ok(200..=299) => KeyTrial::Unknown("the provider lists its models even without an API key"),
                 _ => KeyTrial::Good,
             },
             Ok(status @ (401 | 403)) => KeyTrial::Refused(status),
             Ok(status) if status == dialect.family().vendor().refuses_key_with => KeyTrial::Refused(status),
-            Ok(404 | 405) => KeyTrial::Unknown("the provider has no list of models to ask for"),
-            Ok(status) => KeyTrial::Unanswered(format!("the provider answers with status {status}")),
+            Ok(404 | 405) => KeyTrial::Unknown("the provider has no endpoint that lists models"),
+            Ok(status) => KeyTrial::Unanswered(format!("the provider returned HTTP status {status}")),
             Err(cause) => KeyTrial::Unanswered(cause),
         }
     }
@@ -48,13 +49,14 @@ impl Client {
             credential.put(request.headers_mut());
         }
         add_needed(dialect, request.headers_mut());
-        // Opening the connection is limited by `upstream.connect_timeout_ms` alone. It returns to the pool for the request below.
-        drop(self.pool.checkout(base, Trust::Configured).await.map_err(|_| "the provider cannot be reached")?);
+        // Opening the connection is limited by `upstream.connect_timeout_ms` alone. It returns to the pool for the
+        // request below.
+        drop(self.pool.checkout(base, Trust::Configured).await.map_err(|_| "the provider is unreachable")?);
         match tokio::time::timeout(RESPONSE_TIMEOUT, self.ask(request)).await {
             Ok(Ok(answer)) => Ok(answer.status().as_u16()),
-            Ok(Err(cause)) if cause.is_connect() => Err("the provider cannot be reached".to_owned()),
-            Ok(Err(_)) => Err("the provider broke off".to_owned()),
-            Err(_) => Err("the provider does not answer in time".to_owned()),
+            Ok(Err(cause)) if cause.is_connect() => Err("the provider is unreachable".to_owned()),
+            Ok(Err(_)) => Err("the provider closed the connection".to_owned()),
+            Err(_) => Err("the request to the provider timed out".to_owned()),
         }
     }
 }

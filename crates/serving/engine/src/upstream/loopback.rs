@@ -1,5 +1,5 @@
-//! The built-in upstream for development: answers by itself, always the same to the same request, plain and streamed,
-//! with usage as OpenAI would report it. No network.
+//! The built-in upstream for development. It returns deterministic responses, streamed or not, with usage in OpenAI's
+//! format and without using the network.
 
 use super::Answer;
 use bytes::Bytes;
@@ -30,12 +30,12 @@ struct LoopbackRequest<'a> {
     stream_options: Option<Value>,
 }
 
-/// Answers a chat request.
+/// Returns the response to a chat request.
 pub(super) fn answer(body: &[u8]) -> Answer {
     let asked: LoopbackRequest<'_> = match serde_json::from_slice(body) {
         Ok(asked) => asked,
         Err(cause) => {
-            let error = json!({"error": {"message": format!("the loopback cannot read this: {cause}"),
+            let error = json!({"error": {"message": format!("The loopback model cannot parse the request: {cause}."),
                 "type": "invalid_request_error", "param": null, "code": null}});
             return response(400, "application/json", error.to_string().into());
         }
@@ -68,7 +68,8 @@ struct Reply {
 
 impl Reply {
     fn to(asked: &LoopbackRequest<'_>) -> Self {
-        let (mut said, mut prompt_tokens) = (String::new(), 0);
+        let mut said = String::new();
+        let mut prompt_tokens = 0;
         for message in &asked.messages {
             said.clear();
             json::texts(message.get(), &mut |piece| match piece {
@@ -81,7 +82,9 @@ impl Reply {
         }
         let text = format!("You said: {said}");
         let most = asked.max_completion_tokens.or(asked.max_tokens).unwrap_or(u64::MAX);
-        let (mut words, mut tokens, mut finish) = (Vec::new(), 0, "stop");
+        let mut words = Vec::new();
+        let mut tokens = 0;
+        let mut finish = "stop";
         for word in text.split_inclusive(' ') {
             let more = TOKENIZER.count(word);
             if tokens + more > most {

@@ -1,9 +1,10 @@
-//! Tries a model as its clients would: a plain answer, a stream, and a call of a tool, at its provider, for a few tokens.
+//! Tests a model at its provider the way clients use it: a plain response, a stream and a tool call. Each test uses
+//! only a few tokens.
 
 mod kinds;
 
-use super::to_cloud::{CloudRequest, as_of_vendor};
-use super::{Answer, Client, add_needed, address, loopback, masked};
+use super::cloud_request::{CloudRequest, as_of_vendor};
+use super::{Answer, Client, add_needed, address, loopback, secret_masking};
 use crate::routing::credential::Credential;
 use crate::routing::{Place, Target};
 use bytes::{Bytes, BytesMut};
@@ -20,31 +21,31 @@ use std::time::Duration;
 use store::redact::SentSecrets;
 use tokio::time::Instant;
 
-/// How long a provider may take for each.
+/// The timeout for each test request.
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// More is no answer to what is asked.
+/// The maximum size of a test response. A larger response cannot be a valid reply to the test.
 const BYTES_MAX: usize = 1 << 20;
 
 /// The maximum length of a reported provider message.
 const MESSAGE_CHARS_MAX: usize = 320;
 
-/// How one of the calls went.
+/// The result of one test request.
 #[derive(Clone, Debug, Serialize)]
 pub struct ModelTrial {
-    /// `plain`, `stream`, `tool`, `embeddings`, or the name of another kind of call.
+    /// The name of the test: `plain`, `stream`, `tool`, `embeddings`, or another endpoint type.
     pub call: &'static str,
-    /// Whether it gave what it was to give.
+    /// Whether the model returned the expected result.
     pub works: bool,
-    /// Why not.
+    /// The reason that the test failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// How long it took.
+    /// The duration of the test request.
     pub took_ms: u64,
 }
 
 impl Client {
-    /// Asks a target for a model, in each way. A model that does not chat is asked for embeddings, and then for other kinds.
+    /// Runs all chat tests on a target's model. If they all fail, tries embeddings and then other endpoint types.
     pub async fn try_model(&self, target: &Target, model: &str) -> Vec<ModelTrial> {
         let model = &*target.model_named(&model.into());
         let mut asked = vec![json!({}), json!({ "stream": true }), json!({})];
@@ -67,7 +68,8 @@ impl Client {
         if embeds.works {
             return vec![embeds];
         }
-        // Only where its server says that it is not for this: a wrong key, or a server that is down, would be so again.
+        // Try other endpoint types only if the server rejected this type. A wrong key or an unavailable server would
+        // just fail again.
         let is_other = |why: &String| {
             ["400", "403", "404", "405", "422", "501"]
                 .iter()
@@ -83,7 +85,7 @@ impl Client {
         let began = Instant::now();
         let outcome = match tokio::time::timeout(WITHIN, self.call(target, model, of, &body)).await {
             Ok(outcome) => outcome,
-            Err(_) => Err(format!("no answer in {} s", WITHIN.as_secs())),
+            Err(_) => Err(format!("timed out after {} s", WITHIN.as_secs())),
         };
         let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         ModelTrial { call: of.0, works: outcome.is_ok(), why: outcome.err(), took_ms }
@@ -99,12 +101,13 @@ impl Client {
         let body = Bytes::from(body.to_string());
         let route = Route::of(asked_in);
         let asked = Wire::head(&route, &body).map_err(|error| error.to_string())?;
-        let wire = target.wire(asked_in).ok_or("its provider has no such call")?;
+        let wire = target.wire(asked_in).ok_or("the provider does not support this endpoint")?;
         let (wire, profile) = target.profile(asked_in, wire, model);
         let changes =
             Changes { model, output_max: None, output_field: target.output_field, profile, caching: Caching::Off };
         let written = dialects::outgoing(&asked, &body, wire, changes).map_err(|error| error.to_string())?;
-        let (api, body) = (target.cloud.as_ref().map(|cloud| cloud.api), written.body.joined());
+        let api = target.cloud.as_ref().map(|cloud| cloud.api);
+        let body = written.body.joined();
         let fitted = api.map(|api| api.fitted(wire, model, &body, &ClaudeHeaders::default())).transpose();
         let body = fitted.map_err(|error| error.to_string())?.flatten().map_or(body, Bytes::from);
         let path =
@@ -128,7 +131,7 @@ impl Client {
         })
     }
 
-    /// Sends a request, and returns the response without the request's secrets, along with those secrets.
+    /// Sends a request. Returns the response with the request's secrets masked, along with those secrets.
     async fn post(
         &self,
         target: &Target,
@@ -138,11 +141,15 @@ impl Client {
         let (base, credentials) = match &target.place {
             Place::Http { base, credentials } => (base, credentials),
             Place::Loopback => return Ok((loopback::answer(&body), SentSecrets::default())),
-            Place::Marketplace => return Err("its supplier is found for each request".to_owned()),
+            Place::Marketplace => {
+                return Err(
+                    "marketplace models cannot be tested because a supplier is chosen for each request".to_owned()
+                );
+            }
         };
         if let Some(cloud) = &target.cloud {
-            let (headers, body) =
-                (http::HeaderMap::from_iter([(CONTENT_TYPE, media_type)]), dialects::Pieces::from(body).into());
+            let headers = http::HeaderMap::from_iter([(CONTENT_TYPE, media_type)]);
+            let body = dialects::Pieces::from(body).into();
             return self.post_to_cloud(CloudRequest { target, cloud, base, path, headers, body }).await;
         }
         let mut request = reqwest::Request::new(Method::POST, address(base, path));
@@ -154,51 +161,54 @@ impl Client {
         add_needed(target.dialect, request.headers_mut());
         *request.body_mut() = Some(body.into());
         let secrets = SentSecrets::new(credential.as_ref().map_or(&[], Credential::key), base);
-        Ok((masked::without_all(self.ask_provider(request).await?, &secrets), secrets))
+        Ok((secret_masking::without_all(self.ask_provider(request).await?, &secrets), secrets))
     }
 
     async fn post_to_cloud(&self, asked: CloudRequest<'_>) -> Result<(Answer, SentSecrets), String> {
         let why = || Some(asked.target.identity()?.failure()?.why);
         let shown = self.shown(asked.target).await;
-        let shown =
-            shown.map_err(|_| format!("no token: {}", why().as_deref().unwrap_or("it did not come in time")))?;
+        let shown = shown.map_err(|_| {
+            format!("cannot get a cloud access token: {}", why().as_deref().unwrap_or("the request timed out"))
+        })?;
         let (base, path, headers) = asked.head(&shown).await.map_err(|error| error.to_string())?;
         let mut request = reqwest::Request::new(Method::POST, address(base, &path));
         (*request.headers_mut(), *request.body_mut()) = (headers, Some(asked.body.joined().into()));
         let answer = as_of_vendor(asked.cloud, self.ask_provider(request).await?).await;
         let secrets = SentSecrets::new(shown.secret(), asked.base);
-        Ok((masked::without_all(answer, &secrets), secrets))
+        Ok((secret_masking::without_all(answer, &secrets), secrets))
     }
 
     async fn ask_provider(&self, request: reqwest::Request) -> Result<Answer, String> {
         self.ask(request).await.map_err(|cause| match cause.is_connect() {
-            true => "the provider cannot be reached: is its address right?".to_owned(),
-            false => "the provider broke off".to_owned(),
+            true => "cannot connect to the provider; check the base URL".to_owned(),
+            false => "the provider closed the connection".to_owned(),
         })
     }
 }
 
 async fn read(answer: Answer) -> Result<Bytes, String> {
-    let (mut body, mut whole) = (answer.into_body().into_data_stream(), BytesMut::new());
+    let mut body = answer.into_body().into_data_stream();
+    let mut whole = BytesMut::new();
     while let Some(piece) = body.next().await {
-        whole.extend_from_slice(&piece.map_err(|_| "the provider broke off".to_owned())?);
+        whole.extend_from_slice(&piece.map_err(|_| "the provider's response was interrupted".to_owned())?);
         if whole.len() > BYTES_MAX {
-            return Err("the answer does not end".to_owned());
+            return Err("the response is too large".to_owned());
         }
     }
     Ok(whole.freeze())
 }
 
-/// Whether an answer has what was asked for.
+/// Checks that a response contains what the test requested.
 fn judge(call: &str, wire: Wire, turned: Turned, whole: &[u8]) -> Result<(), String> {
-    let (mut reader, mut events) = (Reader::new(wire, "trial").turning(turned), Vec::new());
+    let mut reader = Reader::new(wire, "trial").turning(turned);
+    let mut events = Vec::new();
     if call == "stream" {
         let lines = whole.split(|&byte| byte == b'\n').filter_map(|line| line.strip_prefix(b"data:"));
         for data in lines {
-            reader.event(data, &mut events).map_err(|problem| format!("an event of the stream {problem}"))?;
+            reader.event(data, &mut events).map_err(|problem| format!("a stream event {problem}"))?;
         }
     } else {
-        reader.answer(whole, &mut events).map_err(|problem| format!("the answer {problem}"))?;
+        reader.answer(whole, &mut events).map_err(|problem| format!("the response {problem}"))?;
     }
     let failed = events.iter().find_map(|event| if let Event::Failed(failed) = event { Some(failed) } else { None });
     if let Some(failed) = failed {
@@ -207,9 +217,9 @@ fn judge(call: &str, wire: Wire, turned: Turned, whole: &[u8]) -> Result<(), Str
     let is_tool = |event: &Event| matches!(event, Event::Open(Block::Tool { .. }));
     let says_something = |event: &Event| matches!(event, Event::Open(_) | Event::Delta(_));
     match call {
-        "tool" if !events.iter().any(is_tool) => Err("it answers without calling the tool".to_owned()),
-        "stream" if events.is_empty() => Err("it does not stream".to_owned()),
-        _ if !events.iter().any(says_something) => Err("the answer is empty".to_owned()),
+        "tool" if !events.iter().any(is_tool) => Err("the model responded without calling the tool".to_owned()),
+        "stream" if events.is_empty() => Err("the provider did not stream the response".to_owned()),
+        _ if !events.iter().any(says_something) => Err("the response is empty".to_owned()),
         _ => Ok(()),
     }
 }

@@ -8,19 +8,20 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::task::JoinHandle;
 
-/// The files of a form, as its last parts.
+/// The files of a multipart form, which are its last parts.
 pub trait Files: std::fmt::Debug + Send + Sync {
-    /// Their length.
+    /// Returns the total length of the files in bytes.
     fn bytes(&self) -> u64;
 
-    /// The next bytes from a place on. Blocks.
+    /// Reads the next block of bytes at offset `at`. This call blocks.
     ///
     /// # Errors
-    /// Those of the disk.
+    ///
+    /// Returns an error if reading from disk fails.
     fn block_at(&self, at: u64) -> std::io::Result<Bytes>;
 }
 
-/// What is sent: bytes, and behind them the files of a form.
+/// An upstream request body: bytes in memory, followed by the files of a form.
 #[derive(Clone, Debug, Default)]
 pub struct Payload {
     pub pieces: Pieces,
@@ -28,7 +29,7 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// What of it is in memory, in one piece.
+    /// Returns the in-memory part as one buffer.
     pub(super) fn joined(&self) -> Bytes {
         self.pieces.joined()
     }
@@ -44,7 +45,7 @@ impl From<Pieces> for Payload {
 pub(super) struct PayloadBody {
     pieces: <Pieces as IntoIterator>::IntoIter,
     upload: Option<Arc<dyn Files>>,
-    /// The next block of the files, while it is read.
+    /// The task that is reading the next block of the files.
     reading: Option<JoinHandle<std::io::Result<Bytes>>>,
     left: u64,
 }

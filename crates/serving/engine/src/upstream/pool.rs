@@ -2,8 +2,10 @@
 //!
 //! Three rules keep distance from causing failures (decision 0050):
 //!
-//! 1. A connection is opened by its own task, limited only by `upstream.connect_timeout_ms`. A request that stops waiting never cancels it.
-//! 2. A request checks a [`Connection`] out before it sends anything. Dropping an unused connection returns it to the pool intact.
+//! 1. A connection is opened by its own task, limited only by `upstream.connect_timeout_ms`. A request that stops
+//!    waiting never cancels it.
+//! 2. A request checks a [`Connection`] out before it sends anything. Dropping an unused connection returns it to the
+//!    pool intact.
 //! 3. A checked-out connection can send immediately. Requests never queue behind an HTTP/2 stream limit.
 
 mod dialer;
@@ -14,8 +16,8 @@ mod origin;
 
 use super::Answer;
 use super::proxy::ProxyRules;
-use crate::gate::Gate;
 use crate::routing::CallFailure;
+use crate::send_gate::Gate;
 use dialer::{Dialer, Endpoint};
 use http::header::ACCEPT;
 use http::{HeaderValue, Request};
@@ -36,9 +38,10 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// The source of an address, which decides how it may be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trust {
-    /// An operator configured it.
+    /// The address was configured by an operator.
     Configured,
-    /// A marketplace supplier published it. It gets no proxy, and no private address unless the operator allows that network.
+    /// The address was published by a marketplace supplier. No proxy is used, and private addresses are rejected unless
+    /// the operator allows that network.
     Supplier,
 }
 
@@ -86,13 +89,14 @@ impl ConnectionPool {
         }
     }
 
-    /// Whether the origin of `url` has an idle or shared connection.
+    /// Returns whether the origin of `url` has an idle or shared connection.
     pub(super) fn is_warm(&self, url: &Url, trust: Trust) -> bool {
         let origins = self.origins[trust as usize].read().unwrap_or_else(PoisonError::into_inner);
         origins.get(origin_of(url)).is_some_and(|origin| origin.is_warm())
     }
 
-    /// Opens a connection to the origin of `url` for whichever request needs it first. A failure is left for that request to report.
+    /// Opens a connection to the origin of `url` for whichever request needs it first. A failure is left for that
+    /// request to report.
     pub(super) async fn warm_up(&self, url: &Url, trust: Trust) {
         if let Ok(origin) = self.origin(url, trust) {
             origin.warm_up().await;
@@ -133,7 +137,7 @@ async fn sweep(origins: &Weak<Origins>, origin: &Arc<Origin>, reporter: &Reporte
             continue;
         }
         let mut origins = origins[endpoint.trust as usize].write().unwrap_or_else(PoisonError::into_inner);
-        // Only the map and this task refer to it, and the lock keeps anything else from getting a reference.
+        // Only the map and this task refer to the origin, and the lock prevents any new reference.
         if Arc::strong_count(origin) == 2 && origin.close_expired() {
             origins.remove(&endpoint.origin);
             return;
@@ -152,12 +156,12 @@ fn origin_of(url: &Url) -> &str {
 /// An HTTP/1.1 connection, or one stream of an HTTP/2 connection, reserved for one request.
 pub(super) struct Connection {
     origin: Arc<Origin>,
-    /// Only `drop` takes it.
+    /// The underlying transport. It is always `Some` until `drop` takes it.
     transport: Option<Transport>,
 }
 
 impl Connection {
-    /// Whether the connection leads to the origin of `url` and is still open.
+    /// Returns whether the connection leads to the origin of `url` and is still open.
     pub(super) fn is_usable_for(&mut self, url: &Url, trust: Trust) -> bool {
         let endpoint = self.origin.endpoint();
         endpoint.trust == trust
@@ -165,9 +169,11 @@ impl Connection {
             && self.transport.as_mut().is_some_and(Transport::is_usable)
     }
 
-    /// Sends a request whose URI is a path and query, and waits for the response head. The response body keeps the connection.
+    /// Sends a request whose URI is a path and query, and waits for the response head. The response body keeps the
+    /// connection.
     ///
-    /// The request is handed to the connection in the first poll, so a check just before that poll is the last one needed.
+    /// The request is handed to the connection in the first poll, so a check just before that poll is the last one
+    /// needed.
     /// `gate` is notified when the response body fails together with other requests on the same connection.
     pub(super) async fn send(
         self,
@@ -196,8 +202,10 @@ impl fmt::Debug for Connection {
     }
 }
 
-/// Returns the time after a request in which a close still counts as the close of an idle connection that crossed the request on the wire.
-/// Such a close arrives within one round trip, and opening the connection took at least one.
+/// Returns the time after sending a request in which a close is attributed to the server's idle timeout.
+///
+/// Such a close crosses the request on the wire and arrives within one round trip. Opening the connection took at least
+/// one round trip.
 fn idle_close_window(connect_time: Duration) -> Duration {
     Duration::from_secs(1).max(connect_time)
 }

@@ -14,7 +14,7 @@ const INVALID: &str = "upstream.proxy must be an http:// or https:// URL, \"none
 #[derive(Clone)]
 pub(super) struct ProxyRules {
     matcher: Arc<Matcher>,
-    /// The same rules for reqwest.
+    /// The same rules in the form that reqwest uses.
     proxy: Option<Proxy>,
 }
 
@@ -56,7 +56,8 @@ impl ProxyRules {
     }
 }
 
-/// Parses a proxy URL, whose scheme defaults to `http`. The matcher silently ignores a URL that it cannot use, so that is checked here.
+/// Parses a proxy URL, whose scheme defaults to `http`. The matcher silently ignores a URL that it cannot use, so that
+/// is checked here.
 fn parse(text: &str) -> Option<Url> {
     let url = if text.contains("://") { Url::parse(text) } else { Url::parse(&format!("http://{text}")) }.ok()?;
     Matcher::builder().https(url.as_str()).build().intercept(&Uri::from_static("https://example.com/"))?;

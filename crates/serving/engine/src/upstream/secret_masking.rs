@@ -1,4 +1,5 @@
-//! Removes the API key and the base URL's secrets from an upstream error, because some providers repeat what they received.
+//! Removes the API key and the base URL's secrets from an upstream error, because some providers repeat what they
+//! received.
 
 use super::Answer;
 use crate::routing::credential::Credential;
@@ -16,7 +17,7 @@ pub(super) fn masked(answer: Answer, sent: Option<&Credential>, base: &Url) -> A
     without(answer, sent.map_or(&[], Credential::key), base)
 }
 
-/// Works like [`masked`], for a key or token given as bytes.
+/// Removes secrets like [`masked`], for a key or token that is given as bytes.
 pub(super) fn without(answer: Answer, key: &[u8], base: &Url) -> Answer {
     if !answer.status().is_client_error() && !answer.status().is_server_error() {
         return answer;
@@ -39,11 +40,11 @@ fn without_one(mut answer: Answer, key: &[u8]) -> Answer {
     answer.map(|body| reqwest::Body::wrap(MaskedBody { body, key, held: BytesMut::new() }))
 }
 
-/// A body without a key.
+/// A body in which every occurrence of a key is masked.
 struct MaskedBody<B> {
     body: B,
     key: Bytes,
-    /// What may be the beginning of the key, until more is there.
+    /// The trailing bytes that could be the start of the key. They are held back until more data arrives.
     held: BytesMut,
 }
 
@@ -59,7 +60,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
                 let rest = this.held.split().freeze();
                 return Poll::Ready((!rest.is_empty()).then(|| Ok(Frame::data(rest))));
             };
-            // What follows the body says nothing that a client needs.
+            // Trailers are dropped, because clients do not need them.
             let Ok(data) = frame.into_data() else { continue };
             this.held.extend_from_slice(&data);
             let passed = pass(&mut this.held, &this.key);
@@ -70,7 +71,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MaskedBody<B> {
     }
 }
 
-/// Takes all but a possible beginning of the key, with stars where the whole key stood.
+/// Drains `held` except for a trailing prefix of the key, and replaces each complete key with the placeholder.
 fn pass(held: &mut BytesMut, key: &[u8]) -> Bytes {
     let mut passed = BytesMut::new();
     while let Some(at) = memmem::find(held, key) {
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_holds_no_key_however_it_is_cut() {
+    async fn an_error_body_contains_no_key_however_it_is_split() {
         let hidden = ("***".to_owned(), "no sk-*** nor ***, sk-hunter".to_owned());
         assert_eq!(told(403, "sk-hunter2", &["no sk-sk-hunter2 nor sk-hunter2, sk-hunter"]).await, hidden);
         let cut = &["no sk-sk-hun", "ter2 nor s", "k", "-", "hunter2, sk-", "hunter"];
@@ -115,7 +116,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_and_words_stay_as_they_are() {
+    async fn successful_responses_and_ordinary_words_are_unchanged() {
         let as_said = |text: &str| ("for sk-hunter2".to_owned(), text.to_owned());
         assert_eq!(told(200, "sk-hunter2", &["sk-hunter2"]).await, as_said("sk-hunter2"));
         assert_eq!(told(403, "none", &["there is none"]).await, as_said("there is none"));

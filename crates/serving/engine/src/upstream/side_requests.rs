@@ -5,7 +5,7 @@ use super::pool::Trust;
 use super::{Answer, Client, address};
 use crate::routing::{CallFailure, FailureKind};
 
-/// The most resends of a request that the server provably did not process.
+/// The maximum number of times that a request is resent if the server provably did not process it.
 const RESENDS_MAX: usize = 5;
 
 impl Client {

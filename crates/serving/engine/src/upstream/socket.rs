@@ -1,10 +1,11 @@
-//! Opens a WebSocket to a target, by the same ways and with the same keys as any call. Source: RFC 6455, 4.1.
+//! Opens a WebSocket to a target, with the same routing and credentials as any other upstream request. Source: RFC
+//! 6455, 4.1.
 
-use super::to_cloud::CloudRequest;
-use super::{Answer, Client, address, masked, note_pace, refusals};
+use super::cloud_request::CloudRequest;
+use super::{Answer, Client, address, error_normalization, note_pace, secret_masking};
 use crate::error::Error;
-use crate::gate::Gate;
 use crate::routing::{CallFailure, Cause, Place, Target};
+use crate::send_gate::Gate;
 use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use reqwest::Url;
@@ -18,21 +19,25 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 /// A WebSocket to a provider.
 pub type ProviderSocket = WebSocketStream<reqwest::Upgraded>;
 
-/// Stands in the extensions of the answer that opened one.
+/// A response extension that carries the WebSocket that the response opened.
 #[derive(Clone)]
 struct Opened(Arc<Mutex<Option<ProviderSocket>>>);
 
-/// The socket that an answer has opened.
+/// Takes the WebSocket out of a response that opened one.
 pub fn take_socket(answer: &Answer) -> Option<ProviderSocket> {
     answer.extensions().get::<Opened>()?.0.lock().unwrap_or_else(PoisonError::into_inner).take()
 }
 
 impl Client {
-    /// Gives an answer of success from which [`take_socket`] takes it, or the provider's refusal. Nothing is billed for opening one, so that
-    /// the gate is only looked at before, and passed afterwards, however long the provider took.
+    /// Opens a WebSocket. Returns a successful response from which [`take_socket`] takes the socket, or the provider's
+    /// error response.
+    ///
+    /// Opening a socket is not billed. The gate is therefore only checked beforehand, and is passed afterward
+    /// regardless of how long the provider took.
     ///
     /// # Errors
-    /// As [`Client::send`].
+    ///
+    /// Returns the same errors as [`Client::send`].
     pub async fn open_socket(
         &self,
         (target, path): (&Target, &str),
@@ -63,17 +68,17 @@ impl Client {
         let answer = match said.status() {
             StatusCode::SWITCHING_PROTOCOLS if is_accepted => self.upgraded(said).await?,
             status if status.is_client_error() || status.is_server_error() => {
-                let mut answer = refusals::read(said.into(), target.dialect.family()).await;
+                let mut answer = error_normalization::read(said.into(), target.dialect.family()).await;
                 note_pace(target, &mut answer);
-                masked::without(answer, &secret, target.base().unwrap_or(&url))
+                secret_masking::without(answer, &secret, target.base().unwrap_or(&url))
             }
-            _ => return Err(Error::UpstreamBroken("opens no WebSocket")),
+            _ => return Err(Error::UpstreamBroken("is not a WebSocket handshake")),
         };
         gate.pass_answered();
         Ok(answer)
     }
 
-    /// Its address, its headers with the key, and that key.
+    /// Returns the request URL, the headers including the credential, and the credential's secret.
     async fn addressed(
         &self,
         target: &Target,

@@ -1,12 +1,12 @@
-//! HMAC-SHA256, by which a receiver knows that an alert is ours.
+//! HMAC-SHA256 signatures, with which a receiver verifies that an alert came from this gateway.
 //!
-//! Source: RFC 2104, section 2; test values of RFC 4231.
+//! Source: RFC 2104, section 2. The test vectors are from RFC 4231.
 
 use sha2::{Digest, Sha256};
 
 const BLOCK: usize = 64;
 
-/// The code of `message` under `key`, in hexadecimal.
+/// Returns the hex-encoded HMAC of `message` under `key`.
 pub(super) fn hmac(key: &[u8], message: &[u8]) -> String {
     let mut block = [0u8; BLOCK];
     if key.len() > BLOCK {
@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_those_of_rfc_4231() {
+    fn hmacs_match_the_rfc_4231_test_vectors() {
         assert_eq!(
             hmac(b"Jefe", b"what do ya want for nothing?"),
             "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843"

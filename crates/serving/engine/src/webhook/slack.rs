@@ -1,59 +1,70 @@
-//! Alerts in the form that Slack's incoming webhooks take, and Mattermost's: one text.
+//! Formats alerts as a single text for Slack and Mattermost incoming webhooks.
 //!
 //! Source: <https://docs.slack.dev/messaging/sending-messages-using-incoming-webhooks/> and
-//! <https://docs.slack.dev/messaging/formatting-message-text/>, by which `&`, `<` and `>` are to be escaped.
+//! <https://docs.slack.dev/messaging/formatting-message-text/>, which requires escaping `&`, `<` and `>`.
 
+use crate::error::{allowance, amount, capitalized};
+use base::format::plural;
+use ledger::model::QuotaKind;
 use serde_json::{Value, json};
-use store::identity::{Dollars, LIMITS, LimitRow};
+use store::identity::quota_name;
 
-/// Whether an address is one of Slack's.
+/// Returns whether `url` is a Slack webhook URL.
 pub(super) fn is_address(url: &str) -> bool {
     reqwest::Url::parse(url).is_ok_and(|url| url.host_str() == Some("hooks.slack.com"))
 }
 
-/// An alert as a message for people.
+/// Formats an alert as a chat message.
 pub(super) fn message(alert: &Value) -> Value {
     json!({ "text": format!("Tokligence Gateway: {}", escaped(&sentence(alert))) })
 }
 
-/// What an alert says, with amounts as people write them.
+/// Describes an alert in plain text, with human-readable amounts.
 pub(super) fn sentence(alert: &Value) -> String {
     let text = |name: &str| match &alert[name] {
         Value::String(text) => text.clone(),
         Value::Null => String::new(),
         other => other.to_string(),
     };
+    let number = |name: &str| alert[name].as_u64().unwrap_or_default();
+    let clause = |name: &str| text(name).trim_end_matches('.').to_owned();
     let who = match (text("scope"), text("name")) {
-        (scope, _) if scope.is_empty() => "keys without a team".to_owned(),
+        (scope, _) if scope.is_empty() => "API keys without a team".to_owned(),
         (scope, name) if name.is_empty() => scope,
-        (scope, name) => format!("{} {name}", scope.split(':').next().unwrap_or_default()),
+        (scope, name) if scope.starts_with("key:") => format!("API key \"{name}\""),
+        (scope, name) => format!("{} \"{name}\"", scope.split(':').next().unwrap_or_default()),
     };
     match alert["type"].as_str() {
         Some("quota_reached") => {
-            let row = LIMITS.iter().find(|row| alert["quota"] == row.name);
-            let amount = |name: &str| match alert[name].as_u64() {
-                Some(nano) if row.is_some_and(LimitRow::is_money) => format!("${}", Dollars(nano)),
-                _ => text(name),
+            let Some(kind) = QuotaKind::ALL.into_iter().find(|&kind| alert["quota"] == quota_name(kind)) else {
+                return alert.to_string();
             };
-            let (used, limit) = (amount("used"), amount("limit"));
-            let unit = row.map_or_else(|| text("quota"), |row| row.unit.to_owned());
-            format!("{who} has used {} % of {limit} {unit}: {used}", text("percent"))
-        }
-        Some("firewall_refused") => {
-            format!("the firewall refused {} requests of {who} by the rule {}", text("refused"), text("rule"))
-        }
-        Some("usage_implausible") => {
             format!(
-                "{} reported {} tokens for one call of {who}: {}",
-                text("provider"),
-                text("charged_tokens"),
-                text("request_id")
+                "{} has used {}, reaching {}% of its {}.",
+                capitalized(&who),
+                amount(kind, number("used")),
+                number("percent"),
+                allowance(kind, Some(number("limit")))
             )
         }
-        Some("finding") if alert["state"] == "over" => format!("over: {}", text("what")),
-        Some("finding") => {
-            format!("{}: {}. Hits: {}. Next: {}", text("severity"), text("what"), text("hits"), text("next"))
+        Some("firewall_refused") => {
+            format!("Guardrail \"{}\" blocked {} from {who}.", text("rule"), plural(number("refused"), "request"))
         }
+        Some("usage_implausible") => format!(
+            "Target \"{}\" reported implausibly high usage for request {} from {who}, which was charged {}. Check \
+             the request against the provider's usage records.",
+            text("provider"),
+            text("request_id"),
+            plural(number("charged_tokens"), "token")
+        ),
+        Some("finding") if alert["state"] == "over" => format!("Resolved: {}.", clause("what")),
+        Some("finding") => format!(
+            "{}: {}. Impact: {}. Next step: {}",
+            capitalized(&text("severity")),
+            clause("what"),
+            clause("hits"),
+            text("next")
+        ),
         Some("test" | "monthly_report") => text("what"),
         _ => alert.to_string(),
     }
@@ -68,15 +79,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_alert_is_one_sentence_and_names_cannot_call_people() {
+    fn an_alert_is_one_message_and_names_cannot_mention_users() {
         let alert = json!({ "type": "quota_reached", "scope": "team:0a", "name": "R&D <!channel>", "quota": "tokens_per_day",
             "percent": 90, "used": 900, "limit": 1_000 });
-        let text = "Tokligence Gateway: team R&amp;D &lt;!channel&gt; has used 90 % of 1000 tokens/day: 900";
+        let text = "Tokligence Gateway: Team \"R&amp;D &lt;!channel&gt;\" has used 900 tokens, reaching 90% of its \
+            daily quota of 1,000 tokens.";
         assert_eq!(message(&alert), json!({ "text": text }));
         let alert = json!({ "type": "quota_reached", "scope": "key:0a", "name": "app", "quota": "budget_nano_usd", "percent": 80,
-            "used": 16_440_000, "limit": 20_000_000 });
+            "used": 16_440_000_000_u64, "limit": 20_000_000_000_u64 });
         let said = message(&alert)["text"].as_str().unwrap().to_owned();
-        assert!(said.ends_with("key app has used 80 % of $0.02 a month: $0.01644"), "{said}");
+        assert!(
+            said.ends_with("API key \"app\" has used $16.44, reaching 80% of its monthly budget of $20.00."),
+            "{said}"
+        );
         assert!(
             is_address("https://hooks.slack.com/services/T/B/x") && !is_address("https://example.com/hooks.slack.com")
         );

@@ -1,4 +1,4 @@
-//! The results of batches by the rows of their table, and that table with its answers.
+//! Matches batch results to the rows of the input table, and writes the table with its responses.
 
 use crate::Context;
 use crate::client::Call;
@@ -8,20 +8,20 @@ use serde_json::Value;
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// How long a download may be silent.
+/// The idle timeout for a download.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
-/// What a row came to; an answer that is not whole has both.
+/// The result of one row. An incomplete response has both text and an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RowResult {
     pub(super) answer: Option<String>,
     pub(super) error: String,
 }
 
-/// By the places of the rows.
+/// The results by row index.
 pub(super) type Results = HashMap<usize, RowResult>;
 
-/// Takes in what a batch has for rows that have no answer yet. A file that is gone has nothing.
+/// Collects a batch's results for the rows that have no response yet. Files that no longer exist are skipped.
 pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Results) -> Result<(), Failure> {
     for file in ["output_file_id", "error_file_id"].into_iter().filter_map(|file| batch[file].as_str()) {
         let mut body =
@@ -29,7 +29,11 @@ pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Resul
                 Err(Failure::Refused(_)) => continue,
                 body => body?,
             };
-        let broken = || Failure::Unreachable("the answers broke off; the same command fetches them again".to_owned());
+        let broken = || {
+            Failure::Unreachable(
+                "The download of the results was interrupted. Run the same command again to retry.".to_owned(),
+            )
+        };
         let mut line = Vec::new();
         while let Some(chunk) =
             tokio::time::timeout(SILENCE_MAX, body.chunk()).await.ok().and_then(Result::ok).ok_or_else(broken)?
@@ -50,7 +54,8 @@ pub(super) async fn gather(context: &Context, batch: &Value, results: &mut Resul
 
 fn read(line: &[u8]) -> Option<(usize, RowResult)> {
     let line: Value = serde_json::from_slice(line).ok()?;
-    let (row, body) = (line["custom_id"].as_str()?.parse().ok()?, &line["response"]["body"]);
+    let row = line["custom_id"].as_str()?.parse().ok()?;
+    let body = &line["response"]["body"];
     if line["response"]["status_code"] != 200 {
         let said = [&line["error"]["message"], &body["error"]["message"]].into_iter().find_map(Value::as_str);
         return Some((row, RowResult { answer: None, error: said.map_or_else(|| body.to_string(), str::to_owned) }));
@@ -65,7 +70,7 @@ fn read(line: &[u8]) -> Option<(usize, RowResult)> {
     Some((row, RowResult { answer: Some(answer.to_owned()), error: error.to_owned() }))
 }
 
-/// The table as CSV, with two more columns, and with the mark by which Excel knows UTF-8.
+/// Returns the table as CSV with two result columns, and a byte order mark so that Excel detects UTF-8.
 pub(super) fn written(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::Error> {
     let mut table = csv::Writer::from_writer(b"\xef\xbb\xbf".to_vec());
     let free = |name: &str| {
@@ -82,7 +87,7 @@ pub(super) fn written(sheet: &Sheet, results: &Results) -> Result<Vec<u8>, csv::
     table.into_inner().map_err(|error| error.into_error().into())
 }
 
-/// A cell that no spreadsheet runs as a formula.
+/// Escapes a cell so that spreadsheets do not evaluate it as a formula.
 fn as_text(cell: &str) -> String {
     let is_number =
         cell.get(1..).is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte)));
@@ -95,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_stand_beside_their_rows_and_stay_text() {
+    fn responses_are_written_next_to_their_rows_as_text() {
         let row = |cells: &[&str]| (0, cells.iter().map(|cell| (*cell).to_owned()).collect());
         let sheet = Sheet {
             head: vec!["prompt".into(), "answer".into()],

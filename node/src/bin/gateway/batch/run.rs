@@ -1,14 +1,17 @@
-//! `gateway batch run`: a table of prompts becomes a batch, and its results a table of answers. The batches of one table know each other by its
-//! digest in their `metadata`, so that the same command goes on, on any machine, and nothing is paid for twice.
+//! `gateway batch run`: submits a table of prompts as a batch, and writes the results as a table.
+//!
+//! All batches of a table have the table's digest in their `metadata`. Repeating the command on any machine therefore
+//! resumes the work, and nothing is paid for twice.
 
-use super::answers::{self, Results};
-use super::{own, words};
+use super::results::{self, Results};
+use super::{display, own};
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
 use crate::limits::nano_usd;
 use crate::output::plain;
 use crate::sheet::{self, Sheet};
+use base::format::{count, plural, signed_money};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
@@ -23,59 +26,63 @@ const ROWS_MAX: usize = 50_000;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How often a line says how far it is, where no bar can.
+/// The interval between progress messages when no progress bar can be shown.
 const TELL_EVERY: Duration = Duration::from_secs(30);
 
-/// How long the gateway may be away before the command ends; the batch does not.
+/// The maximum time that the gateway can be unavailable before the command exits. The batch itself continues.
 const AWAY_MAX: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
-    /// A table with a column `prompt`: CSV, or a file of Excel or LibreOffice.
+    /// CSV, Excel or LibreOffice file with one prompt per row.
     prompts: PathBuf,
-    /// The model that answers.
+    /// Model to send the prompts to.
     #[arg(long)]
     model: String,
-    /// Where the table with the answers is written, as CSV.
+    /// Path of the output CSV file, which will contain each input row and its response.
     #[arg(long, value_name = "PATH")]
     out: PathBuf,
-    /// The column that has the prompts.
+    /// Name of the column that contains the prompts.
     #[arg(long, default_value = "prompt", value_name = "NAME")]
     column: String,
-    /// What the model is told before each prompt.
+    /// System prompt to send with each prompt.
     #[arg(long, value_name = "TEXT")]
     system: Option<String>,
-    /// The longest answer, in tokens.
+    /// Maximum number of output tokens per response.
     #[arg(long, value_name = "N")]
     max_tokens: Option<u64>,
-    /// The most that it may cost, in US dollars, as 5 or 0.5.
-    #[arg(long, value_name = "X", value_parser = nano_usd)]
+    /// Maximum cost of the batch in US dollars, e.g. 5 or 0.5.
+    #[arg(long, value_name = "USD", value_parser = nano_usd)]
     budget_usd: Option<u64>,
-    /// How long it may take, as 2h; what has not run by then is not paid for.
-    #[arg(long, default_value = "24h", value_name = "SPAN", value_parser = window)]
+    /// Time allowed for the batch to complete, e.g. 2h. Prompts that have not run within this time expire, and you are
+    /// not charged for them.
+    #[arg(long, default_value = "24h", value_name = "DURATION", value_parser = window)]
     within: String,
-    /// Ask all prompts anew, though they were answered before.
+    /// Run all prompts again instead of reusing earlier responses.
     #[arg(long)]
     again: bool,
 }
 
 fn window(text: &str) -> Result<String, String> {
     let is_window = humantime::parse_duration(text).is_ok_and(|span| (1..=7 * 86_400).contains(&span.as_secs()));
-    is_window.then(|| text.to_owned()).ok_or_else(|| "must be a time of up to 7 days, as 30m, 24h or 3d".to_owned())
+    is_window
+        .then(|| text.to_owned())
+        .ok_or_else(|| "expected a duration of up to 7 days, e.g. 30m, 24h or 3d".to_owned())
 }
 
 impl RunArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
-        // With this the end of its terminal is not the command's.
+        // Handling SIGHUP keeps the command running when its terminal closes.
         let _hangups = signal(SignalKind::hangup()).map_err(Failure::io)?;
         self.check_out()?;
         let (sheet, lines) = self.read()?;
         let digest = lines.iter().fold(Sha256::new(), |digest, (_, line)| digest.chain_update(line));
         let digest = format!("{:x}", digest.finalize());
         let mut batches = if self.again { Vec::new() } else { earlier(context, &digest).await? };
-        let (mut results, running) = (Results::new(), batches.pop_if(|last| !words::has_ended(last)));
+        let mut results = Results::new();
+        let running = batches.pop_if(|last| !display::has_ended(last));
         for batch in &batches {
-            answers::gather(context, batch, &mut results).await?;
+            results::gather(context, batch, &mut results).await?;
         }
         let is_complete = batches.last().is_some_and(|last| last["status"] == "completed");
         let is_open = |row: &usize| results.get(row).is_none_or(|result| result.answer.is_none() && !is_complete);
@@ -88,43 +95,44 @@ impl RunArgs {
         match batch {
             Some(batch) => {
                 let batch = watch(context, batch).await?;
-                answers::gather(context, &batch, &mut results).await?;
+                results::gather(context, &batch, &mut results).await?;
                 batches.push(batch);
             }
             None => say(
                 context,
-                "These prompts were asked before, so that their answers cost nothing now. --again asks anew.",
+                "Reused the responses from an earlier run at no cost. Add `--again` to run the prompts again.",
             ),
         }
         self.end(context, (&sheet, lines.len()), &results, &batches)
     }
 
-    /// Finds out before any money is spent that the answers can be written.
+    /// Checks that the results can be written, before any cost is incurred.
     fn check_out(&self) -> Result<(), Failure> {
-        let wrong = |why: &str| Err(Failure::Usage(format!("--out {}: {why}", self.out.display())));
+        let wrong =
+            |why: &str| Err(Failure::Usage(format!("Cannot write the results to {}: {why}.", self.out.display())));
         let folder = self.out.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(".".as_ref());
         let ending = self.out.extension().map(std::ffi::OsStr::to_ascii_lowercase).unwrap_or_default();
         match tempfile::tempfile_in(folder) {
-            _ if self.out.is_dir() => wrong("it is a folder: name a file in it"),
+            _ if self.out.is_dir() => wrong("it is a directory. Set `--out` to a file path"),
             _ if ["xlsx", "xls", "ods"].iter().any(|known| ending == *known) => {
-                wrong("the answers are CSV, which spreadsheets open: let the name end with .csv")
+                wrong("results are written as CSV. Use a file name that ends in .csv")
             }
             _ if self.out.canonicalize().is_ok_and(|out| self.prompts.canonicalize().is_ok_and(|own| own == out)) => {
-                wrong("that is the file of the prompts: name another one")
+                wrong("it is the input file. Choose a different `--out` path")
             }
             Err(error) if !self.out.exists() => {
-                wrong(&format!("nothing can be written in {}: {}", folder.display(), error.kind()))
+                wrong(&format!("directory {} is not writable ({})", folder.display(), error.kind()))
             }
             _ => Ok(()),
         }
     }
 
-    /// The table, and the line of a batch for each row that has a prompt.
+    /// Reads the table, and builds a batch input line for each row that has a prompt.
     fn read(&self) -> Result<(Sheet, Vec<(usize, String)>), Failure> {
         let name = sheet::named(&self.column);
         let sheet = sheet::read_sentences(&self.prompts, &name).map_err(|failure| match failure {
-            Failure::Usage(why) if why.contains("has a cell") => {
-                Failure::Usage(format!("{why}, and --column says which has the prompts"))
+            Failure::Usage(why) if why.contains("has no column named") => {
+                Failure::Usage(format!("{why} To read prompts from a different column, use `--column`."))
             }
             other => other,
         })?;
@@ -140,14 +148,17 @@ impl RunArgs {
             }
             (row, format!("{}\n", json!({ "custom_id": row.to_string(), "body": body })))
         };
-        // A table that was copied out of a chat ends with the fence of its block.
+        // A table that was copied from a chat ends with the fence of its code block.
         let lines: Vec<_> = prompts.filter(|(_, prompt)| !prompt.trim_matches('`').is_empty()).map(line).collect();
-        let wrong = |why: String| Err(Failure::Usage(format!("{}: {why}", self.prompts.display())));
+        let wrong =
+            |why: String| Err(Failure::Usage(format!("Cannot run the prompts in {}: {why}.", self.prompts.display())));
         match lines.len() {
-            0 => wrong(format!("no row has anything in the column `{name}`")),
-            count if count > ROWS_MAX => {
-                wrong(format!("it has {count} prompts, and a batch has {ROWS_MAX} at the most: split it"))
-            }
+            0 => wrong(format!("column \"{name}\" is empty")),
+            prompts if prompts > ROWS_MAX => wrong(format!(
+                "the file has {} prompts, but a batch can have at most {}. Split the file",
+                count(prompts as u64),
+                count(ROWS_MAX as u64)
+            )),
             _ => Ok((sheet, lines)),
         }
     }
@@ -155,7 +166,8 @@ impl RunArgs {
     async fn begin(&self, context: &Context, lines: &[&str], digest: &str, is_first: bool) -> Result<Value, Failure> {
         const BEFORE: &str = "--lines\r\nContent-Disposition: form-data; name=\"purpose\"\r\n\r\nbatch\r\n--lines\r\n\
             Content-Disposition: form-data; name=\"file\"; filename=\"prompts.jsonl\"\r\n\r\n";
-        let (client, form) = (&context.client, [&[BEFORE], lines, &["\r\n--lines--\r\n"]].concat().concat());
+        let client = &context.client;
+        let form = [&[BEFORE], lines, &["\r\n--lines--\r\n"]].concat().concat();
         let file: Value =
             client.json(Call::upload(&["v1", "files"], "multipart/form-data; boundary=lines", form.into())).await?;
         let wanted = json!({
@@ -165,10 +177,10 @@ impl RunArgs {
         let call = Call::post(&["v1", "batches"], &wanted)
             .header("x-tokligence-session-budget-usd", self.budget_usd.map(Dollars));
         let batch: Result<Value, _> = client.json(call.patient()).await;
-        // The batch reads it for as long as it runs. Where this fails, it ends by its time.
+        // The batch can still read the file while it runs. If the deletion fails, the file expires on its own.
         let _ = client.json::<Value>(Call::delete(&["v1", "files", file["id"].as_str().unwrap_or_default()])).await;
         let batch = batch?;
-        words::why(&batch).filter(|_| words::has_ended(&batch)).map_or(Ok(batch), |why| Err(Failure::Refused(why)))
+        display::why(&batch).filter(|_| display::has_ended(&batch)).map_or(Ok(batch), |why| Err(Failure::Refused(why)))
     }
 
     fn end(
@@ -180,11 +192,12 @@ impl RunArgs {
     ) -> Result<(), Failure> {
         let unwritten = |error: &dyn std::fmt::Display| {
             Failure::Refused(format!(
-                "{}: {error}; the same command with another --out costs nothing",
+                "Cannot write the results to {}: {error}. Run the command again with a different `--out` path; you \
+                 will not be charged again.",
                 self.out.display()
             ))
         };
-        let table = answers::written(sheet, results).map_err(|error| unwritten(&error))?;
+        let table = results::written(sheet, results).map_err(|error| unwritten(&error))?;
         std::fs::write(&self.out, table).map_err(|error| unwritten(&error))?;
         let answered = results.values().filter(|result| result.answer.is_some()).count();
         let cost: i64 = batches.iter().filter_map(|batch| batch["tokligence"]["cost_nano_usd"].as_i64()).sum();
@@ -192,23 +205,31 @@ impl RunArgs {
         let done = json!({ "batch": last["id"], "status": last["status"], "prompts": prompts, "answered": answered,
             "cost_nano_usd": cost, "out": self.out.to_string_lossy() });
         let sentence = format!(
-            "{answered} of {prompts} prompts have their answers in {}, for {}.",
+            "Wrote responses for {} of {} to {}. Total cost: {}.",
+            count(answered as u64),
+            plural(prompts as u64, "prompt"),
             self.out.display(),
-            words::money(cost)
+            signed_money(cost)
         );
         context.output.show(&done, |_| sentence)?;
         let why = match last["status"].as_str() {
             _ if answered == prompts => return Ok(()),
             Some("completed") => {
-                return Err(Failure::Refused("the column `error` says why the others have none".to_owned()));
+                return Err(Failure::Refused(
+                    "Some prompts failed. See the `error` column in the output file for details.".to_owned(),
+                ));
             }
-            status => words::why(last).unwrap_or_else(|| format!("the batch is {}", plain(status.unwrap_or_default()))),
+            status => display::why(last)
+                .unwrap_or_else(|| format!("The batch ended with status \"{}\"", plain(status.unwrap_or_default()))),
         };
-        Err(Failure::Refused(format!("{why}. The same command asks for the others alone")))
+        Err(Failure::Refused(format!(
+            "{}. Run the same command again to retry only the remaining prompts.",
+            why.trim_end_matches('.')
+        )))
     }
 }
 
-/// The batches of a table since all of it was last asked for, the oldest first.
+/// Returns a table's batches since the whole table was last submitted, oldest first.
 async fn earlier(context: &Context, digest: &str) -> Result<Vec<Value>, Failure> {
     let mut found: Vec<Value> =
         own(context).await?.into_iter().filter(|batch| batch["metadata"]["table"] == digest).collect();
@@ -217,34 +238,37 @@ async fn earlier(context: &Context, digest: &str) -> Result<Vec<Value>, Failure>
     Ok(found)
 }
 
-/// Shows how far a batch is until it has ended, and gives it as it is then.
+/// Shows a batch's progress until it ends, and returns its final state.
 async fn watch(context: &Context, mut batch: Value) -> Result<Value, Failure> {
     let id = plain(batch["id"].as_str().unwrap_or_default());
     say(
         context,
         &format!(
-            "It runs at the gateway, and goes on if you close this terminal. To stop it: gateway batch cancel {id}"
+            "The batch runs on the gateway and continues if you close this terminal. To stop it, run `gateway batch \
+             cancel {id}`."
         ),
     );
     let bar =
-        if context.output.is_table() { ProgressBar::new(words::counts(&batch)[0]) } else { ProgressBar::hidden() };
-    // A template that cannot be read only costs its looks.
+        if context.output.is_table() { ProgressBar::new(display::counts(&batch)[0]) } else { ProgressBar::hidden() };
+    // An invalid template only affects the appearance.
     bar.set_style(
-        ProgressStyle::with_template("{bar:40} {percent} %\n{wide_msg}")
+        ProgressStyle::with_template("{bar:40} {percent}%\n{wide_msg}")
             .unwrap_or_else(|_| ProgressStyle::default_bar()),
     );
-    let (mut notes, mut told, mut heard) = ([None, None], Instant::now(), Instant::now());
-    while !words::has_ended(&batch) {
-        let [_, answered, failed] = words::counts(&batch);
+    let mut notes = [None, None];
+    let mut told = Instant::now();
+    let mut heard = Instant::now();
+    while !display::has_ended(&batch) {
+        let [_, answered, failed] = display::counts(&batch);
         let end = if batch["status"] == "in_progress" {
-            format!("ends {}", words::end(&batch))
+            format!("ETA: {}", display::end(&batch))
         } else {
-            words::state(&batch)
+            display::state(&batch)
         };
-        let text = format!("{}  {}  {}", words::lines(&batch), words::cost(&batch), end.replace("ends needs", "needs"));
+        let text = format!("{}  {}  {}", display::lines(&batch), display::cost(&batch), end);
         let paused = batch["tokligence"]["paused"].as_str().map(|why| format!("Paused: {}", plain(why)));
-        for (known, note) in notes.iter_mut().zip([paused, words::service(&batch)]) {
-            // The same refusal comes with other figures.
+        for (known, note) in notes.iter_mut().zip([paused, display::service(&batch)]) {
+            // The same rejection recurs with different numbers, so print only the first message.
             if let Some(note) = note.as_ref().filter(|_| known.is_none()) {
                 bar.suspend(|| say(context, note));
             }
@@ -268,7 +292,7 @@ async fn watch(context: &Context, mut batch: Value) -> Result<Value, Failure> {
     Ok(batch)
 }
 
-/// Nobody may be there any more.
+/// Prints a progress message. Errors are ignored, because the terminal may have been closed.
 fn say(context: &Context, text: &str) {
     let _ = context.output.say(text);
 }

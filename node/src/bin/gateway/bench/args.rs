@@ -5,88 +5,99 @@ use std::path::PathBuf;
 use std::time::Duration;
 use store::priority_names;
 
-/// Sends load to the gateway and says how it went.
+const LOAD: &str = "Load options";
+const REQUEST: &str = "Request options";
+const TRACE: &str = "Trace replay options";
+const RESULTS: &str = "Result options";
+
+/// Run a load test and report throughput and latency.
 ///
-/// Closed loop by default: --concurrency requests are always in flight. With --rate or --trace requests start when
-/// they are due, however many are in flight (open loop).
+/// By default, the test keeps --concurrency requests in flight (closed loop). With --rate or --trace, requests start on
+/// schedule regardless of how many are in flight (open loop).
 #[derive(Args, Clone, Debug)]
+#[command(after_help = "Examples:\n  \
+                        gateway bench --concurrency 32 --requests 5000\n  \
+                        gateway bench --model gpt-5-mini --rate 20 --duration 60s --stream")]
 pub(crate) struct BenchArgs {
-    /// Model to ask for.
-    #[arg(long, short, default_value = "loopback")]
+    /// Model to send requests to.
+    #[arg(long, short, default_value = "loopback", help_heading = REQUEST)]
     pub(crate) model: String,
-    /// Requests in flight (closed loop).
-    #[arg(long, short, default_value_t = 16, conflicts_with_all = ["rate", "trace"])]
+    /// Number of requests to keep in flight (closed loop).
+    #[arg(long, short, default_value_t = 16, conflicts_with_all = ["rate", "trace"], help_heading = LOAD)]
     pub(crate) concurrency: usize,
-    /// Requests in all; 1000 unless --duration is given.
-    #[arg(long, short = 'n')]
+    /// Total number of requests to send [default: 1000, or unlimited with --duration].
+    #[arg(long, short = 'n', help_heading = LOAD)]
     pub(crate) requests: Option<u64>,
-    /// Starts no more requests after this time, for example 30s.
-    #[arg(long, short, value_parser = humantime::parse_duration)]
+    /// Stop sending new requests after this time, e.g. 30s.
+    #[arg(long, short, value_parser = humantime::parse_duration, help_heading = LOAD)]
     pub(crate) duration: Option<Duration>,
-    /// Requests started each second, evenly spaced (open loop).
-    #[arg(long, conflicts_with = "trace")]
+    /// Send this many requests per second, regardless of how many are in flight (open loop).
+    #[arg(long, conflicts_with = "trace", help_heading = LOAD)]
     pub(crate) rate: Option<f64>,
-    /// Replays a trace in the Azure LLM inference format (TIMESTAMP,ContextTokens,GeneratedTokens).
-    #[arg(long, value_name = "FILE")]
+    /// Replay a trace file in the Azure LLM inference format (TIMESTAMP,ContextTokens,GeneratedTokens).
+    #[arg(long, value_name = "FILE", help_heading = TRACE)]
     pub(crate) trace: Option<PathBuf>,
-    /// Replays the trace so many times faster.
-    #[arg(long, default_value_t = 1.0, requires = "trace")]
+    /// Replay speed multiplier, e.g. 10 for ten times faster.
+    #[arg(long, default_value_t = 1.0, requires = "trace", help_heading = TRACE)]
     pub(crate) time_scale: f64,
-    /// Replays only the first N requests of the trace.
-    #[arg(long, value_name = "N", requires = "trace")]
+    /// Replay only the first N requests of the trace.
+    #[arg(long, value_name = "N", requires = "trace", help_heading = TRACE)]
     pub(crate) limit: Option<usize>,
-    /// The text that stands for one prompt token of the trace; one byte for a pool whose tokenizer is `bytes`.
-    #[arg(long, default_value = " the", requires = "trace")]
+    /// Filler text used to build the prompts for a trace. The text is repeated once for each input token. Use a
+    /// single-byte character if the model's tokenizer is `bytes`.
+    #[arg(long, default_value = " the", requires = "trace", help_heading = TRACE)]
     pub(crate) token_text: String,
-    /// API keys, one on each line, that requests take in turn instead of the one key.
-    #[arg(long, value_name = "FILE")]
+    /// File with one API key per line. Requests cycle through these keys instead of using --api-key.
+    #[arg(long, value_name = "FILE", help_heading = REQUEST)]
     pub(crate) api_keys: Option<PathBuf>,
-    /// Bytes of the prompt.
-    #[arg(long, default_value_t = 256, conflicts_with = "trace")]
+    /// Size of each prompt in bytes.
+    #[arg(long, default_value_t = 256, conflicts_with = "trace", help_heading = REQUEST)]
     pub(crate) prompt_bytes: usize,
-    /// Sends this request as it is, such as one that an agent has sent; it names the model and whether to stream.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["model", "trace", "prompt_bytes", "max_tokens", "stream"])]
+    /// JSON file to send as the request body, without modification. The file determines which model is used and whether
+    /// responses are streamed.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["model", "trace", "prompt_bytes", "max_tokens", "stream"], help_heading = REQUEST)]
     pub(crate) body: Option<PathBuf>,
-    /// Whose protocol the requests speak.
-    #[arg(long, value_enum, default_value_t = Dialect::Openai, conflicts_with = "trace")]
+    /// API format of the requests.
+    #[arg(long = "api-format", alias = "dialect", value_name = "FORMAT", value_enum, default_value_t = Dialect::Openai)]
+    #[arg(conflicts_with = "trace", help_heading = REQUEST)]
     pub(crate) dialect: Dialect,
-    /// Output cap of each request: 16, or with a trace what the trace says was generated. With a trace and this, the
-    /// trace's output is asked for in `x-bench-output-tokens` and `metadata.bench_output_tokens`, which a mock may
-    /// honour.
-    #[arg(long)]
+    /// Maximum output tokens per request. Defaults to 16, or to the recorded output length when you replay a trace. If
+    /// you set both this option and --trace, each request passes the recorded output length to mock servers in
+    /// `x-bench-output-tokens` and `metadata.bench_output_tokens`.
+    #[arg(long, help_heading = REQUEST)]
     pub(crate) max_tokens: Option<u64>,
-    /// Asks for streams.
-    #[arg(long, short)]
+    /// Request streaming responses.
+    #[arg(long, short, help_heading = REQUEST)]
     pub(crate) stream: bool,
-    /// Priorities and their weights, for example `0:5,5:95` or `high:5,normal:95`; absent: the key's own.
-    #[arg(long, value_name = "P:WEIGHT,..", value_parser = parse_mix)]
+    /// Weighted mix of request priorities, e.g. `0:5,5:95` or `high:5,normal:95` [default: the API key's priority].
+    #[arg(long, value_name = "P:WEIGHT,..", value_parser = parse_mix, help_heading = REQUEST)]
     pub(crate) priority_mix: Option<Mix>,
-    /// Speaks HTTP/2 without TLS, 100 requests in flight on each connection (closed loop).
-    #[arg(long, conflicts_with_all = ["rate", "trace"])]
+    /// Use HTTP/2 without TLS, with up to 100 concurrent requests per connection (closed loop only).
+    #[arg(long, conflicts_with_all = ["rate", "trace"], help_heading = LOAD)]
     pub(crate) http2: bool,
-    /// Gives a request up after this time.
-    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration)]
+    /// Timeout for each request.
+    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration, help_heading = REQUEST)]
     pub(crate) request_timeout: Duration,
-    /// Requests sent before the measurement, with the same concurrency.
-    #[arg(long, default_value_t = 0, conflicts_with_all = ["rate", "trace"])]
+    /// Number of warm-up requests to send before measuring.
+    #[arg(long, default_value_t = 0, conflicts_with_all = ["rate", "trace"], help_heading = LOAD)]
     pub(crate) warmup: u64,
-    /// Writes one line per request, ready to plot.
-    #[arg(long, value_name = "FILE")]
+    /// Write the result of each request to this CSV file.
+    #[arg(long, value_name = "FILE", help_heading = RESULTS)]
     pub(crate) csv: Option<PathBuf>,
-    /// Exit with 0 even if requests fail or are rejected, e.g. when you test a rate limit.
-    #[arg(long)]
+    /// Exit with code 0 even if requests fail or are rejected, e.g. when you test a rate limit.
+    #[arg(long, help_heading = RESULTS)]
     pub(crate) allow_failures: bool,
-    /// Draws no progress bar.
-    #[arg(long, short)]
+    /// Hide the progress bar.
+    #[arg(long, short, help_heading = RESULTS)]
     pub(crate) quiet: bool,
 }
 
 /// The protocol of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Dialect {
-    /// Chat completions.
+    /// OpenAI Chat Completions API.
     Openai,
-    /// Messages.
+    /// Anthropic Messages API.
     Anthropic,
 }
 
@@ -97,13 +108,15 @@ pub(crate) struct Mix(pub(crate) Vec<(u8, u32)>);
 fn parse_mix(text: &str) -> Result<Mix, String> {
     let mut mix = Vec::new();
     for part in text.split(',') {
-        let (priority, weight) = part.split_once(':').ok_or_else(|| format!("`{part}` is not PRIORITY:WEIGHT"))?;
-        let priority: u8 = priority_names::parse(priority, 31).map_err(|problem| format!("`{priority}` {problem}"))?.0;
-        let weight: u32 = weight.trim().parse().map_err(|_| format!("`{weight}` is no weight"))?;
+        let (priority, weight) =
+            part.split_once(':').ok_or_else(|| format!("expected PRIORITY:WEIGHT, but got \"{part}\""))?;
+        let priority: u8 =
+            priority_names::parse(priority, 31).map_err(|problem| format!("priority \"{priority}\" {problem}"))?.0;
+        let weight: u32 = weight.trim().parse().map_err(|_| format!("weight \"{weight}\" must be a whole number"))?;
         mix.push((priority, weight));
     }
     if mix.iter().all(|&(_, weight)| weight == 0) {
-        return Err("at least one weight must be above 0".to_owned());
+        return Err("at least one weight must be greater than 0".to_owned());
     }
     Ok(Mix(mix))
 }
@@ -113,10 +126,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mix_is_read_or_refused_with_its_part_named() {
+    fn a_mix_is_parsed_or_rejected_with_the_invalid_part() {
         assert_eq!(parse_mix("0:5, 5:95"), Ok(Mix(vec![(0, 5), (5, 95)])));
         assert_eq!(parse_mix("critical:5,5:95"), parse_mix("0:5,5:95"));
-        assert!(parse_mix("0").unwrap_err().contains("`0`"));
+        assert!(parse_mix("0").unwrap_err().contains("\"0\""));
         assert!(parse_mix("300:1").unwrap_err().contains("300"));
         assert!(parse_mix("1:0").is_err());
     }

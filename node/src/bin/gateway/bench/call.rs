@@ -1,4 +1,4 @@
-//! One request: sent, read to its end, judged.
+//! Sends one request, reads its response to the end, and classifies the outcome.
 
 use super::args::{BenchArgs, Dialect};
 use super::plan::Job;
@@ -12,51 +12,51 @@ use tokio::time::Instant;
 
 const PRIORITY: HeaderName = HeaderName::from_static("x-tokligence-priority");
 const WISHED_OUTPUT: HeaderName = HeaderName::from_static("x-bench-output-tokens");
-/// Enough of a stream's end for its usage chunk, an error event and `[DONE]`.
+/// The number of trailing stream bytes to keep: enough for the usage chunk, an error event and `[DONE]`.
 const TAIL: usize = 4 * 1024;
-/// Requests in flight on a connection of HTTP/2.
+/// The number of concurrent requests per HTTP/2 connection.
 const STREAMS: usize = 100;
 
-/// Sends requests; cheap to clone.
+/// A request sender that is cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// They take turns; one of HTTP/2 has one connection.
+    /// The HTTP clients, used in round-robin order. Each HTTP/2 client has one connection.
     clients: Arc<[reqwest::Client]>,
     urls: Arc<[Url]>,
-    /// One for each API key; they take turns, too.
+    /// The authorization header for each API key, used in round-robin order.
     bearers: Arc<[HeaderValue]>,
     keeps_ids: bool,
     dialect: Dialect,
 }
 
-/// How a request ended.
+/// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// A complete answer.
+    /// A complete response.
     Ok,
-    /// An error status, with the code of its envelope.
+    /// An error status, with the code from the error body.
     Refused {
-        /// `error.code`, else `error.type`, else empty.
+        /// The value of `error.code`, or else `error.type`, or else an empty string.
         code: String,
-        /// Whether no wait would help: the request is larger than a limit can ever hold.
+        /// Whether the request is larger than a limit can ever allow, so that waiting would not help.
         too_large: bool,
     },
-    /// No complete answer.
+    /// A missing or incomplete response.
     Broken(String),
 }
 
-/// What is known of one request.
+/// The measurements of one request.
 #[derive(Clone, Debug)]
 pub(crate) struct Sample {
     pub(crate) index: u64,
     pub(crate) priority: Option<u8>,
-    /// When it was due; in a closed loop, when it started.
+    /// The scheduled start time. In a closed loop, this is the actual start time.
     pub(crate) due: Duration,
     pub(crate) started: Duration,
-    /// First byte of the body after the head.
+    /// The arrival time of the first byte of the response body.
     pub(crate) first_byte: Option<Duration>,
     pub(crate) ended: Duration,
-    /// 0 when no head came.
+    /// The HTTP status, or 0 if no response headers arrived.
     pub(crate) status: u16,
     pub(crate) outcome: Outcome,
     pub(crate) queue_wait_ms: Option<f64>,
@@ -65,7 +65,7 @@ pub(crate) struct Sample {
     pub(crate) request_id: String,
 }
 
-/// A line of the CSV.
+/// A row of the CSV output.
 #[derive(Debug, Serialize)]
 pub(crate) struct Row<'a> {
     index: u64,
@@ -85,12 +85,12 @@ pub(crate) struct Row<'a> {
 }
 
 impl Sample {
-    /// From its start to its end.
+    /// Returns the time from the request's start to its end.
     pub(crate) fn latency(&self) -> Duration {
         self.ended.saturating_sub(self.started)
     }
 
-    /// As a line of the CSV.
+    /// Converts the sample to a CSV row.
     pub(crate) fn row(&self) -> Row<'_> {
         let (outcome, detail) = match &self.outcome {
             Outcome::Ok => ("ok", ""),
@@ -118,12 +118,13 @@ impl Sample {
 }
 
 impl Caller {
-    /// A caller of these endpoints, which take turns.
+    /// Creates a caller that uses the given endpoints in round-robin order.
     ///
     /// # Errors
-    /// When an endpoint is no URL, the file of keys cannot be read, or a key cannot be a header.
+    ///
+    /// Returns an error if an endpoint is not a URL, the key file cannot be read, or a key is not a valid header value.
     pub(crate) fn new(endpoint: &str, api_key: &str, args: &BenchArgs) -> anyhow::Result<Self> {
-        // `main` may have installed it already, which is as good.
+        // `main` may have installed the provider already, which is fine.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let connections = if args.http2 { args.concurrency.div_ceil(STREAMS) } else { 1 };
         let clients = (0..connections.max(1)).map(|_| client(args)).collect::<Result<_, _>>()?;
@@ -133,26 +134,26 @@ impl Caller {
         };
         let urls = endpoint.split(',').map(|one| {
             let url = format!("{}/v1/{path}", one.trim().trim_end_matches('/').trim_end_matches("/v1"));
-            Url::parse(&url).with_context(|| format!("`{one}` is no URL"))
+            Url::parse(&url).with_context(|| format!("Endpoint \"{one}\" is not a valid URL"))
         });
         let urls: Arc<[Url]> = urls.collect::<anyhow::Result<_>>()?;
         if urls.is_empty() {
-            bail!("no endpoint was given");
+            bail!("No endpoint is set. Specify one with `--endpoint`");
         }
         let bearers: Arc<[HeaderValue]> = match &args.api_keys {
             None => Arc::new([bearer(api_key)?]),
             Some(path) => {
-                let keys = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+                let keys = std::fs::read_to_string(path).with_context(|| format!("Cannot read {}", path.display()))?;
                 keys.lines().map(bearer).collect::<anyhow::Result<_>>()?
             }
         };
         if bearers.is_empty() {
-            bail!("the file of keys holds none");
+            bail!("The `--api-keys` file is empty. Add one API key per line");
         }
         Ok(Self { clients, urls, bearers, keeps_ids: args.csv.is_some(), dialect: args.dialect })
     }
 
-    /// Sends one request and reads its answer to the end.
+    /// Sends one request and reads its response to the end.
     pub(crate) async fn call(&self, job: Job, origin: Instant) -> Sample {
         let turn = usize::try_from(job.index).unwrap_or(0);
         let url = self.urls[turn % self.urls.len()].clone();
@@ -204,8 +205,9 @@ impl Caller {
             Dialect::Openai => [b"\"prompt_tokens\":", b"\"completion_tokens\":"],
             Dialect::Anthropic => [b"\"input_tokens\":", b"\"output_tokens\":"],
         };
-        // Anthropic tells the tokens of the prompt at the beginning.
-        let (mut tail, mut told_first) = (Vec::new(), None);
+        // Anthropic reports the input tokens at the start of the stream.
+        let mut tail = Vec::new();
+        let mut told_first = None;
         loop {
             match response.chunk().await {
                 Ok(Some(bytes)) => {
@@ -238,7 +240,8 @@ impl Caller {
 }
 
 fn bearer(key: &str) -> anyhow::Result<HeaderValue> {
-    let mut bearer = HeaderValue::from_str(&format!("Bearer {key}")).context("the key is no header value")?;
+    let mut bearer = HeaderValue::from_str(&format!("Bearer {key}"))
+        .context("The API key contains characters that are not allowed in an HTTP header")?;
     bearer.set_sensitive(true);
     Ok(bearer)
 }
@@ -266,7 +269,7 @@ fn ends_with_stop(tail: &[u8]) -> bool {
     event.is_some_and(|event| event["type"] == "message_stop")
 }
 
-/// Reads an error envelope of any of the dialects.
+/// Parses an error body in any of the API formats.
 fn refusal(body: &[u8]) -> Outcome {
     let body: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let error = &body["error"];
@@ -278,7 +281,7 @@ fn refusal(body: &[u8]) -> Outcome {
     Outcome::Refused { code: code.to_owned(), too_large }
 }
 
-/// The number behind the last occurrence of `name`.
+/// Returns the number after the last occurrence of `name`.
 fn number_after(text: &[u8], name: &[u8]) -> Option<u64> {
     let at = text.windows(name.len()).rposition(|window| window == name)?;
     let rest = text[at + name.len()..].trim_ascii_start();
@@ -286,7 +289,7 @@ fn number_after(text: &[u8], name: &[u8]) -> Option<u64> {
     std::str::from_utf8(&rest[..digits]).ok()?.parse().ok()
 }
 
-/// The innermost cause: the layers above it name only themselves, and the URL.
+/// Returns the innermost cause of an error. The outer layers only add their own names and the URL.
 fn reason(error: &reqwest::Error) -> String {
     if error.is_timeout() {
         return "timeout".to_owned();
@@ -303,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn usage_and_the_end_are_read_from_the_tail() {
+    fn usage_and_completion_are_parsed_from_the_tail() {
         let tail = b"data: {\"usage\":{\"prompt_tokens\": 12,\"completion_tokens\":34}}\n\ndata: [DONE]\n\n";
         assert!(ends_properly(tail));
         assert_eq!(number_after(tail, b"\"prompt_tokens\":"), Some(12));
@@ -313,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_named_by_its_code_and_by_its_size() {
+    fn a_rejection_is_labeled_by_code_and_size() {
         let queue = br#"{"error":{"message":"at capacity","type":"requests","code":"rate_limit_exceeded"}}"#;
         let expected = Outcome::Refused { code: "rate_limit_exceeded".into(), too_large: false };
         assert_eq!(refusal(queue), expected);

@@ -12,28 +12,28 @@ use tokio::time::Instant;
 
 const REDRAW: Duration = Duration::from_millis(200);
 
-/// A load about to be sent.
+/// A load test that is ready to run.
 pub(crate) struct Drive {
     plan: Arc<Plan>,
     caller: Caller,
 }
 
-/// What was sent, and how each request ended.
+/// The results of a load test.
 #[derive(Debug)]
 pub(crate) struct Run {
-    /// In order of their ends within each worker.
+    /// The samples, in completion order within each worker.
     pub(crate) samples: Vec<Sample>,
-    /// Given up in flight, because the run was stopped.
+    /// The number of in-flight requests that were abandoned because the run was stopped.
     pub(crate) aborted: u64,
-    /// From the first start to the last end.
+    /// The time from the start of the first request to the end of the last.
     pub(crate) took: Duration,
-    /// The most requests that were in flight at once.
+    /// The peak number of concurrent requests.
     pub(crate) peak_in_flight: u64,
-    /// Whether Ctrl-C ended it.
+    /// Whether Ctrl-C stopped the run.
     pub(crate) stopped_early: bool,
 }
 
-/// What workers share.
+/// The state that the workers share.
 struct Shared {
     plan: Arc<Plan>,
     caller: Caller,
@@ -51,7 +51,7 @@ impl Drive {
         Self { plan, caller }
     }
 
-    /// Sends everything; Ctrl-C ends it with what there is by then.
+    /// Sends all requests. Ctrl-C stops the run and returns the results so far.
     pub(crate) async fn run(self, bar: &ProgressBar) -> Run {
         let (stopper, stop) = watch::channel(false);
         let stopped = Arc::new(AtomicBool::new(false));
@@ -69,10 +69,10 @@ impl Drive {
         let watcher = tokio::spawn({
             let stopped = Arc::clone(&stopped);
             async move {
-                // Without a handler Ctrl-C simply ends the process, as ever.
+                // If the handler cannot be installed, Ctrl-C terminates the process as usual.
                 if tokio::signal::ctrl_c().await.is_ok() {
                     stopped.store(true, Ordering::Relaxed);
-                    // Nobody listens any more once the run is over.
+                    // There are no receivers once the run is over.
                     let _ = stopper.send(true);
                 }
                 std::future::pending::<()>().await;
@@ -97,7 +97,7 @@ impl Drive {
 }
 
 impl Shared {
-    /// Sends one request; `None` when it was given up.
+    /// Sends one request. Returns `None` if the request was abandoned.
     async fn send(&self, job: Job, stop: &mut watch::Receiver<bool>) -> Option<Sample> {
         let now = self.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
         self.peak.fetch_max(now, Ordering::Relaxed);
@@ -156,7 +156,8 @@ async fn open(shared: &Arc<Shared>) -> Vec<Sample> {
         while let Some(Ok(sample)) = requests.try_join_next() {
             samples.extend(sample);
         }
-        let (shared, mut stop) = (Arc::clone(shared), stop.clone());
+        let shared = Arc::clone(shared);
+        let mut stop = stop.clone();
         requests.spawn(async move { shared.send(job, &mut stop).await });
     }
     samples.extend(requests.join_all().await.into_iter().flatten());

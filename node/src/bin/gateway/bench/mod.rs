@@ -1,11 +1,11 @@
-//! `gateway bench`: a load generator for any OpenAI-compatible endpoint, and a replay of traces of real traffic.
+//! `gateway bench`: generates load for any OpenAI-compatible endpoint, and replays traces of real traffic.
 //!
-//! Main path: [`BenchArgs`] -> [`plan`] (what is sent, and when) -> [`drive`] (closed or open loop) -> [`call`] (one
-//! request) -> [`report`] (what it came to). The clock is tokio's; nothing here touches the ledger.
+//! Main path: [`BenchArgs`] -> [`plan`] (requests and schedule) -> [`drive`] (closed or open loop) -> [`call`] (one
+//! request) -> [`report`] (results). Timing uses tokio's clock. This module does not access the ledger.
 
 mod args;
 mod call;
-mod drive;
+mod driver;
 mod plan;
 mod report;
 mod table;
@@ -18,7 +18,7 @@ pub(crate) use args::BenchArgs;
 use super::failure::Failure;
 use anyhow::{Context, bail};
 use call::{Caller, Outcome, Sample};
-use drive::Drive;
+use driver::Drive;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use plan::Plan;
 use report::Summary;
@@ -36,13 +36,15 @@ use std::time::Duration;
 pub(crate) async fn run(args: BenchArgs, endpoint: String, api_key: String, json: bool) -> Result<(), Failure> {
     let allows_failures = args.allow_failures;
     let summary = measure(args, endpoint, api_key, json).await;
-    let Summary { requests, ok, .. } = summary.map_err(|error| Failure::Refused(format!("{error:#}")))?;
+    let Summary { requests, ok, .. } = summary.map_err(|error| Failure::Refused(format!("{error:#}.")))?;
     if ok == requests || allows_failures {
         return Ok(());
     }
-    let failed = requests - ok;
+    let failed = base::format::count(requests - ok);
+    let requests = base::format::plural(requests, "request");
     Err(Failure::Unhealthy(format!(
-        "{failed} of {requests} requests failed or were rejected. The summary lists the causes. Use --allow-failures if that is expected"
+        "{failed} of {requests} failed or were rejected. The summary lists the causes. Use `--allow-failures` if \
+         this is expected."
     )))
 }
 
@@ -75,7 +77,7 @@ async fn warm_up(args: &BenchArgs, plan: &Plan, caller: &Caller) -> anyhow::Resu
     let warmup = Arc::new(plan.closed(args.concurrency, args.warmup));
     let run = Drive::new(warmup, caller.clone()).run(&ProgressBar::hidden()).await;
     if run.stopped_early {
-        bail!("stopped while warming up");
+        bail!("The load test was stopped during warm-up");
     }
     Ok(())
 }
@@ -94,18 +96,18 @@ fn progress(args: &BenchArgs, plan: &Plan) -> ProgressBar {
     } else {
         "{spinner} {pos}  {rate}  {elapsed}  {msg}"
     };
-    // A template that indicatif cannot read only costs its looks.
+    // An invalid template only affects the appearance.
     let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
     let style = style.with_key("rate", |state: &ProgressState, out: &mut dyn std::fmt::Write| {
-        // Nothing can be reported when a line cannot be drawn.
+        // A drawing error cannot be reported.
         let _ = write!(out, "{:.0}/s", state.per_sec());
     });
     bar.with_style(style)
 }
 
-/// One line per request, in order of their ends.
+/// Writes one CSV row per request, in completion order.
 fn write_csv(path: &Path, samples: &[Sample]) -> anyhow::Result<()> {
-    let file = || format!("cannot write {}", path.display());
+    let file = || format!("Cannot write {}", path.display());
     let mut csv = csv::Writer::from_path(path).with_context(file)?;
     for sample in samples {
         csv.serialize(sample.row()).with_context(file)?;
@@ -120,13 +122,13 @@ fn unreachable_endpoint(endpoint: &str, samples: &[Sample]) -> anyhow::Result<()
     });
     match reasons.next() {
         Some(Some(reason)) if reasons.all(|reason| reason.is_some()) => {
-            bail!("not one request reached {endpoint}: {reason}")
+            bail!("No requests reached {endpoint}: {reason}")
         }
         _ => Ok(()),
     }
 }
 
-/// Milliseconds with their fraction.
+/// Converts a duration to fractional milliseconds.
 fn millis(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 1_000_000.0).round() / 1_000.0
 }

@@ -1,4 +1,4 @@
-//! What is sent, and when: decided before the run, without randomness, so that two runs send the same.
+//! Plans the requests and their start times before the run. The plan is deterministic, so runs are repeatable.
 
 use super::args::{BenchArgs, Dialect, Mix};
 use super::trace::{self, Arrival};
@@ -12,12 +12,12 @@ use std::time::Duration;
 const DEFAULT_REQUESTS: u64 = 1_000;
 const DEFAULT_MAX_TOKENS: u64 = 16;
 
-/// The whole load.
+/// The complete plan of a load test.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    /// When requests start.
+    /// The pacing of request starts.
     pub(crate) pace: Pace,
-    /// No request starts after this.
+    /// The time after which no more requests start.
     pub(crate) duration: Option<Duration>,
     requests: Option<u64>,
     prompts: Prompts,
@@ -28,60 +28,61 @@ pub(crate) struct Plan {
     priorities: Vec<u8>,
 }
 
-/// When requests start.
+/// The pacing of request starts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Pace {
-    /// So many are always in flight.
+    /// A fixed number of requests is always in flight.
     Closed {
-        /// How many.
+        /// The number of concurrent requests.
         concurrency: usize,
     },
-    /// When they are due, whatever is in flight; `per_sec` is none for a trace, which brings its own times.
+    /// Requests start on schedule, regardless of how many are in flight. A trace has its own schedule and no `per_sec`.
     Open {
-        /// Starts each second.
+        /// The number of requests started per second.
         per_sec: Option<f64>,
     },
 }
 
 #[derive(Clone, Debug)]
 enum Prompts {
-    /// The same body every time.
+    /// Every request has the same body.
     Same { body: Bytes },
-    /// As the trace has them.
+    /// The requests are generated from a trace.
     Trace { arrivals: Vec<Arrival>, time_scale: f64, token_text: String },
 }
 
 /// One request to send.
 #[derive(Clone, Debug)]
 pub(crate) struct Job {
-    /// Its place in the plan, from 0.
+    /// The zero-based position of the request in the plan.
     pub(crate) index: u64,
-    /// When it is due, from the start of the run; zero in a closed loop.
+    /// The scheduled start time, relative to the start of the run. Zero in a closed loop.
     pub(crate) due: Duration,
-    /// The priority to ask for.
+    /// The priority to request.
     pub(crate) priority: Option<u8>,
     /// The JSON body.
     pub(crate) body: Bytes,
-    /// Whether the body asks for a stream.
+    /// Whether the body requests a streaming response.
     pub(crate) stream: bool,
-    /// The output that the trace saw.
+    /// The number of output tokens recorded in the trace.
     pub(crate) wished_output: Option<u64>,
 }
 
 impl Plan {
-    /// Makes a plan of the arguments.
+    /// Builds a plan from the arguments.
     ///
     /// # Errors
-    /// When they make no sense together, or the trace cannot be read.
+    ///
+    /// Returns an error if the arguments are inconsistent or the trace cannot be read.
     pub(crate) fn new(args: &BenchArgs) -> anyhow::Result<Self> {
         if args.concurrency == 0 {
-            bail!("--concurrency must be at least 1");
+            bail!("`--concurrency` must be at least 1");
         }
         if args.rate.is_some_and(|rate| !rate.is_finite() || rate <= 0.0) {
-            bail!("--rate must be above 0");
+            bail!("`--rate` must be greater than 0");
         }
         if !args.time_scale.is_finite() || args.time_scale <= 0.0 {
-            bail!("--time-scale must be above 0");
+            bail!("`--time-scale` must be greater than 0");
         }
         let mut plan = Self {
             pace: match args.rate {
@@ -117,38 +118,39 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Sends the request of a file every time.
+    /// Uses the contents of a file as the body of every request.
     fn take_body(&mut self, path: &Path) -> anyhow::Result<()> {
         #[derive(Deserialize)]
         struct Head {
             model: String,
             stream: Option<bool>,
         }
-        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {} as UTF-8", path.display()))?;
+        let text =
+            std::fs::read_to_string(path).with_context(|| format!("Cannot read {} as UTF-8 text", path.display()))?;
         let text = text.trim_start_matches('\u{feff}');
-        let no_request = || format!("{} is to hold one request: a JSON object with a `model`", path.display());
+        let no_request = || format!("{} must contain a single JSON request body with a `model` field", path.display());
         let Head { model, stream } = serde_json::from_str(text).with_context(no_request)?;
         (self.model, self.stream) = (model, stream == Some(true));
         self.prompts = Prompts::Same { body: Bytes::copy_from_slice(text.as_bytes()) };
         Ok(())
     }
 
-    /// The same requests as a closed loop of another length.
+    /// Returns a closed-loop copy of the plan with the given concurrency and number of requests.
     pub(crate) fn closed(&self, concurrency: usize, requests: u64) -> Self {
         Self { pace: Pace::Closed { concurrency }, requests: Some(requests), duration: None, ..self.clone() }
     }
 
-    /// How many requests there are, if that is known.
+    /// Returns the number of requests, if it is known.
     pub(crate) fn total(&self) -> Option<u64> {
         self.requests
     }
 
-    /// The model that is asked for.
+    /// Returns the requested model.
     pub(crate) fn model(&self) -> &str {
         &self.model
     }
 
-    /// Request `index`; `None` behind the last one.
+    /// Returns the request at `index`, or `None` past the end of the plan.
     pub(crate) fn job(&self, index: u64) -> Option<Job> {
         if self.requests.is_some_and(|requests| index >= requests) {
             return None;
@@ -188,21 +190,21 @@ impl Plan {
             body["stream_options"] = json!({"include_usage": true});
         }
         if let Some(tokens) = wished_output.filter(|&tokens| tokens != max_tokens) {
-            // A gateway may drop unknown headers, but a field of OpenAI's own has to reach the upstream.
+            // A gateway may drop unknown headers, but it has to forward a standard OpenAI field to the upstream.
             body["metadata"] = json!({"bench_output_tokens": tokens.to_string()});
         }
         Bytes::from(body.to_string())
     }
 }
 
-/// One round of a mix, its priorities as evenly spread as their weights allow (smooth weighted round robin).
+/// Returns one round of a priority mix, spread as evenly as the weights allow (smooth weighted round robin).
 fn spread(mix: &Mix) -> Vec<u8> {
     let divisor = mix.0.iter().fold(0, |divisor, &(_, weight)| gcd(divisor, weight)).max(1);
     let weights: Vec<i64> = mix.0.iter().map(|&(_, weight)| i64::from(weight / divisor)).collect();
     let total: i64 = weights.iter().sum();
     let mut credit = vec![0i64; weights.len()];
     let mut round = Vec::new();
-    // Weights without a common divisor could make a round of billions; a long one is even enough.
+    // Weights without a common divisor could produce billions of entries. A capped round is even enough.
     for _ in 0..total.min(100_000) {
         for (credit, weight) in credit.iter_mut().zip(&weights) {
             *credit += weight;
@@ -242,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_loop_ends_at_its_count_and_a_timed_one_has_none() {
+    fn a_closed_loop_stops_at_its_count_and_a_timed_loop_has_no_count() {
         let closed = plan(&["-n", "3", "--priority-mix", "2:1"]);
         assert!(closed.job(2).is_some() && closed.job(3).is_none());
         assert_eq!(closed.job(0).unwrap().priority, Some(2));
@@ -257,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_asks_for_what_it_saw() {
+    fn a_trace_replays_its_recorded_requests() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(
             file.path(),

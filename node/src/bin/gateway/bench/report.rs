@@ -1,17 +1,17 @@
-//! What a run came to, as numbers.
+//! Computes the statistics of a run.
 
 use super::call::{Outcome, Sample};
-use super::drive::Run;
+use super::driver::Run;
 use super::plan::{Pace, Plan};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Two hours.
+/// The longest time that a histogram records: two hours.
 const LONGEST_US: u64 = 2 * 3_600 * 1_000_000;
 
-/// The summary of a run; its JSON is what `--output json` writes.
+/// The summary of a run, which `--output json` writes.
 #[derive(Debug, Serialize)]
 pub(crate) struct Summary {
     pub(crate) model: String,
@@ -19,11 +19,11 @@ pub(crate) struct Summary {
     pub(crate) concurrency: Option<usize>,
     pub(crate) stopped_early: bool,
     pub(crate) seconds: f64,
-    /// Requests that ended, in whatever way.
+    /// The number of requests that finished, with any outcome.
     pub(crate) requests: u64,
     pub(crate) ok: u64,
     pub(crate) refused: Vec<Refused>,
-    /// Of the refused, those larger than a limit can ever hold: refused by design.
+    /// The number of requests that were rejected by design, because they are larger than a limit can ever allow.
     pub(crate) refused_too_large: u64,
     pub(crate) errors: Vec<Broken>,
     pub(crate) aborted: u64,
@@ -33,18 +33,18 @@ pub(crate) struct Summary {
     pub(crate) prompt_tokens: u64,
     pub(crate) completion_tokens: u64,
     pub(crate) tokens_per_sec: f64,
-    /// Of complete answers, from start to last byte.
+    /// The time from the request's start to the last byte, for complete responses.
     pub(crate) latency: Spread,
-    /// Of complete answers, from start to the first byte of the body.
+    /// The time from the request's start to the first byte of the body, for complete responses.
     pub(crate) first_byte: Spread,
-    /// As the gateway says in `X-Tokligence-Queue-Wait-Ms`.
+    /// The queue time that the gateway reports in `X-Tokligence-Queue-Wait-Ms`.
     pub(crate) queue_wait: Spread,
-    /// How late the generator itself started requests that were due (open loop).
+    /// The delay with which the generator itself started scheduled requests in an open loop.
     pub(crate) generator_lag: Spread,
     pub(crate) priorities: Vec<ByPriority>,
 }
 
-/// Error replies of one kind.
+/// The error responses with the same status and code.
 #[derive(Debug, Serialize)]
 pub(crate) struct Refused {
     pub(crate) status: u16,
@@ -52,14 +52,14 @@ pub(crate) struct Refused {
     pub(crate) count: u64,
 }
 
-/// Requests without a complete reply, of one kind.
+/// The requests that got no complete response for the same reason.
 #[derive(Debug, Serialize)]
 pub(crate) struct Broken {
     pub(crate) reason: String,
     pub(crate) count: u64,
 }
 
-/// Quantiles of a time, in milliseconds.
+/// The quantiles of a duration, in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Spread {
     pub(crate) count: u64,
@@ -70,10 +70,10 @@ pub(crate) struct Spread {
     pub(crate) max_ms: f64,
 }
 
-/// The requests of one priority.
+/// The statistics for the requests of one priority.
 #[derive(Debug, Serialize)]
 pub(crate) struct ByPriority {
-    /// What was asked for; none means the key's own.
+    /// The requested priority. `None` means the key's own priority.
     pub(crate) priority: Option<u8>,
     pub(crate) requests: u64,
     pub(crate) ok: u64,
@@ -82,7 +82,7 @@ pub(crate) struct ByPriority {
 }
 
 impl Summary {
-    /// Sums a run up.
+    /// Summarizes a run.
     pub(crate) fn new(plan: &Plan, run: &Run) -> Self {
         let samples = &run.samples;
         let seconds = run.took.as_secs_f64();
@@ -181,7 +181,7 @@ fn priorities(samples: &[Sample]) -> Vec<ByPriority> {
 }
 
 fn spread(times: impl Iterator<Item = Duration>) -> Spread {
-    // Microseconds to within a thousandth; what takes longer than the longest counts as the longest.
+    // Record microseconds with three significant digits. Longer times are clamped to `LONGEST_US`.
     let histogram = Histogram::<u64>::new_with_bounds(1, LONGEST_US, 3);
     let mut histogram = histogram.expect("the bounds are in order and three significant digits are allowed");
     for time in times {
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spread_has_its_quantiles() {
+    fn a_distribution_reports_its_quantiles() {
         let spread = spread((1..=100).map(Duration::from_millis));
         assert_eq!((spread.count, spread.max_ms.round() as u64, spread.p50_ms.round() as u64), (100, 100, 50));
         assert_eq!(super::spread(std::iter::empty()), Spread::default());

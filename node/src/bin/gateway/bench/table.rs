@@ -1,11 +1,11 @@
-//! The summary as tables for a terminal.
+//! Renders the summary as tables for a terminal.
 
 use super::report::{Spread, Summary};
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
 use comfy_table::{CellAlignment, Table, TableComponent};
 use store::priority_names;
 
-/// Draws the summary.
+/// Renders the summary.
 pub(crate) fn render(summary: &Summary) -> String {
     let mut parts = vec![counts(summary).to_string(), times(summary).to_string()];
     if summary.priorities.len() > 1 {
@@ -17,30 +17,30 @@ pub(crate) fn render(summary: &Summary) -> String {
 fn counts(summary: &Summary) -> Table {
     let mut table = table(&["requests", "count", ""]);
     let mut row = |name: &str, count: u64, note: &str| {
-        table.add_row([name.to_owned(), count.to_string(), note.to_owned()]);
+        table.add_row([name.to_owned(), base::format::count(count), note.to_owned()]);
     };
     let stopped = if summary.stopped_early { " (stopped early)" } else { "" };
     let mode = match (summary.mode, summary.concurrency) {
-        ("closed", Some(concurrency)) => format!("{concurrency} at a time"),
-        ("trace", _) => "started as the trace says".to_owned(),
-        _ => "started at a steady rate".to_owned(),
+        ("closed", Some(concurrency)) => format!("concurrency {concurrency}"),
+        ("trace", _) => "replayed from a trace".to_owned(),
+        _ => "sent at a constant rate".to_owned(),
     };
-    row("ended", summary.requests, &format!("in {:.3} s, {mode}{stopped}", summary.seconds));
+    row("finished", summary.requests, &format!("in {:.3} s, {mode}{stopped}", summary.seconds));
     row("ok", summary.ok, &format!("{:.1}/s", summary.ok_per_sec));
     for refused in &summary.refused {
-        row(&format!("refused {}", refused.status), refused.count, &refused.code);
+        row(&format!("HTTP {}", refused.status), refused.count, &refused.code);
     }
     if summary.refused_too_large > 0 {
-        row("  of these too large", summary.refused_too_large, "larger than a limit can ever hold, by design");
+        row("  too large", summary.refused_too_large, "exceeded a size or token limit, so a retry cannot succeed");
     }
     for broken in &summary.errors {
-        row("broken", broken.count, &broken.reason);
+        row("incomplete", broken.count, &broken.reason);
     }
     if summary.aborted > 0 {
-        row("given up in flight", summary.aborted, "");
+        row("canceled", summary.aborted, "");
     }
     row("peak in flight", summary.peak_in_flight, "");
-    row("prompt tokens", summary.prompt_tokens, &format!("{:.0} tokens/s in all", summary.tokens_per_sec));
+    row("input tokens", summary.prompt_tokens, &format!("{:.0} tokens/s (input and output)", summary.tokens_per_sec));
     row("output tokens", summary.completion_tokens, "");
     table
 }
@@ -69,7 +69,7 @@ fn priorities(summary: &Summary) -> Table {
     let mut table = table(&names);
     for group in &summary.priorities {
         let name =
-            group.priority.map_or_else(|| "the key's".to_owned(), |priority| priority_names::shown(priority.into()));
+            group.priority.map_or_else(|| "key default".to_owned(), |priority| priority_names::shown(priority.into()));
         let mut cells = vec![name, group.requests.to_string(), group.ok.to_string()];
         cells.extend(quantiles(&group.latency));
         let wait = &group.queue_wait;
@@ -83,7 +83,7 @@ fn quantiles(spread: &Spread) -> [String; 4] {
     [ms(spread.p50_ms), ms(spread.p90_ms), ms(spread.p99_ms), ms(spread.max_ms)]
 }
 
-/// As exact as it was measured: to a thousandth.
+/// Formats milliseconds to about the precision of the measurement, one part in a thousand.
 fn ms(value: f64) -> String {
     match value {
         1_000.0.. => format!("{value:.0}"),
@@ -95,7 +95,7 @@ fn ms(value: f64) -> String {
 fn table(names: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(UTF8_HORIZONTAL_ONLY).set_header(names);
-    // Lines around the head and the whole are enough.
+    // Borders around the header and the whole table are enough.
     table.remove_style(TableComponent::HorizontalLines).remove_style(TableComponent::MiddleIntersections);
     for column in table.column_iter_mut().skip(1) {
         column.set_cell_alignment(CellAlignment::Right);

@@ -1,8 +1,8 @@
-//! The load generator against the scripted upstream.
+//! Tests the load generator against the scripted upstream.
 
 use super::args::BenchArgs;
 use super::call::Caller;
-use super::drive::Drive;
+use super::driver::Drive;
 use super::plan::Plan;
 use super::report::Summary;
 use clap::Parser;
@@ -43,7 +43,7 @@ async fn a_closed_loop_keeps_its_concurrency_and_its_mix() {
 }
 
 #[tokio::test]
-async fn a_request_of_a_file_goes_as_it_is_in_its_dialect() {
+async fn a_request_from_a_file_is_sent_unchanged_in_its_dialect() {
     let upstream = Upstream::start().await;
     upstream.set(
         Script::from(Reply { prompt_tokens: Some(7), ..Reply::default() })
@@ -53,18 +53,18 @@ async fn a_request_of_a_file_goes_as_it_is_in_its_dialect() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), format!("\u{feff}{request}")).unwrap();
     let summary =
-        bench(&upstream, &["-c", "1", "-n", "2", "--dialect", "anthropic", "--body", file.path().to_str().unwrap()])
+        bench(&upstream, &["-c", "1", "-n", "2", "--api-format", "anthropic", "--body", file.path().to_str().unwrap()])
             .await;
     assert_eq!((summary.model.as_str(), summary.ok), ("own", 1));
     assert_eq!(summary.errors[0].reason, "the stream ended without message_stop");
     assert!(upstream.calls().iter().all(|call| call.path == "/v1/messages" && call.body == request.as_bytes()));
 
-    let summary = bench(&upstream, &["-n", "1", "--dialect", "anthropic", "--stream", "--max-tokens", "200"]).await;
+    let summary = bench(&upstream, &["-n", "1", "--api-format", "anthropic", "--stream", "--max-tokens", "200"]).await;
     assert_eq!((summary.ok, summary.prompt_tokens, summary.completion_tokens), (1, 7, 200));
 }
 
 #[tokio::test]
-async fn the_keys_of_a_file_take_turns() {
+async fn keys_from_a_file_are_used_round_robin() {
     let upstream = Upstream::start().await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "one\ntwo\n").unwrap();
@@ -75,7 +75,7 @@ async fn the_keys_of_a_file_take_turns() {
 }
 
 #[tokio::test]
-async fn refusals_and_broken_streams_are_counted_apart() {
+async fn rejections_and_interrupted_streams_are_counted_separately() {
     let upstream = Upstream::start().await;
     let large = r#"{"error":{"message":"m","type":"t","code":"request_exceeds_limit"}}"#;
     let large = Reply { act: Act::Status { status: 400, body: Some(large.to_owned()) }, ..Reply::default() };
@@ -89,7 +89,7 @@ async fn refusals_and_broken_streams_are_counted_apart() {
 }
 
 #[tokio::test]
-async fn a_trace_arrives_in_its_order_with_its_tokens() {
+async fn a_trace_is_replayed_in_order_with_its_token_counts() {
     let upstream = Upstream::start().await;
     let file = tempfile::NamedTempFile::new().unwrap();
     let rows = (0..20).map(|i| format!("2023-11-16 00:00:{i:02}.5,{},{}\n", i + 1, i + 2)).collect::<String>();

@@ -1,7 +1,8 @@
 //! Reads traces in the Azure LLM inference format.
 //!
-//! Source: github.com/Azure/AzurePublicDataset, `AzureLLMInferenceTrace_*.csv`: columns `TIMESTAMP`, `ContextTokens`,
-//! `GeneratedTokens`; stamps as `2023-11-16 18:15:46.6805900`, the 2024 traces with an offset behind.
+//! Source: `github.com/Azure/AzurePublicDataset`, `AzureLLMInferenceTrace_*.csv`. The columns are `TIMESTAMP`,
+//! `ContextTokens` and `GeneratedTokens`. Timestamps look like `2023-11-16 18:15:46.6805900`, followed by a UTC offset
+//! in the 2024 traces.
 
 use anyhow::{Context, bail};
 use serde::Deserialize;
@@ -16,11 +17,11 @@ const SECONDS: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[
 /// One request of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Arrival {
-    /// When it came, from the first one on.
+    /// The arrival time, relative to the first request.
     pub(crate) at: Duration,
-    /// Tokens of its prompt.
+    /// The number of input tokens.
     pub(crate) prompt_tokens: u64,
-    /// Tokens that were generated.
+    /// The number of output tokens.
     pub(crate) output_tokens: u64,
 }
 
@@ -34,16 +35,17 @@ struct Row {
     output_tokens: u64,
 }
 
-/// Reads a trace, at most `limit` requests of it, in the file's order; a stamp that goes backwards counts as the one
-/// before it.
+/// Reads at most `limit` requests from a trace, in file order. A timestamp that goes backward is treated as equal to
+/// the previous one.
 ///
 /// # Errors
-/// When the file cannot be read or a line is not as the format says.
+///
+/// Returns an error if the file cannot be read or a line is malformed.
 pub(crate) fn read(path: &Path, limit: Option<usize>) -> anyhow::Result<Vec<Arrival>> {
-    let reader = csv::Reader::from_path(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let arrivals = parse(reader, limit).with_context(|| format!("in {}", path.display()))?;
+    let reader = csv::Reader::from_path(path).with_context(|| format!("Cannot read {}", path.display()))?;
+    let arrivals = parse(reader, limit).with_context(|| format!("Invalid trace file {}", path.display()))?;
     if arrivals.is_empty() {
-        bail!("{} holds no requests", path.display());
+        bail!("Trace file {} contains no requests", path.display());
     }
     Ok(arrivals)
 }
@@ -53,7 +55,7 @@ fn parse<R: std::io::Read>(mut reader: csv::Reader<R>, limit: Option<usize>) -> 
     let mut first = None;
     for row in reader.deserialize().take(limit.unwrap_or(usize::MAX)) {
         let row: Row = row?;
-        let at = stamp(&row.at).with_context(|| format!("`{}` is no time stamp", row.at))?;
+        let at = stamp(&row.at).with_context(|| format!("\"{}\" is not a valid timestamp", row.at))?;
         let since_first = (at - *first.get_or_insert(at)).try_into().unwrap_or(Duration::ZERO);
         let before = arrivals.last().map_or(Duration::ZERO, |last| last.at);
         arrivals.push(Arrival {
@@ -79,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stamps_of_both_years_are_read_and_never_go_back() {
+    fn timestamps_of_both_trace_years_parse_and_never_decrease() {
         let text = "TIMESTAMP,ContextTokens,GeneratedTokens\n\
                     2023-11-16 23:59:59.6805900,374,44\n\
                     2023-11-17 00:00:01.1805900,396,109\n\

@@ -1,11 +1,11 @@
-//! `gateway cluster backup`: the ledger, and what a cluster needs beside it, to a file.
+//! `gateway cluster backup`: writes the ledger and the other data that a cluster needs to a file.
 
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::pairs;
-use operator::{KEPT_ROWS, SETTING_FILES};
-use raft::rescue::NewGroup;
+use admin::{KEPT_ROWS, SETTING_FILES};
+use raft::recovery::NewGroup;
 use raft::{Backup, Machine, Replica};
 use serde::Serialize;
 use std::fs::OpenOptions;
@@ -13,12 +13,12 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
-use store::seal;
+use store::encryption;
 
-/// How long a node may take to put one together: one with a million keys needs half a minute.
+/// The maximum time that a node can take to build a backup. A million keys take about half a minute.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(600);
 
-/// What a backup holds.
+/// A summary of a backup's contents.
 #[derive(Debug, Serialize)]
 struct Shown {
     file: String,
@@ -27,10 +27,10 @@ struct Shown {
     term: u64,
     index: u64,
     digest: String,
-    /// What it has beside the ledger.
+    /// The data that the backup includes in addition to the ledger.
     holds: Vec<String>,
     lacks: Vec<&'static str>,
-    /// Whether it needs its passphrase.
+    /// Whether the backup is encrypted with a passphrase.
     is_sealed: bool,
 }
 
@@ -38,7 +38,7 @@ impl Shown {
     fn of(file: &Path, bytes: &[u8], backup: &Backup) -> Result<Self, Failure> {
         let mut ledger = Replica::new();
         let read = backup.restore_into(&mut ledger);
-        read.map_err(|error| Failure::Refused(format!("{}: {error}", file.display())))?;
+        read.map_err(|error| Failure::file("verify the backup", file, &error))?;
         let (term, index) = backup.last();
         Ok(Self {
             file: file.display().to_string(),
@@ -57,38 +57,39 @@ impl Shown {
         let [firewall, target_keys, models] = SETTING_FILES;
         let has = |name: &str| self.holds.iter().any(|held| held == name);
         let with = [
-            (KEPT_ROWS, "people, keys and prices"),
-            (firewall, "rules of the firewall"),
-            (target_keys, "keys of providers"),
-            (models, "models that were added"),
+            (KEPT_ROWS, "users, API keys and prices"),
+            (firewall, "guardrails"),
+            (target_keys, "provider API keys"),
+            (models, "models created at runtime"),
         ];
         let with: Vec<&str> = with.into_iter().filter(|(name, _)| has(name)).map(|(_, what)| what).collect();
         let secret = if self.is_sealed {
-            "\n\nIt is sealed: with its passphrase alone an empty machine comes back, and without it nobody reads it."
+            "\n\nThe backup is encrypted. You need only its passphrase to restore it on a new machine."
         } else if has(target_keys) || has(models) {
-            "\n\nIt holds keys of providers as they are: keep it where only operators read it."
+            "\n\nThe backup is not encrypted and can contain provider API keys. Store it securely."
         } else {
             ""
         };
         let lacks = match self.lacks.is_empty() {
             true => "",
             false => {
-                "\n\nIt lacks people, keys and prices, which the database did not give: take another one when it does, or a dump."
+                "\n\nThe backup does not include users, API keys or prices, because the database was unavailable. \
+                 Back up again when it is available, or dump the database separately."
             }
         };
         let facts = pairs([
             ("backup", self.file.clone()),
             ("bytes", self.bytes.to_string()),
-            ("of cluster", self.cluster_id.clone()),
-            ("up to", format!("term {}, index {}", self.term, self.index)),
+            ("cluster", self.cluster_id.clone()),
+            ("log position", format!("term {}, index {}", self.term, self.index)),
             ("digest", self.digest.clone()),
-            ("beside the ledger", if with.is_empty() { "nothing".to_owned() } else { with.join(", ") }),
+            ("contents", ["cluster state"].into_iter().chain(with).collect::<Vec<_>>().join(", ")),
         ]);
         format!("{facts}{secret}{lacks}")
     }
 }
 
-/// A cluster that begins anew, as it is shown.
+/// The displayed summary of a newly created cluster.
 #[derive(Debug, Serialize)]
 pub(super) struct Begun {
     cluster_id: String,
@@ -101,7 +102,8 @@ pub(super) struct Begun {
 impl From<NewGroup> for Begun {
     fn from(renewed: NewGroup) -> Self {
         let (term, index) = renewed.last;
-        let (cluster_id, digest) = (hex(&renewed.cluster_id), format!("{:032x}", renewed.digest));
+        let cluster_id = hex(&renewed.cluster_id);
+        let digest = format!("{:032x}", renewed.digest);
         Self { cluster_id, node_id: renewed.node, term, index, digest }
     }
 }
@@ -112,55 +114,58 @@ impl Begun {
         let facts = pairs([
             ("cluster", self.cluster_id.clone()),
             ("only member", format!("node {node}")),
-            ("up to", format!("term {}, index {}", self.term, self.index)),
+            ("log position", format!("term {}, index {}", self.term, self.index)),
             ("digest", self.digest.clone()),
         ]);
         format!(
-            "{facts}\n\nStart node {node}. Then, for each further node: an empty data directory, a new id and cluster.join = true\n\
-             in its file (`gateway init --join`), start it, `gateway cluster add ID ADDR`, `gateway cluster promote ID`.\n\
-             `gateway cluster fence ID` frees at once what each node of the old cluster held."
+            "{facts}\n\nNext steps:\n\
+             1. Start node {node}.\n\
+             2. Configure each additional node with `gateway init --join`, a new ID and an empty data directory.\n\
+             3. Start each additional node, then run `gateway cluster add ID ADDR` and `gateway cluster promote ID`.\n\
+             4. Run `gateway cluster fence ID` for each node of the old cluster to release its reserved capacity."
         )
     }
 }
 
-/// Hexadecimal digits.
+/// Encodes bytes as hexadecimal digits.
 pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The passphrase of a file, without the line break behind it.
+/// Reads a passphrase from a file, without the trailing line break.
 pub(super) fn passphrase(file: Option<&Path>) -> Result<Option<String>, Failure> {
     let Some(file) = file else { return Ok(None) };
-    let refused = |why: String| Failure::Refused(format!("{}: {why}", file.display()));
+    let refused = |why: String| Failure::file("read the passphrase from", file, &why);
     let text = std::fs::read_to_string(file).map_err(|error| refused(error.to_string()))?;
     let text = text.trim_end_matches(['\r', '\n']);
-    if text.is_empty() { Err(refused("holds no passphrase".to_owned())) } else { Ok(Some(text.to_owned())) }
+    if text.is_empty() { Err(refused("the file is empty".to_owned())) } else { Ok(Some(text.to_owned())) }
 }
 
 pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Option<&Path>) -> Result<(), Failure> {
     let passphrase = passphrase(passphrase_file)?;
     if file.exists() {
-        return Err(Failure::Conflict(format!("{} is there already", file.display())));
+        return Err(Failure::Conflict(format!("The file \"{}\" already exists. Choose another path.", file.display())));
     }
     let answer = context
         .client
         .patient(WRITTEN_WITHIN)
         .stream(Call::get(&["cluster", "backup"]).query("whole", Some(true)))
         .await?;
-    let cut = |error: reqwest::Error| Failure::Unreachable(format!("the backup broke off: {error}"));
+    let cut = |error: reqwest::Error| Failure::Unreachable(format!("The backup download was interrupted: {error}."));
     let bytes = answer.bytes().await.map_err(cut)?;
-    // Read back before it counts: a file that cannot be restored is no backup.
-    let backup = Backup::decode(&bytes).map_err(|why| Failure::Unhealthy(format!("what came is no backup: {why}")))?;
+    // Decode the backup before accepting it, because a file that cannot be restored is useless.
+    let backup = Backup::decode(&bytes)
+        .map_err(|why| Failure::Unhealthy(format!("The gateway returned an invalid backup: {why}.")))?;
     let shown = Shown { is_sealed: passphrase.is_some(), ..Shown::of(file, &bytes, &backup)? };
     let bytes = match &passphrase {
-        Some(passphrase) => seal::with_passphrase(passphrase, &bytes),
+        Some(passphrase) => encryption::with_passphrase(passphrase, &bytes),
         None => bytes.to_vec(),
     };
-    write(file, &bytes).map_err(|error| Failure::Refused(format!("{}: {error}", file.display())))?;
+    write(file, &bytes).map_err(|error| Failure::file("write", file, &error))?;
     context.output.show(&shown, Shown::text)
 }
 
-/// Writes a file that is the owner's alone, whole or not at all.
+/// Atomically writes a file that only its owner can access.
 fn write(file: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let temporary = file.with_extension("tmp");
     let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;

@@ -1,14 +1,14 @@
-//! `gateway cluster drain` and `fence`: a node leaves, while it runs or once it is dead.
+//! `gateway cluster drain` and `fence`: take a running node or a dead node out of service.
 
 use super::{changed, show, status};
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
+use admin::ClusterStatus;
 use base::clock;
-use operator::ClusterStatus;
 use std::time::Duration;
 
-/// How soon it is looked again whether a node has given back everything.
+/// The interval between checks of whether a node has released all its capacity.
 const AGAIN: Duration = Duration::from_millis(200);
 
 pub(super) async fn drain(context: &Context, id: u64, undo: bool, wait: Duration) -> Result<(), Failure> {
@@ -27,10 +27,13 @@ pub(super) async fn drain(context: &Context, id: u64, undo: bool, wait: Duration
     if wait.is_zero() || is_drained(&now, id) {
         return Ok(());
     }
-    Err(Failure::Unhealthy(format!("node {id} still has requests, or leads; it goes on giving back what it holds")))
+    Err(Failure::Unhealthy(format!(
+        "Timed out waiting for node {id} to drain. It still has active requests or is the leader, and it will keep \
+         draining. Run the command again to keep waiting."
+    )))
 }
 
-/// Whether a node holds nothing and another one leads; one that is no member holds nothing.
+/// Returns whether a node holds no capacity and is not the leader. A non-member holds no capacity.
 fn is_drained(status: &ClusterStatus, id: u64) -> bool {
     let part = status.nodes.iter().find(|node| node.id == id).map(|node| node.part.as_deref());
     status.leader_id != Some(id) && part.is_none_or(|part| matches!(part, Some("drained" | "fenced")))
@@ -39,8 +42,8 @@ fn is_drained(status: &ClusterStatus, id: u64) -> bool {
 pub(super) async fn fence(context: &Context, id: u64) -> Result<(), Failure> {
     let name = id.to_string();
     let what = format!(
-        "This gives what node {id} held to others at once. Its process must be gone, with the calls that it had upstream, and \
-         must not be started again while it cannot reach the others"
+        "This immediately releases the capacity reserved by node {id}. Make sure that its process and its upstream \
+         requests have stopped, and do not restart it until it can reach the other nodes"
     );
     context.confirm(&what, &name)?;
     changed(context, Call::post(&["cluster", "members", &name, "fence"], &serde_json::json!({}))).await

@@ -1,12 +1,12 @@
-//! `gateway cluster recover`: a group that lost its quorum for good goes on from what one survivor has.
+//! `gateway cluster recover`: rebuilds a cluster that has permanently lost its quorum from one surviving node's data.
 
 use super::backup::{Begun, hex};
 use crate::Context;
-use crate::failure::Failure;
+use crate::failure::{Failure, sentence};
 use crate::output::table;
 use node::daemon::FileArgs;
 use raft::group::StartError;
-use raft::rescue::{self, DiskContents, Place};
+use raft::recovery::{self, DiskContents, Place};
 use serde::Serialize;
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 /// dangerous, so this allows for a DNS lookup and lost packets.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 
-/// What a survivor has, and who else answers.
+/// The surviving node's state, and the other members that respond.
 #[derive(Debug, Serialize)]
 struct Plan {
     node_id: u64,
@@ -37,19 +37,19 @@ struct Member {
     answers: bool,
 }
 
-/// Where a node's data stands, by its configuration.
+/// Returns the location of a node's data, according to its configuration.
 pub(super) fn place(node: &FileArgs) -> Result<Place, Failure> {
     let loaded = node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
     Ok(Place::of(&loaded.config.raft))
 }
 
-/// Refuses to go on while somebody answers who would be in two clusters' way.
+/// Fails if a member of the old cluster still responds, because two clusters would then run at the same time.
 pub(super) async fn old_members_are_gone(members: Vec<(u64, String)>) -> Result<(), Failure> {
     for (id, addr) in members {
         if answers(&addr).await {
             return Err(Failure::Conflict(format!(
-                "node {id} of the old cluster answers at {addr}: two clusters would each admit the whole of every limit; \
-                 stop it for good first, or say --beside"
+                "Node {id} of the old cluster is still running at {addr}. Two clusters would each allow the full \
+                 amount of every limit. Permanently stop the node first, or pass `--beside` to continue anyway."
             )));
         }
     }
@@ -62,7 +62,7 @@ async fn answers(addr: &str) -> bool {
 
 pub(super) async fn recover(context: &Context, node: &FileArgs, apply: bool, beside: bool) -> Result<(), Failure> {
     let place = place(node)?;
-    let remains = rescue::examine(&place.data_dir).await.map_err(refused)?;
+    let remains = recovery::examine(&place.data_dir).await.map_err(refused)?;
     let others = remains.members.iter().filter(|(id, ..)| *id != remains.node);
     let others: Vec<_> = others.map(|(id, addr, _)| (*id, addr.clone())).collect();
     let plan = Plan::of(&place, remains).await;
@@ -74,16 +74,16 @@ pub(super) async fn recover(context: &Context, node: &FileArgs, apply: bool, bes
     }
     let name = format!("node {}", plan.node_id);
     context.confirm(
-        &format!("This gives up what only the lost nodes knew, and ends cluster {}", plan.cluster_id),
+        &format!("This replaces cluster {} and discards any changes that only the lost nodes had", plan.cluster_id),
         &name,
     )?;
-    let renewed = rescue::recover(&place).await.map_err(refused)?;
+    let renewed = recovery::recover(&place).await.map_err(refused)?;
     context.output.show(&Begun::from(renewed), Begun::text)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "stands in map_err")]
 fn refused(error: StartError) -> Failure {
-    Failure::Refused(error.to_string())
+    Failure::Refused(sentence(&format!("Could not recover the cluster: {error}")))
 }
 
 impl Plan {
@@ -110,24 +110,24 @@ impl Plan {
     fn text(&self) -> String {
         let rows = self.members.iter().map(|member| {
             let answers = match (member.id == self.node_id, member.answers) {
-                (true, _) => "this one",
+                (true, _) => "this node",
                 (false, true) => "yes",
                 (false, false) => "no",
             };
             [member.id.to_string(), member.addr.clone(), member.role.to_owned(), answers.to_owned()]
         });
-        let members = table(&["NODE", "ADDRESS", "ROLE", "ANSWERS"], rows);
+        let members = table(&["NODE", "ADDRESS", "ROLE", "REACHABLE"], rows);
         let quorum = self.voters / 2 + 1;
         let advice = if self.voters_answering + 1 >= quorum {
-            "A majority is there with this node: start it instead of this. Nothing would be lost then."
+            "Starting this node would restore the majority without data loss, so start it instead of recovering."
         } else {
-            "Of all survivors, take the one whose log ends with the largest term, and among these the largest index.\n\
-             With --apply this node becomes the only member of a new cluster, with all that stands in its log. What the lost nodes\n\
-             acknowledged and this one never got is lost; the old nodes are never heard again, even if they come back."
+            "Recover from the surviving node with the highest term. If several have it, choose the highest index.\n\
+             With `--apply`, this node becomes the only member of a new cluster and keeps everything in its log.\n\
+             Changes that only the lost nodes received are lost, and the old nodes can never rejoin."
         };
         format!(
-            "node {} of cluster {}, in {}\nits log ends with term {}, index {}; digest {}\n\n{members}\n\n\
-             {quorum} of {} voters are needed. {advice}",
+            "Node {} of cluster {}, data directory {}\nLast log entry: term {}, index {}, digest {}\n\n{members}\n\n\
+             A majority requires {quorum} of {} voters. {advice}",
             self.node_id, self.cluster_id, self.data_dir, self.term, self.index, self.digest, self.voters
         )
     }

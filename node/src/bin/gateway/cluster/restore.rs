@@ -1,42 +1,45 @@
-//! `gateway cluster restore`: a new cluster from a backup, or a trial of one.
+//! `gateway cluster restore`: creates a new cluster from a backup, or tests a backup.
 
 use super::backup::{Begun, passphrase};
 use super::recover::old_members_are_gone;
-use super::trial;
+use super::trial_restore;
 use crate::Context;
-use crate::failure::Failure;
+use crate::failure::{Failure, sentence};
+use admin::{KEPT_ROWS, SETTING_FILES};
+use base::format::plural;
 use clap::Args;
 use node::daemon::FileArgs;
-use operator::{KEPT_ROWS, SETTING_FILES};
 use raft::Backup;
-use raft::rescue::{self, NewGroup, Place};
+use raft::recovery::{self, NewGroup, Place};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use store::db::{Database, NotFilled};
-use store::{private_file, seal};
+use store::{encryption, private_file};
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// What `backup` wrote.
+    /// Backup file created by `gateway cluster backup`.
     file: PathBuf,
-    /// The file with the passphrase that it was sealed with.
+    /// File that contains the passphrase of an encrypted backup.
     #[arg(long, value_name = "PATH")]
     passphrase_file: Option<PathBuf>,
     #[command(flatten)]
     node: FileArgs,
-    /// Go on although nodes of the old cluster answer: both clusters then admit the whole of every limit.
+    /// Continue even if nodes of the old cluster are still running. The two clusters will enforce limits independently,
+    /// so combined usage can reach twice each limit.
     #[arg(long)]
     beside: bool,
-    /// Put back people, keys and prices alone, into a database that has none: for one that was away at the restore.
+    /// Restore only users, API keys and prices into an empty database. Use this if the database was unavailable during
+    /// an earlier restore.
     #[arg(long, conflicts_with = "beside")]
     only_database: bool,
-    /// Start a node from the backup in a folder of its own, show what it has, and remove it: touches no cluster and no database.
+    /// Test the backup by starting a temporary node from it. Your cluster and database are not affected.
     #[arg(long = "try", conflicts_with_all = ["beside", "only_database"])]
     is_trial: bool,
 }
 
-/// What came back.
+/// The result of a restore.
 #[derive(Debug, Serialize)]
 struct Restored {
     #[serde(flatten)]
@@ -44,12 +47,12 @@ struct Restored {
     database: Rows,
 }
 
-/// What became of people, keys and prices.
+/// The result of restoring users, keys and prices to the database.
 #[derive(Debug, Serialize)]
 pub(super) struct Rows {
-    /// Rows by table; none when nothing was put back.
+    /// The number of restored rows by table. Empty if nothing was restored.
     pub(super) rows: BTreeMap<String, u64>,
-    /// Why not, where it was not.
+    /// The reason that the rows were not restored, if they were not.
     #[serde(skip_serializing_if = "Option::is_none")]
     left: Option<String>,
 }
@@ -57,26 +60,26 @@ pub(super) struct Rows {
 impl Rows {
     fn text(&self) -> String {
         match &self.left {
-            None => format!("Back in the database: {}.", counted(&self.rows)),
-            Some(why) => format!("People, keys and prices were not put back: {why}."),
+            None => format!("Restored to the database: {}.", counted(&self.rows)),
+            Some(why) => sentence(&format!("Users, API keys and prices were not restored: {why}")),
         }
     }
 }
 
-/// How much of each there is, for people.
+/// Formats the numbers of API keys, users, teams and prices.
 pub(super) fn counted(rows: &BTreeMap<String, u64>) -> String {
-    let shown = [("api_keys", "keys"), ("users", "people"), ("teams", "teams"), ("prices", "prices")];
-    shown.map(|(table, name)| format!("{name} {}", rows.get(table).copied().unwrap_or(0))).join(", ")
+    let shown = [("api_keys", "API key"), ("users", "user"), ("teams", "team"), ("prices", "price")];
+    shown.map(|(table, name)| plural(rows.get(table).copied().unwrap_or(0), name)).join(", ")
 }
 
 pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Failure> {
     let RestoreArgs { file, passphrase_file, node, beside, only_database, is_trial } = args;
     let backup = read(&file, passphrase(passphrase_file.as_deref())?.as_deref())?;
     if is_trial {
-        return trial::run(context, &backup).await;
+        return trial_restore::run(context, &backup).await;
     }
     let loaded = node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
-    seal::install(&loaded.config.api.seal).map_err(Failure::Usage)?;
+    encryption::install(&loaded.config.api.seal).map_err(Failure::Usage)?;
     let place = Place::of(&loaded.config.raft);
     let address = node::database_address(&loaded.config.api, &place.data_dir)
         .map_err(|error| Failure::Usage(error.to_string()))?;
@@ -90,7 +93,10 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
     let cluster = Begun::from(put_back(&place, &backup, beside).await?);
     let database = fill(&backup, &address).await.unwrap_or_else(|why| Rows {
         rows: BTreeMap::new(),
-        left: Some(format!("{}; `gateway cluster restore FILE --only-database` does it later", why)),
+        left: Some(format!(
+            "{} To restore them later, run `gateway cluster restore FILE --only-database`.",
+            sentence(&why.to_string())
+        )),
     });
     context.output.show(&Restored { cluster, database }, |restored| {
         format!("{}\n\n{}", restored.database.text(), restored.cluster.text())
@@ -98,16 +104,16 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
 }
 
 fn read(file: &Path, passphrase: Option<&str>) -> Result<Backup, Failure> {
-    let refused = |why: String| Failure::Refused(format!("{}: {why}", file.display()));
+    let refused = |why: String| Failure::file("read the backup", file, &why);
     let bytes = std::fs::read(file).map_err(|error| refused(error.to_string()))?;
-    let bytes = seal::without_passphrase(passphrase, bytes).map_err(refused)?;
+    let bytes = encryption::without_passphrase(passphrase, bytes).map_err(refused)?;
     Backup::decode(&bytes).map_err(refused)
 }
 
-/// The ledger, and the settings that nodes have beside it.
+/// Restores the ledger and the nodes' setting files.
 pub(super) async fn put_back(place: &Place, backup: &Backup, beside: bool) -> Result<NewGroup, Failure> {
-    let refused = |error: String| Failure::Refused(error);
-    let renewed = rescue::restore(place, backup, beside).await.map_err(|error| refused(error.to_string()))?;
+    let refused = |error: String| Failure::Refused(sentence(&format!("Could not restore the backup: {error}")));
+    let renewed = recovery::restore(place, backup, beside).await.map_err(|error| refused(error.to_string()))?;
     for name in SETTING_FILES {
         if let Some(content) = backup.files.get(name) {
             let path = place.data_dir.join(name);
@@ -117,15 +123,17 @@ pub(super) async fn put_back(place: &Place, backup: &Backup, beside: bool) -> Re
     Ok(renewed)
 }
 
-/// People, keys and prices, into a database that has none.
+/// Restores users, keys and prices into a database that has none.
 pub(super) async fn fill(backup: &Backup, address: &str) -> Result<Rows, Failure> {
     let Some(rows) = backup.files.get(KEPT_ROWS) else {
         return Ok(Rows {
             rows: BTreeMap::new(),
-            left: Some("the backup has none, restore a dump of the database".to_owned()),
+            left: Some("the backup does not include them. Restore a database dump instead".to_owned()),
         });
     };
-    let unhealthy = |error: &dyn std::error::Error| Failure::Unhealthy(error.to_string());
+    let unhealthy = |error: &dyn std::error::Error| {
+        Failure::Unhealthy(sentence(&format!("Could not restore to the database: {error}")))
+    };
     let database = Database::open(address).await.map_err(|error| unhealthy(&error))?;
     database.prepare().await.map_err(|error| unhealthy(&error))?;
     let filled = database.fill(rows).await;
@@ -133,9 +141,9 @@ pub(super) async fn fill(backup: &Backup, address: &str) -> Result<Rows, Failure
     match filled {
         Ok(rows) => Ok(Rows { rows, left: None }),
         Err(why @ NotFilled::HasRows(_)) => {
-            Ok(Rows { rows: BTreeMap::new(), left: Some(format!("{why}, which stay")) })
+            Ok(Rows { rows: BTreeMap::new(), left: Some(format!("{why}. The existing data was kept")) })
         }
         Err(why @ NotFilled::Database(_)) => Err(unhealthy(&why)),
-        Err(why) => Err(Failure::Refused(why.to_string())),
+        Err(why) => Err(Failure::Refused(sentence(&format!("Could not restore to the database: {why}")))),
     }
 }

@@ -1,14 +1,16 @@
-//! `gateway cluster restore --try`: a node from a backup in a folder of its own, which is asked what it has, and removed.
+//! `gateway cluster restore --try`: starts a temporary node from a backup in a separate directory, queries its
+//! contents, and removes it.
 
 use super::restore::{Rows, counted, fill, put_back};
 use crate::Context;
 use crate::client::{Call, Client, Endpoints};
 use crate::failure::Failure;
 use crate::output::pairs;
+use admin::{ClusterStatus, SETTING_FILES};
 use base::clock;
-use operator::{ClusterStatus, SETTING_FILES};
+use base::format::{duration, plural};
 use raft::Backup;
-use raft::rescue::Place;
+use raft::recovery::Place;
 use serde::Serialize;
 use serde_json::Value;
 use std::fs::File;
@@ -17,11 +19,11 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::{Child, Command};
 
-/// How long a node may take from its start to a leader: one with a million keys needs some seconds.
+/// The maximum time from a node's start until there is a leader. A node with a million keys needs a few seconds.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// What a node had that was started from a backup.
+/// The state of a node that was started from a backup.
 #[derive(Debug, Serialize)]
 struct Trial {
     term: u64,
@@ -38,20 +40,20 @@ struct Trial {
 impl Trial {
     fn text(&self) -> String {
         let rules = match (self.firewall_rules, self.firewall_in_force) {
-            (0, _) => "no rules".to_owned(),
-            (count, true) => format!("rules {count}, in force"),
-            (count, false) => format!("rules {count}, NOT in force"),
+            (0, _) => "none".to_owned(),
+            (count, true) => format!("{}, active", plural(count as u64, "rule")),
+            (count, false) => format!("{}, NOT active", plural(count as u64, "rule")),
         };
-        let rows = if self.database.rows.is_empty() { "not in it".to_owned() } else { counted(&self.database.rows) };
+        let rows = if self.database.rows.is_empty() { "not included".to_owned() } else { counted(&self.database.rows) };
         let facts = pairs([
-            ("up to", format!("term {}, index {}", self.term, self.index)),
+            ("log position", format!("term {}, index {}", self.term, self.index)),
             ("models with limits", self.models.to_string()),
             ("database", rows),
-            ("firewall", rules),
-            ("keys of providers", self.target_keys.to_string()),
-            ("ready after", format!("{:.1} s", self.ready_after_ms as f64 / 1_000.0)),
+            ("guardrails", rules),
+            ("provider API keys", self.target_keys.to_string()),
+            ("startup time", duration(u64::try_from(self.ready_after_ms * 1_000).unwrap_or(u64::MAX))),
         ]);
-        format!("A node starts from this backup, and leads. Nothing else was touched.\n\n{facts}")
+        format!("The backup is valid: a temporary node started from it. Your cluster was not affected.\n\n{facts}")
     }
 }
 
@@ -81,19 +83,20 @@ pub(super) async fn run(context: &Context, backup: &Backup) -> Result<(), Failur
         target_keys: keys.map_or(0, |keys: Value| all(&keys["keys"])),
         ready_after_ms: (clock::boot() - began).as_millis(),
     };
-    // What it has is thrown away: it need not end in good order.
+    // The node's data is discarded, so it needs no graceful shutdown.
     process.kill().await.map_err(Failure::io)?;
     context.output.show(&trial, Trial::text)
 }
 
-/// Whether a rule does anything for anybody.
+/// Returns whether a guardrail rule is enabled for any scope.
 fn is_on(rule: &Value) -> bool {
     rule["modes"].as_array().is_some_and(|modes| modes.iter().any(|of| of["mode"] != "disabled"))
 }
 
-/// Starts it as `gatewayd serve` does anywhere, without a model, a provider or a webhook.
+/// Starts the node with an ordinary `gatewayd serve`, without any models, providers or webhooks.
 fn start(dir: &Path, place: &Place, key: &str) -> std::io::Result<Child> {
-    let (config, data) = (dir.join("gateway.toml"), place.data_dir.display());
+    let config = dir.join("gateway.toml");
+    let data = place.data_dir.display();
     let id = place.node;
     let text = format!(
         "[node]\nid = {id}\ndata_dir = \"{data}\"\n\n[http]\nlisten = \"127.0.0.1:0\"\n\n[identity]\nadmin_key = \"{key}\"\n\n\
@@ -110,13 +113,13 @@ fn log(dir: &Path) -> PathBuf {
     dir.join("log")
 }
 
-/// The daemon beside this program, or that of the path.
+/// Returns the path of `gatewayd` next to this program, falling back to a `PATH` lookup.
 fn daemon() -> PathBuf {
     let beside = std::env::current_exe().map(|path| path.with_file_name("gatewayd"));
     beside.ok().filter(|path| path.is_file()).unwrap_or_else(|| PathBuf::from("gatewayd"))
 }
 
-/// Waits until it leads, and gives a client of it.
+/// Waits until the node is the leader, and returns a client for it.
 async fn ready(
     dir: &Path,
     place: &Place,
@@ -128,13 +131,13 @@ async fn ready(
     let ended = |what: &str| {
         let log = std::fs::read_to_string(log(dir)).unwrap_or_default();
         Failure::Unhealthy(format!(
-            "a node from this backup {what}: {}",
-            log.lines().last().unwrap_or("it said nothing")
+            "The temporary node for this backup {what}. Its last log line was: {}",
+            log.lines().last().unwrap_or("(none)")
         ))
     };
     loop {
         if process.try_wait().map_err(Failure::io)?.is_some() {
-            return Err(ended("does not start"));
+            return Err(ended("failed to start"));
         }
         if let Ok(text) = std::fs::read(place.data_dir.join("ready.json"))
             && let Ok(said) = serde_json::from_slice::<Value>(&text)
@@ -147,7 +150,7 @@ async fn ready(
             }
         }
         if (clock::boot() - began) > STARTS_WITHIN {
-            return Err(ended("does not lead"));
+            return Err(ended("did not become the leader in time"));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -1,18 +1,21 @@
-//! `gateway cluster upgrade`: what the group uses, what its builds know, and using more of it.
+//! `gateway cluster upgrade`: shows the cluster's feature level and the levels that its nodes support, and raises the
+//! level.
 
 use super::status;
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::{number, table};
+use admin::ClusterStatus;
 use clap::Subcommand;
-use operator::ClusterStatus;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UpgradeCommand {
-    /// Show the level that the group uses, and version and level of every node's build.
+    /// Show each node's version and the highest feature level that it supports. Also shows the cluster's current
+    /// feature level, which determines the features that are enabled.
     Status,
-    /// Use what all builds know. There is no way back: older builds are refused from then on.
+    /// Finalize an upgrade by enabling the new features that all nodes support. This cannot be undone. Afterward, nodes
+    /// that run an older version cannot join the cluster.
     Finalize,
 }
 
@@ -22,10 +25,14 @@ impl UpgradeCommand {
             UpgradeCommand::Status => context.output.show(&status(context).await?, show),
             UpgradeCommand::Finalize => {
                 let status = status(context).await?;
-                let (now, lowest) = (status.level, status.nodes.iter().map(|node| node.level).min().flatten());
-                // With nothing to finalize there is nothing to ask, and the group says why.
+                let now = status.level;
+                let lowest = status.nodes.iter().map(|node| node.level).min().flatten();
+                // If there is nothing to finalize, skip the prompt. The cluster's response explains why.
                 if lowest != Some(now) {
-                    context.confirm(&format!("The group leaves level {now} for ever"), "finalize")?;
+                    context.confirm(
+                        &format!("This permanently upgrades the cluster from feature level {now}"),
+                        "finalize",
+                    )?;
                 }
                 let nothing = serde_json::json!({});
                 let status: ClusterStatus = context.client.json(Call::post(&["cluster", "upgrade"], &nothing)).await?;
@@ -38,31 +45,37 @@ impl UpgradeCommand {
 fn show(status: &ClusterStatus) -> String {
     let lowest = status.nodes.iter().map(|node| node.level).min().flatten();
     let advice = match lowest {
-        None => "Not every node answers: nothing can be finalized.".to_owned(),
-        Some(lowest) if lowest > status.level => format!("`gateway cluster upgrade finalize` goes to level {lowest}."),
+        None => "The upgrade cannot be finalized until every node responds.".to_owned(),
+        Some(lowest) if lowest > status.level => {
+            format!("Run `gateway cluster upgrade finalize` to enable level {lowest}.")
+        }
         Some(_) => "There is nothing to finalize.".to_owned(),
     };
     let rows = status.nodes.iter().map(|node| {
         let version = node.version.clone().unwrap_or_else(|| "-".to_owned());
         [node.id.to_string(), version, number(node.level.map(u64::from))]
     });
-    format!("level {}\n\n{}\n\n{advice}", status.level, table(&["NODE", "VERSION", "LEVEL"], rows))
+    format!(
+        "Cluster feature level: {}\n\n{}\n\n{advice}",
+        status.level,
+        table(&["NODE", "VERSION", "SUPPORTED LEVEL"], rows)
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use operator::ClusterNode;
+    use admin::ClusterNode;
 
     #[test]
-    fn it_says_what_can_be_finalized() {
+    fn the_output_shows_what_can_be_finalized() {
         let node = |level| ClusterNode { level, ..ClusterNode::default() };
         let of = |levels: &[Option<u32>]| {
             let nodes = levels.iter().map(|&level| node(level)).collect();
             show(&ClusterStatus { level: 1, nodes, ..ClusterStatus::default() })
         };
-        assert!(of(&[Some(2), Some(3)]).ends_with("`gateway cluster upgrade finalize` goes to level 2."));
+        assert!(of(&[Some(2), Some(3)]).ends_with("Run `gateway cluster upgrade finalize` to enable level 2."));
         assert!(of(&[Some(2), Some(1)]).ends_with("There is nothing to finalize."));
-        assert!(of(&[Some(2), None]).ends_with("nothing can be finalized."));
+        assert!(of(&[Some(2), None]).ends_with("cannot be finalized until every node responds."));
     }
 }

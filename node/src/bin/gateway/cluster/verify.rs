@@ -1,15 +1,15 @@
-//! `gateway cluster verify`: the ledgers of all nodes held against each other, and each against its own log.
+//! `gateway cluster verify`: compares the ledgers of all nodes with each other, and each ledger with its node's log.
 
 use super::health;
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::{number, table};
-use operator::{ClusterNode, ClusterStatus};
+use admin::{ClusterNode, ClusterStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How often, and how soon, digests are asked for again until all were taken at the same index.
+/// The number of attempts, `AGAIN` apart, to get digests that were all taken at the same index.
 const TRIES: usize = 50;
 const AGAIN: Duration = Duration::from_millis(100);
 
@@ -29,28 +29,30 @@ pub(super) async fn verify(context: &Context) -> Result<(), Failure> {
     health(&status)
 }
 
-/// Every node looks at each row of its ledger first.
+/// Returns the cluster status after every node has checked each row of its ledger.
 async fn thorough(context: &Context) -> Result<ClusterStatus, Failure> {
     context.client.json(Call::get(&["cluster"]).query("thorough", Some(true))).await
 }
 
-/// Whether the digests of all that answer were taken at one index.
+/// Returns whether all responding nodes took their digests at the same index.
 fn is_comparable(nodes: &[ClusterNode]) -> bool {
     let mut indexes = nodes.iter().filter_map(|node| node.digest_index);
     let first = indexes.next();
     indexes.all(|index| Some(index) == first)
 }
 
-/// What is wrong, with whom, and what to do.
+/// Describes any inconsistency, the affected nodes and the fix.
 fn difference(nodes: &[ClusterNode]) -> Option<String> {
-    const REPLACE: &str = "fence and remove it, and add a new one";
+    const REPLACE: &str = "fence it, remove it from the cluster, and add a new node";
     let damaged: Vec<String> = nodes.iter().filter(|node| node.damaged).map(|node| node.id.to_string()).collect();
     if !damaged.is_empty() {
         let who = damaged.join(", node ");
-        return Some(format!("node {who} has rows that its log did not make: stop it, {REPLACE}"));
+        return Some(format!("The cluster state on node {who} is corrupt. Stop the node, {REPLACE}."));
     }
     if !is_comparable(nodes) {
-        return Some("the nodes were never seen at the same index: do all run the same version?".to_owned());
+        return Some(
+            "Could not compare the nodes at the same log index. Check that they all run the same version.".to_owned(),
+        );
     }
     let mut holders: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for node in nodes {
@@ -63,11 +65,16 @@ fn difference(nodes: &[ClusterNode]) -> Option<String> {
     }
     let agreeing = holders.values().map(Vec::len).max().filter(|most| most * 2 > nodes.len());
     let Some(agreeing) = agreeing else {
-        return Some("the ledgers differ, and no majority agrees: restore a backup that you trust".to_owned());
+        return Some(
+            "The cluster state differs between nodes, and no majority agrees. Restore a known good backup.".to_owned(),
+        );
     };
     let others = holders.into_values().filter(|nodes| nodes.len() < agreeing).flatten();
     let others = others.collect::<Vec<_>>().join(", node ");
-    Some(format!("the ledger of node {others} differs from that of the majority; it stops by itself: {REPLACE}"))
+    Some(format!(
+        "The cluster state on node {others} differs from the majority. The node will stop automatically. \
+         Then {REPLACE}."
+    ))
 }
 
 fn digests(nodes: &[ClusterNode]) -> String {
@@ -80,7 +87,7 @@ fn digests(nodes: &[ClusterNode]) -> String {
         };
         [node.id.to_string(), number(node.digest_index), digest, rows.to_owned()]
     });
-    table(&["NODE", "INDEX", "DIGEST", "ROWS"], rows)
+    table(&["NODE", "INDEX", "DIGEST", "STATE"], rows)
 }
 
 #[cfg(test)]
@@ -92,13 +99,13 @@ mod tests {
     }
 
     #[test]
-    fn it_names_who_is_wrong() {
+    fn the_output_identifies_the_diverging_node() {
         assert_eq!(difference(&[node(1, "a"), node(2, "a"), node(3, "a")]), None);
         let one_differs = difference(&[node(1, "a"), node(2, "b"), node(3, "a")]).unwrap();
-        assert!(one_differs.starts_with("the ledger of node 2 differs"), "{one_differs}");
+        assert!(one_differs.starts_with("The cluster state on node 2 differs"), "{one_differs}");
         let two = difference(&[node(1, "a"), node(2, "b")]).unwrap();
         assert!(two.contains("no majority agrees"), "{two}");
         let damaged = difference(&[node(1, "a"), ClusterNode { damaged: true, ..node(2, "a") }]).unwrap();
-        assert!(damaged.starts_with("node 2 has rows"), "{damaged}");
+        assert!(damaged.starts_with("The cluster state on node 2 is corrupt"), "{damaged}");
     }
 }

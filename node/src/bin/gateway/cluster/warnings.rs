@@ -1,18 +1,17 @@
-//! What an operator should see to before it stops a node: certificates that end, and clocks that are wrong.
+//! Warnings about expiring certificates and clock skew, which an operator should fix before they stop a node.
 
-use operator::ClusterNode;
-use std::time::Duration;
+use admin::ClusterNode;
 
-/// A clock that is further off makes its node unhealthy: receivers of signed messages, `quotas.alert_url` among them, commonly
-/// refuse what is five minutes old.
+/// The clock offset above which a node is unhealthy. Receivers of signed messages, including `quotas.alert_url`,
+/// commonly reject messages that are five minutes old.
 const FAR_OFF_MS: u64 = 300_000;
 
-/// Whether a node's clock is so far off that others notice.
+/// Returns whether a node's clock offset is large enough to affect other systems.
 pub(super) fn is_far_off(node: &ClusterNode) -> bool {
     node.clock_ahead_ms.is_some_and(|ahead| ahead.unsigned_abs() > FAR_OFF_MS)
 }
 
-/// One line for each thing; empty when all is well.
+/// Returns one line per warning, or an empty string if there are none.
 pub(in super::super) fn notes(nodes: &[ClusterNode]) -> String {
     nodes.iter().flat_map(of_node).collect::<Vec<_>>().join("\n")
 }
@@ -23,31 +22,32 @@ fn of_node(node: &ClusterNode) -> Vec<String> {
     let day = ends.split('T').next().unwrap_or_default();
     let mut notes = Vec::new();
     if let Some(why) = &node.refused {
-        notes.push(format!("node {}: {why}", node.id));
+        notes.push(format!("Node {}: {why}", node.id));
     }
     if warns("certificate_expired") {
-        notes.push(format!("node {}: its certificate or its authority's ended on {day}: renew it", node.id));
+        notes.push(format!("Node {}: its certificate or CA certificate expired on {day}. Renew it.", node.id));
     }
     if warns("certificate_expires_soon") {
-        notes.push(format!("node {}: its certificate or its authority's ends on {day}: renew it", node.id));
+        notes.push(format!("Node {}: its certificate or CA certificate expires on {day}. Renew it.", node.id));
     }
     if let Some(ahead) = node.clock_ahead_ms {
-        let (by, side) = (duration(ahead.unsigned_abs()), if ahead > 0 { "ahead" } else { "behind" });
+        let by = duration(ahead.unsigned_abs());
+        let side = if ahead > 0 { "ahead" } else { "behind" };
         if warns("clock_off") {
-            notes.push(format!("node {}: its clock is {by} {side}: set it", node.id));
+            notes.push(format!("Node {}: its clock is {by} {side}. Synchronize it with NTP.", node.id));
         }
         if warns("clocks_differ") {
-            let unknown = "of that of the node that answers, and no majority says which is right";
-            notes.push(format!("node {}: its clock is {by} {side} {unknown}", node.id));
+            let unknown = "relative to the reporting node. It is unclear which clock is correct, so check both.";
+            notes.push(format!("Node {}: its clock is {by} {side} {unknown}", node.id));
         }
     }
     notes
 }
 
-/// To the second, and from an hour on to the minute.
-fn duration(ms: u64) -> humantime::FormattedDuration {
+/// Rounds to the second, or to the minute from one hour on, so that every node reports the same offset.
+fn duration(ms: u64) -> String {
     let unit_ms = if ms < 3_600_000 { 1_000 } else { 60_000 };
-    humantime::format_duration(Duration::from_millis((ms + unit_ms / 2) / unit_ms * unit_ms))
+    base::format::duration((ms.saturating_add(unit_ms / 2) / unit_ms * unit_ms).saturating_mul(1_000))
 }
 
 #[cfg(test)]
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ends_or_is_off_has_a_line_of_its_own() {
+    fn expiring_certificates_and_clock_skew_each_get_a_line() {
         let well = ClusterNode { id: 1, alive: true, clock_ahead_ms: Some(3), ..ClusterNode::default() };
         let worse = ClusterNode {
             id: 2,
@@ -67,8 +67,8 @@ mod tests {
         assert_eq!(notes(std::slice::from_ref(&well)), "");
         assert_eq!(
             notes(&[well.clone(), worse.clone()]),
-            "node 2: its certificate or its authority's ends on 2027-01-04: renew it\n\
-             node 2: its clock is 2days behind: set it"
+            "Node 2: its certificate or CA certificate expires on 2027-01-04. Renew it.\n\
+             Node 2: its clock is 2 days behind. Synchronize it with NTP."
         );
         assert!(is_far_off(&worse) && !is_far_off(&well));
     }

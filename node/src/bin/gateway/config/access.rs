@@ -3,7 +3,7 @@
 //! Unlike a limit, an access setting that a file omits keeps its value. Files from earlier releases lack these settings, and applying
 //! one must not lift a restriction. A file clears a setting with its empty value, such as `regions = []`.
 
-use super::parts::Part;
+use super::sections::Part;
 use serde_json::{Map, Value, json};
 
 type Table = Map<String, Value>;

@@ -1,19 +1,20 @@
 //! Lists what an exported configuration omits, and reports omitted API keys when the file is applied to another cluster.
 
 use crate::client::Call;
-use operator::PoolView;
+use admin::PoolView;
 use serde_json::{Map, Value, json};
 
 /// The settings that `config export` does not write.
 pub(super) const NOT_INCLUDED: [&str; 8] = [
     "provider API keys, and credentials in URLs (shown as ***)",
-    "users, teams and API keys themselves: email addresses, roles, team membership and suspensions",
+    "the users, teams and API keys themselves, including email addresses, roles, team membership and suspensions",
     "the models, scopes, priority, expiry and end-user settings of API keys, and the tags of keys and users",
-    "limits set with `pool set` on models from the nodes' files, per-model quotas and extra quota",
+    "limits set with `model limits update` on models from node configuration files, per-model quotas and temporary \
+     quota increases",
     "response cache settings",
     "replica shares and bookings",
     "imported prices, prices of images, audio, pages and requests, and the start dates of prices",
-    "firewall word lists, external guardrail services, coding agents, trusted tools and `unreadable`",
+    "guardrail word lists, external guardrail services, coding agents, trusted tools and the `unreadable` setting",
 ];
 
 /// The start of the comment for each omitted provider API key. A JSON string with `MODEL` or `MODEL@TARGET` follows.

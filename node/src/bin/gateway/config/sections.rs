@@ -1,5 +1,7 @@
-//! What admins set beside models, as sections of one file: profiles, limits of teams, users and keys, rules by time, and rules of the firewall. Each is read
-//! and changed by the routes that other commands use.
+//! The sections of an exported configuration other than models: profiles, limits of teams, users and keys, schedules,
+//! and guardrail rules.
+//!
+//! Each section is read and changed through the same routes that other commands use.
 
 use super::access;
 use crate::client::{Call, Client};
@@ -28,7 +30,7 @@ const BUILTIN_ENTRY: &str = "list";
 /// The entries of a section, by name.
 pub(super) type Entries = BTreeMap<String, Map<String, Value>>;
 
-/// A change of one entry; none of the two is no entry.
+/// A change to one entry. A `before` or `after` value of `None` means that the entry does not exist.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) part: Part,
@@ -38,7 +40,7 @@ pub(super) struct Change {
 }
 
 impl Part {
-    /// In the order in which they build on each other.
+    /// All sections, in dependency order.
     pub(super) const ALL: [Self; 8] = [
         Self::Profiles,
         Self::Teams,
@@ -50,7 +52,7 @@ impl Part {
         Self::Firewall,
     ];
 
-    /// Its name in the file.
+    /// Returns the section's name in the file.
     pub(super) fn section(self) -> &'static str {
         match self {
             Self::Profiles => "profiles",
@@ -64,7 +66,10 @@ impl Part {
         }
     }
 
-    /// Whether what the file does not name goes. People and keys are more than their limits, and prices have a past: those that are not named stay as they are.
+    /// Returns whether entries that the file omits are deleted.
+    ///
+    /// Omitted users, teams and keys are kept because they consist of more than limits. Omitted prices are kept because
+    /// they have a history.
     fn is_whole(self) -> bool {
         matches!(self, Self::Profiles | Self::TimeRules | Self::Firewall)
     }
@@ -73,7 +78,7 @@ impl Part {
         if self == Self::TimeRules { "time-rules" } else { self.section() }
     }
 
-    /// What is set now; entries of which nothing is set are left out.
+    /// Fetches the section's current entries, omitting entries with no settings.
     pub(super) async fn now(self, client: &Client) -> Result<Entries, Failure> {
         let mut entries = Entries::new();
         if self == Self::BuiltinPrices {
@@ -94,13 +99,13 @@ impl Part {
             for row in page[list].as_array().into_iter().flatten() {
                 let name =
                     row[if self == Self::Prices { "model" } else { "name" }].as_str().unwrap_or_default().to_owned();
-                // The latest price comes last. Those of files and catalogues are nobody's to set here.
+                // The latest price comes last. Prices from files and catalogs are not managed here.
                 if self == Self::Prices && (row["source"] != "database" || row["imported"] == true) {
                     continue;
                 }
                 let row = &without_extras(row, &extras);
                 let mut table = self.table(row);
-                // Limits that a profile sets stand there alone, so that they are changed there alone.
+                // List a profile's limits only in the profile, so that they are changed in one place.
                 let profile = table.get("profile").and_then(Value::as_str).and_then(|name| profiles.get(name)).cloned();
                 table.retain(|field, value| profile.as_ref().and_then(|profile| profile.get(field)) != Some(value));
                 if !table.is_empty() {
@@ -114,7 +119,7 @@ impl Part {
         }
     }
 
-    /// What is set of a row.
+    /// Returns the fields of a row that are set.
     fn table(self, row: &Value) -> Map<String, Value> {
         let said = |value: &Value| match value {
             Value::Null => false,
@@ -168,7 +173,7 @@ impl Part {
                 if row["looks_at"] != "both" {
                     table.insert("looks_at".to_owned(), row["looks_at"].clone());
                 }
-                // Lists of words are no more shown than keys are; they stay with their rule.
+                // Like keys, word lists are not exported. They stay attached to their rule.
                 let is_own = row["kind"] != "built_in";
                 if !modes.is_empty() || is_own {
                     table.insert("modes".to_owned(), modes.into());
@@ -178,7 +183,7 @@ impl Part {
         }
     }
 
-    /// What a file would change. `wanted` is none where it has no such section.
+    /// Returns the changes that applying a file would make. `wanted` is `None` if the file lacks this section.
     pub(super) fn changes(self, now: &Entries, wanted: Option<&Entries>) -> Vec<Change> {
         let Some(wanted) = wanted else { return Vec::new() };
         let change = |name: &String, before: Option<&Map<String, Value>>, after: Option<&Map<String, Value>>| Change {
@@ -202,7 +207,7 @@ impl Part {
     }
 }
 
-/// A row without what somebody has on top of its quotas for a while, which ends by itself.
+/// Returns a row without its temporary quota increases, which expire automatically.
 fn without_extras(row: &Value, extras: &Value) -> Value {
     let mut row = row.clone();
     let of_row = |extra: &&Value| {
@@ -212,7 +217,7 @@ fn without_extras(row: &Value, extras: &Value) -> Value {
     let own: Vec<&Value> = extras["extras"].as_array().into_iter().flatten().filter(of_row).collect();
     for extra in own {
         let quota = extra["quota"].as_str().unwrap_or_default();
-        // One that was set since is what it is.
+        // A limit that was set after the increase is left unchanged.
         if let (Some(limit), Some(amount), true) =
             (row[quota].as_u64(), extra["amount"].as_u64(), row[quota] == extra["limit"])
         {
@@ -223,19 +228,20 @@ fn without_extras(row: &Value, extras: &Value) -> Value {
 }
 
 impl Change {
-    /// Whether a profile goes, which nobody may have any more by then.
+    /// Returns whether this change deletes a profile. The profile must no longer be in use by then.
     pub(super) fn ends_profile(&self) -> bool {
         self.part == Part::Profiles && self.after.is_none()
     }
 
-    /// The same, back.
+    /// Returns the inverse of this change.
     pub(super) fn undone(self) -> Self {
         Self { before: self.after, after: self.before, ..self }
     }
 
-    /// Makes it.
+    /// Applies this change.
     pub(super) async fn make(&self, client: &Client) -> Result<(), Failure> {
-        let (route, name) = (self.part.route(), self.name.as_str());
+        let route = self.part.route();
+        let name = self.name.as_str();
         match self.part {
             Part::Profiles if self.after.is_none() => {
                 _ = client.json::<Value>(Call::delete(&[route, name])).await?;
@@ -273,7 +279,7 @@ impl Change {
             },
             Part::BuiltinPrices if name != BUILTIN_ENTRY => {
                 return Err(Failure::Usage(format!(
-                    "`builtin_prices.{name}` must be `builtin_prices.{BUILTIN_ENTRY}`"
+                    "Unknown section `builtin_prices.{name}`. Rename it to `builtin_prices.{BUILTIN_ENTRY}`."
                 )));
             }
             Part::BuiltinPrices => {
@@ -295,7 +301,8 @@ impl Change {
             table.and_then(|table| table.get(name)).and_then(Value::as_object).cloned().unwrap_or_default()
         };
         let both = |name: &str| (part(self.before.as_ref(), name), part(Some(table), name));
-        let ((before, after), (allowed, allow)) = (both("modes"), both("allow_for"));
+        let (before, after) = both("modes");
+        let (allowed, allow) = both("allow_for");
         let mut body = table.clone();
         body.remove("modes");
         body.remove("allow_for");
@@ -337,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn people_who_are_not_named_stay_and_rules_go() {
+    fn unlisted_users_are_kept_and_unlisted_rules_are_removed() {
         let now = entries(json!({ "a": { "rps": 5 }, "b": { "rps": 6 } }));
         let wanted = entries(json!({ "a": { "rps": 7 }, "c": { "rps": 1 } }));
         let changed = |part: Part| {
@@ -351,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_set_is_not_written() {
+    fn unset_values_are_not_exported() {
         let row = json!({ "name": "search", "rps": 5, "rpm": 0, "soft_quotas": [], "time_zone": null, "id": "1" });
         assert_eq!(Value::Object(Part::Teams.table(&row)), json!({ "rps": 5 }));
         let off = json!({ "name": "email", "kind": "built_in", "looks_at": "both", "near": [], "allow": [],

@@ -1,4 +1,4 @@
-//! Rules, findings and counts as people read them, each with what to do next.
+//! Formats guardrail rules, matches and statistics for users, along with next steps.
 
 use super::super::output::{cell, table};
 use super::set::ALL;
@@ -8,7 +8,7 @@ fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// For whom a mode holds, by name where it has one.
+/// Formats the scope that a mode applies to, by name if it has one.
 fn whose(mode: &Value) -> String {
     let scope = mode["for"].as_str().unwrap_or_default();
     match (scope.split_once(':'), mode["name"].as_str()) {
@@ -22,7 +22,7 @@ fn mode_of(mode: &Value) -> &str {
     mode["mode"].as_str().unwrap_or_default()
 }
 
-/// What a rule does, as `monitor, redact for team research`.
+/// Formats a rule's modes, e.g. `monitor, redact for team research`.
 fn modes(rule: &Value) -> String {
     let modes = items(&rule["modes"]);
     let (everybody, others) = modes.split_first().map_or(("disabled", &[][..]), |(first, rest)| (mode_of(first), rest));
@@ -30,7 +30,7 @@ fn modes(rule: &Value) -> String {
     std::iter::once(everybody.to_owned()).chain(others).collect::<Vec<_>>().join(", ")
 }
 
-/// What is no match, and for whom, as `*@example.com; *@partner.de for team research`.
+/// Formats a rule's exceptions and their scopes, e.g. `*@example.com; *@partner.de for team research`.
 fn exceptions(rule: &Value) -> String {
     let all = items(&rule["allow"]);
     let of_all = (!all.is_empty()).then(|| cell(&rule["allow"]));
@@ -43,13 +43,14 @@ pub(super) fn listed(rules: &Value) -> String {
     let rows = items(&rules["rules"]).iter().map(|rule| {
         let near = items(&rule["near"]);
         let near = if near.is_empty() { String::new() } else { format!(", near {}", cell(&rule["near"])) };
-        let title = format!("{}{near}", cell(&rule["title"]));
+        let title = format!("{}{near}", description(rule));
         [cell(&rule["name"]), modes(rule), title, exceptions(rule), cell(&rule["looks_at"]), cell(&rule["longest"])]
     });
-    let rows = table(&["RULE", "MODE", "FINDS", "EXCEPT", "LOOKS AT", "LONGEST"], rows);
+    let rows = table(&["RULE", "MODE", "DETECTS", "EXCEPTIONS", "SCANS", "MAX LENGTH"], rows);
     let next = match rules["version"].as_u64() {
         Some(0) => {
-            "\n\nno rule is set: `gateway firewall set all monitor` counts what would be found, and changes no request"
+            "\n\nNo rules are enabled. Run `gateway guardrail set all monitor` to count matches without changing \
+             any requests."
                 .to_owned()
         }
         _ => format!("\n\n{}", whole(rules)),
@@ -57,20 +58,21 @@ pub(super) fn listed(rules: &Value) -> String {
     rows + &next
 }
 
-/// What concerns all rules, and which nodes go by them.
+/// Formats the settings that apply to all rules, and the nodes on which the rules are active.
 fn whole(rules: &Value) -> String {
     let mut lines = vec![nodes(rules)];
     if let Some(unreadable) = rules["unreadable"].as_str() {
-        let becomes = if unreadable == "pass" { "pass" } else { "are refused" };
-        lines.push(format!("requests with parts that nobody can read {becomes}"));
+        let becomes = if unreadable == "pass" { "allowed" } else { "rejected" };
+        lines.push(format!("Requests with content that cannot be scanned are {becomes}."));
     }
     if !items(&rules["trusted_tools"]).is_empty() {
-        lines.push(format!("trusted tools: {}", cell(&rules["trusted_tools"])));
+        lines.push(format!("Trusted tools: {}", cell(&rules["trusted_tools"])));
     }
     let agents: Vec<String> = items(&rules["coding_agents"]).iter().map(whose).collect();
     if !agents.is_empty() {
         lines.push(format!(
-            "coding agents: {}. Nothing that a model writes for them is replaced, and all their tools are trusted; rules in `enforce` still refuse",
+            "Coding agents: {}. Model output for them is not redacted, and all of their tools are trusted. Rules in \
+             `enforce` mode still block requests.",
             agents.join(", ")
         ));
     }
@@ -78,66 +80,76 @@ fn whole(rules: &Value) -> String {
     lines.join("\n")
 }
 
-/// What a rule that asks `tokligence-names` costs, and where it stops reading.
+/// Describes the latency and the scan limit of a rule that calls `tokligence-names`.
 fn cost_of_names(rule: &Value) -> Option<String> {
-    let (name, service, reads) = (cell(&rule["name"]), &rule["service"], rule.get("reads")?);
+    let name = cell(&rule["name"]);
+    let service = &rule["service"];
+    let reads = rule.get("reads")?;
     let cost = match reads["seconds_for_100_kb"].as_u64() {
         Some(seconds) => format!(
-            "{} reads {} characters a second: a coding agent with 100 KB waits up to about {seconds} s for its first answer, later for what is new",
+            "{} scans {} characters per second. A 100 KB coding agent prompt delays the first response by up to \
+             about {seconds} s. Later requests wait only for new text to be scanned.",
             cell(&reads["model"]),
             reads["characters_per_second"]
         ),
         None => format!(
-            "nothing answers at {}, so that its cost is unknown: start `tokligence-names` beside each node. Until then requests that it would replace in get 503",
+            "The service at {} is not responding. Start `tokligence-names` alongside each node. Until then, \
+             requests that this rule must redact fail with status 503.",
             cell(&service["url"])
         ),
     };
-    let beyond =
-        if service["beyond"] == "pass" { "the rest of a request passes unread" } else { "a request is refused" };
-    let most = &service["new_characters_max"];
-    Some(format!("{name}: {cost}\n{name}: beyond {most} new characters {beyond} (--new-characters, --beyond)"))
+    let beyond = if service["beyond"] == "pass" { "the rest is forwarded unscanned" } else { "it is rejected" };
+    let most = base::format::count(service["new_characters_max"].as_u64().unwrap_or(0));
+    Some(format!(
+        "{name}: {cost}\n{name}: If a request has more than {most} new characters, {beyond}. Change this with \
+         `--new-characters` and `--beyond`."
+    ))
 }
 
-/// How many nodes go by the rules, and why others do not.
+/// Reports how many nodes have loaded the rules, and why the other nodes have not.
 fn nodes(rules: &Value) -> String {
     let nodes = items(&rules["nodes"]);
     let behind: Vec<&Value> = nodes.iter().filter(|node| node["has_rules"] != true).collect();
-    let mut text = format!("in force on {} of {} nodes", nodes.len() - behind.len(), nodes.len());
+    let total = base::format::plural(nodes.len() as u64, "node");
+    let mut text = format!("Active on {} of {total}.", nodes.len() - behind.len());
     for node in behind {
         text += &format!(
-            "\nnode {}: {}; it takes them up before it serves what they cover",
+            "\nNode {}: {}. The node will load the rules before it serves any request that they cover.",
             node["id"],
-            cell(&node["why"])
+            cell(&node["why"]).trim_end_matches('.')
         );
     }
     text
 }
 
-/// What holds now, and what to do next.
+/// Formats the rules in effect after a change, and the next steps.
 pub(super) fn set(name: &str, rules: &Value) -> String {
     let shown = items(&rules["rules"]);
     let mut lines: Vec<String> = match name {
         ALL => vec![table(&["RULE", "MODE"], shown.iter().map(|rule| [cell(&rule["name"]), modes(rule)]))],
-        _ => shown.iter().map(|rule| format!("{name}: {} ({})", modes(rule), cell(&rule["title"]))).collect(),
+        _ => shown.iter().map(|rule| format!("{name}: {} ({})", modes(rule), description(rule))).collect(),
     };
     lines.push(nodes(rules));
     lines.extend(shown.iter().filter(|rule| name != ALL || modes(rule) != "disabled").filter_map(cost_of_names));
     let is_outside = |rule: &Value| !rule["service"].is_null() && rule["looks_at"] != "requests";
     if shown.iter().any(is_outside) {
         lines.push(
-            "streamed answers come in pieces of some sentences: the filter looks at each before it goes on".to_owned(),
+            "Streaming responses will arrive in chunks of a few sentences, because the external service scans each \
+             chunk first."
+                .to_owned(),
         );
     }
     let all = || shown.iter().flat_map(|rule| items(&rule["modes"])).map(mode_of);
-    let word = store::written::word(name);
+    let word = store::format::word(name);
     let next = if all().any(|mode| ["redact", "enforce"].contains(&mode)) {
-        "`gateway firewall test TEXT` shows what becomes of a text, `gateway firewall stats` what was found".to_owned()
+        "Run `gateway guardrail test TEXT` to try the rules, or `gateway guardrail stats` to see matches.".to_owned()
     } else if all().any(|mode| mode == "monitor") {
         format!(
-            "it only counts: look at `gateway firewall stats`, then `gateway firewall set {word} redact` or `enforce`"
+            "Matches are only counted. Review them with `gateway guardrail stats`, then run `gateway guardrail set \
+             {word} redact` or `enforce`."
         )
     } else {
-        format!("it does not look: `gateway firewall set {word} monitor` has it count")
+        format!("Nothing is scanned. To start counting matches, run `gateway guardrail set {word} monitor`.")
     };
     lines.push(next);
     lines.join("\n")
@@ -145,8 +157,12 @@ pub(super) fn set(name: &str, rules: &Value) -> String {
 
 pub(super) fn removed(name: &str, left: &Value) -> String {
     let stays = name != ALL && !items(&left["rules"]).is_empty();
-    let what = if stays { "is disabled, as before anybody set it" } else { "removed" };
-    format!("{name}: {what}\n{}", nodes(left))
+    let done = match stays {
+        true => format!("Reset built-in rule \"{name}\" to its default (disabled)."),
+        false if name == ALL => "Deleted all custom rules and disabled the built-in ones.".to_owned(),
+        false => format!("Deleted rule \"{name}\"."),
+    };
+    format!("{done}\n{}", nodes(left))
 }
 
 pub(super) fn settings(rules: &Value) -> String {
@@ -157,18 +173,18 @@ pub(super) fn found(trial: &Value) -> String {
     let found = items(&trial["found"]);
     let mut lines = Vec::new();
     if found.is_empty() {
-        lines.push("nothing was found".to_owned());
+        lines.push("No matches.".to_owned());
     } else {
         let place = |found: &Value| format!("{}-{}", found["begin"], found["end"]);
         let rows = found.iter().map(|found| [cell(&found["rule"]), cell(&found["mode"]), place(found)]);
-        lines.push(table(&["RULE", "MODE", "CHARACTERS"], rows));
+        lines.push(table(&["RULE", "MODE", "POSITION"], rows));
     }
     match trial["refused_by"].as_str() {
-        Some(rule) => lines.push(format!("\nthe request is refused by `{rule}`")),
-        None => lines.push(format!("\nthe model reads:\n{}", trial["text"].as_str().unwrap_or_default())),
+        Some(rule) => lines.push(format!("\nRule \"{rule}\" would block this request.")),
+        None => lines.push(format!("\nThe model would receive:\n{}", trial["text"].as_str().unwrap_or_default())),
     }
     if !items(&trial["not_asked"]).is_empty() {
-        lines.push(format!("\nnot asked, since they are outside: {}", cell(&trial["not_asked"])));
+        lines.push(format!("\nRules that use an external service were not tested: {}", cell(&trial["not_asked"])));
     }
     lines.join("\n")
 }
@@ -187,26 +203,32 @@ pub(super) fn stats(stats: &Value) -> String {
         .collect();
     let span = format!("from {} to {}", cell(&stats["since"]), cell(&stats["until"]));
     if rows.is_empty() && items(&stats["examples"]).is_empty() {
-        return format!("{span} nothing was found; `gateway firewall list` shows which rules look");
+        return format!("No matches {span}. Run `gateway guardrail list` to see which rules are enabled.");
     }
-    let (head, first) = (["OF", "RULE", "MODE", "REQUESTS", "FOUND"], usize::from(!has_whose));
+    let head = ["SCOPE", "RULE", "MODE", "REQUESTS", "MATCHES"];
+    let first = usize::from(!has_whose);
     let rows = rows.iter().map(|row| row[first..].to_vec());
-    format!("{}{}\n\n{span}", table(&head[first..], rows), examples(stats))
+    format!("{}{}\n\nPeriod: {span}", table(&head[first..], rows), examples(stats))
 }
 
-/// What nodes have in their memory of the latest findings.
+/// Formats the examples of recent matches that the nodes keep in memory.
 fn examples(stats: &Value) -> String {
     let all = items(&stats["examples"]);
     let rows = all.iter().map(|one| ["rule", "team", "key", "text"].map(|field| cell(&one[field])));
     let mut text = if all.is_empty() {
         String::new()
     } else {
-        format!("\n\n{}", table(&["RULE", "TEAM", "KEY", "EXAMPLE, MASKED"], rows))
+        format!("\n\n{}", table(&["RULE", "TEAM", "KEY", "MASKED EXAMPLE"], rows))
     };
     if !items(&stats["silent_nodes"]).is_empty() {
-        text += &format!("\n\nwithout the examples of nodes that do not answer: {}", cell(&stats["silent_nodes"]));
+        text += &format!("\n\nExamples are missing from these unresponsive nodes: {}", cell(&stats["silent_nodes"]));
     }
     text
+}
+
+/// Returns a rule's description. Older gateways send only its title.
+fn description(rule: &Value) -> String {
+    cell(rule.get("description").unwrap_or(&rule["title"]))
 }
 
 #[cfg(test)]
@@ -221,39 +243,41 @@ mod tests {
     }
 
     #[test]
-    fn a_change_says_what_holds_where_and_what_to_do_next() {
+    fn a_change_shows_what_is_active_where_and_the_next_step() {
         let text = set("email", &rules("monitor"));
         assert!(text.starts_with(
-            "email: monitor, monitor for team research (e-mail address)\nin force on 1 of 2 nodes\nnode 2: it does not"
+            "email: monitor, monitor for team research (e-mail address)\nActive on 1 of 2 nodes.\nNode 2: it does not"
         ));
         assert!(
-            text.ends_with("look at `gateway firewall stats`, then `gateway firewall set email redact` or `enforce`"),
+            text.ends_with(
+                "with `gateway guardrail stats`, then run `gateway guardrail set email redact` or `enforce`."
+            ),
             "{text}"
         );
-        assert!(set("email", &rules("disabled")).ends_with("`gateway firewall set email monitor` has it count"));
+        assert!(set("email", &rules("disabled")).ends_with("run `gateway guardrail set email monitor`."));
         let mut outside = rules("enforce");
-        assert!(!set("email", &outside).contains("pieces"));
+        assert!(!set("email", &outside).contains("chunks"));
         outside["rules"][0]["service"] = json!({ "url": "http://127.0.0.1:5002" });
-        assert!(set("email", &outside).contains("streamed answers come in pieces"));
+        assert!(set("email", &outside).contains("Streaming responses will arrive in chunks"));
         outside["rules"][0]["looks_at"] = json!("requests");
-        assert!(!set("email", &outside).contains("pieces"));
+        assert!(!set("email", &outside).contains("chunks"));
     }
 
     #[test]
-    fn counts_stand_by_rule_and_by_what_it_did() {
+    fn counts_are_grouped_by_rule_and_action() {
         let count = |requests, found| json!({ "requests": requests, "found": found });
         let text = stats(&json!({ "since": "2026-12-20T00:00:00Z", "until": "2026-12-21T00:00:00Z", "rules": [
             { "rule": "email", "monitor": count(12, 30), "redact": count(2, 2), "enforce": count(0, 0) } ] }));
-        assert_eq!(
-            text,
-            "RULE   MODE     REQUESTS  FOUND\nemail  monitor  12        30\nemail  redact   2         2\n\nfrom 2026-12-20T00:00:00Z to 2026-12-21T00:00:00Z"
-        );
+        let [from, to] = ["2026-12-20T00:00:00Z", "2026-12-21T00:00:00Z"].map(|time| cell(&json!(time)));
+        let rows = "RULE   MODE     REQUESTS  MATCHES\nemail  monitor  12        30\nemail  redact   2         2";
+        assert_eq!(text, format!("{rows}\n\nPeriod: from {from} to {to}"));
     }
 
     #[test]
-    fn a_trial_shows_places_and_what_the_model_reads() {
+    fn a_trial_shows_match_positions_and_the_text_sent_to_the_model() {
         let trial = json!({ "found": [{ "rule": "email", "mode": "redact", "begin": 3, "end": 9 }], "text": "to <EMAIL_0a1b2c>", "refused_by": null });
         let text = found(&trial);
-        assert_eq!(text, "RULE   MODE    CHARACTERS\nemail  redact  3-9\n\nthe model reads:\nto <EMAIL_0a1b2c>");
+        let rows = "RULE   MODE    POSITION\nemail  redact  3-9";
+        assert_eq!(text, format!("{rows}\n\nThe model would receive:\nto <EMAIL_0a1b2c>"));
     }
 }

@@ -1,9 +1,11 @@
-//! `gateway firewall set`. Of two changes at once one is made first; the other is tried again where nobody has touched its rule.
+//! `gateway guardrail set`: changes guardrail rules.
+//!
+//! Of two concurrent changes, one is applied first. The other is retried if its rule has not been modified.
 
 use super::super::Context;
 use super::super::client::Call;
 use super::super::failure::Failure;
-use super::{Scope, shown, word_list};
+use super::{Scope, display, word_list};
 use clap::Args;
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
@@ -11,86 +13,99 @@ use std::path::PathBuf;
 /// The name that stands for all rules.
 pub(super) const ALL: &str = "all";
 
-/// How often a change is tried that others come before.
+/// The maximum number of attempts for a change that conflicts with concurrent changes.
 const TRIES: usize = 10;
+
+const DETECTION: &str = "Detection options";
+const SERVICES: &str = "External guardrail services";
+const SERVICE_OPTIONS: &str = "External service options";
 
 #[derive(Debug, Args)]
 pub(in super::super) struct SetArgs {
-    /// The rule: a built-in one, one of your own, or `all`.
+    /// Name of a built-in or custom rule, or `all` for every rule.
     rule: String,
-    /// What it does with what it finds. A new rule counts, which is `monitor`; `inherit` takes back what was set for a team, key or model.
+    /// Action to take when the rule matches: `monitor` only counts the match, `redact` replaces the matched text with a
+    /// placeholder, and `enforce` blocks the request. Use `inherit` to remove a team, API key or model override. New
+    /// rules default to `monitor`.
     #[arg(value_parser = ["disabled", "monitor", "redact", "enforce", "inherit"])]
     mode: Option<String>,
     #[command(flatten)]
     scope: Scope,
-    /// Find the words or phrases of this file, one in each line.
-    #[arg(long, value_name = "FILE", help_heading = "What it finds")]
+    /// Match the words or phrases in this file, one per line.
+    #[arg(long, value_name = "FILE", help_heading = DETECTION)]
     words: Option<PathBuf>,
-    /// Find what matches a regular expression.
-    #[arg(long, help_heading = "What it finds")]
+    /// Match this regular expression.
+    #[arg(long, help_heading = DETECTION)]
     pattern: Option<String>,
-    /// A match of the pattern has at most so many bytes: so much of an answer may be held back until it is decided.
-    #[arg(long, value_name = "BYTES", help_heading = "What it finds")]
+    /// Maximum length in bytes of the text that --pattern can match. The gateway may buffer up to this many bytes of a
+    /// streaming response.
+    #[arg(long, value_name = "BYTES", help_heading = DETECTION)]
     longest: Option<u64>,
-    /// Ask a service that speaks the generic guardrail interface of LiteLLM.
-    #[arg(long, value_name = "URL", help_heading = "What it finds")]
+    /// Use a service that implements LiteLLM's generic guardrail API.
+    #[arg(long, value_name = "URL", help_heading = SERVICES)]
     guardrail: Option<String>,
-    /// Ask Presidio's analyzer.
-    #[arg(long, value_name = "URL", help_heading = "What it finds")]
+    /// Use the Presidio analyzer at this URL.
+    #[arg(long, value_name = "URL", help_heading = SERVICES)]
     presidio: Option<String>,
-    /// Ask tokligence-names for names, places, addresses, birth dates and document numbers.
-    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "http://127.0.0.1:5002", help_heading = "What it finds")]
+    /// Use `tokligence-names`, the gateway's named-entity recognition (NER) service, to detect names, places,
+    /// addresses, birth dates and document numbers.
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "http://127.0.0.1:5002", help_heading = SERVICES)]
     names: Option<String>,
-    /// Ask Azure's Prompt Shields, at the endpoint of a Content Safety resource.
-    #[arg(long, value_name = "URL", help_heading = "What it finds")]
+    /// Use Azure Prompt Shields. Pass the endpoint URL of your Content Safety resource.
+    #[arg(long, value_name = "URL", help_heading = SERVICES)]
     prompt_shields: Option<String>,
-    /// Ask a guardrail of Bedrock.
-    #[arg(long, value_name = "ARN", help_heading = "What it finds")]
+    /// Use the Amazon Bedrock guardrail with this ARN.
+    #[arg(long, value_name = "ARN", help_heading = SERVICES)]
     bedrock_guardrail: Option<String>,
-    /// Ask OpenAI's moderation.
-    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "https://api.openai.com/v1", help_heading = "What it finds")]
+    /// Use the OpenAI moderation API.
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = "https://api.openai.com/v1", help_heading = SERVICES)]
     openai_moderation: Option<String>,
-    /// The version of Bedrock's guardrail; DRAFT unless it is named.
-    #[arg(long, value_name = "VERSION", help_heading = "Filters outside")]
+    /// Version of the Bedrock guardrail [default: DRAFT].
+    #[arg(long, value_name = "VERSION", help_heading = SERVICE_OPTIONS)]
     guardrail_version: Option<String>,
-    /// Another address of the service, as a private endpoint of Bedrock.
-    #[arg(long, value_name = "URL", help_heading = "Filters outside")]
+    /// Custom URL for the service, e.g. a private Bedrock endpoint.
+    #[arg(long, value_name = "URL", help_heading = SERVICE_OPTIONS)]
     service_url: Option<String>,
-    /// How much text of one request tokligence-names reads that it has not seen before; 150000 unless it is named.
-    #[arg(long, value_name = "CHARACTERS", help_heading = "Filters outside")]
+    /// Maximum number of characters that the name detection service (--names) scans per request. Lines that it already
+    /// scanned in earlier requests do not count toward this limit. Defaults to 150,000.
+    #[arg(long, value_name = "CHARACTERS", help_heading = SERVICE_OPTIONS)]
     new_characters: Option<u64>,
-    /// What becomes of a request with more: it is refused, unless the rest may pass unread.
-    #[arg(long, value_parser = ["pass", "refuse"], help_heading = "Filters outside")]
+    /// What to do when a request exceeds the --new-characters limit. `refuse` (the default) rejects the request. `pass`
+    /// scans up to the limit and forwards the remaining text without scanning it.
+    #[arg(long, value_parser = ["pass", "refuse"], help_heading = SERVICE_OPTIONS)]
     beyond: Option<String>,
-    /// Kinds that Presidio or tokligence-names is to find, as PERSON.
-    #[arg(long = "entity", value_name = "KIND", help_heading = "Filters outside")]
+    /// Entity type to detect, e.g. PERSON. Applies to --presidio and --names. Can be repeated.
+    #[arg(long = "entity", value_name = "TYPE", help_heading = SERVICE_OPTIONS)]
     entities: Vec<String>,
-    /// The language of texts, for Presidio.
-    #[arg(long, help_heading = "Filters outside")]
+    /// Language of the text that Presidio analyzes, e.g. en.
+    #[arg(long, help_heading = SERVICE_OPTIONS)]
     language: Option<String>,
-    /// Findings of Presidio or tokligence-names with a lower score do not count.
-    #[arg(long, value_name = "PERCENT", help_heading = "Filters outside")]
+    /// Minimum confidence score required for a match, as a percentage. Applies to --presidio and --names.
+    #[arg(long, value_name = "PERCENT", help_heading = SERVICE_OPTIONS)]
     score: Option<u64>,
-    /// The service's key, as env:NAME or file:PATH, which each node reads.
-    #[arg(long, value_name = "SOURCE", help_heading = "Filters outside")]
+    /// Where each node reads the service's API key from: an environment variable (env:NAME) or a file (file:PATH).
+    #[arg(long, value_name = "SOURCE", help_heading = SERVICE_OPTIONS)]
     service_key: Option<String>,
-    /// How long the service may take, as in 500ms.
-    #[arg(long, value_parser = humantime::parse_duration, help_heading = "Filters outside")]
+    /// Timeout for calls to the service, e.g. 500ms.
+    #[arg(long, value_parser = humantime::parse_duration, help_heading = SERVICE_OPTIONS)]
     deadline: Option<std::time::Duration>,
-    /// Tell the service who calls.
-    #[arg(long, value_name = "YES", help_heading = "Filters outside")]
+    /// Whether to send the caller's identity to the service.
+    #[arg(long, value_name = "BOOL", help_heading = SERVICE_OPTIONS)]
     send_identity: Option<bool>,
-    /// Only matches count that have one of these words shortly before them.
-    #[arg(long, value_name = "WORD")]
+    /// Count a match only if this keyword appears shortly before the matched text. Can be repeated.
+    #[arg(long, value_name = "WORD", help_heading = DETECTION)]
     near: Vec<String>,
-    /// Texts that are no match; one with `*` at its begin or end is the end or begin of some.
-    #[arg(long, value_name = "TEXT")]
+    /// Text to exclude from matching (an allowlist entry). The text can start or end with a `*` wildcard, e.g.
+    /// '*@example.com'.
+    #[arg(long, value_name = "TEXT", help_heading = DETECTION)]
     allow: Vec<String>,
-    /// Where it looks: at both, unless it is a filter outside, which looks at requests.
-    #[arg(long, value_parser = ["both", "requests", "answers"])]
+    /// Whether to scan requests, model responses (`answers`) or both. Defaults to `requests` for rules that use an
+    /// external service, and to `both` for all other rules.
+    #[arg(long, value_parser = ["both", "requests", "answers"], help_heading = DETECTION)]
     looks_at: Option<String>,
-    /// What becomes of requests with pictures, PDFs and files that nobody can read, where a rule in `enforce` covers them.
-    #[arg(long, value_parser = ["pass", "refuse"])]
+    /// Whether to allow (`pass`) or reject (`refuse`) requests with content that cannot be scanned, such as images and
+    /// PDFs. This setting applies only when a rule is in `enforce` mode.
+    #[arg(long, value_parser = ["pass", "refuse"], help_heading = DETECTION)]
     unreadable: Option<String>,
 }
 
@@ -124,8 +139,9 @@ pub(super) async fn run(context: &Context, args: SetArgs) -> Result<(), Failure>
     let body = args.body(list.map(|list| list.words));
     let set = set(context, &args.rule, body).await?;
     context.output.show(&set, |set| {
-        let head = head.map(|head| format!("the first line, `{head}`, was taken for the head of the list\n"));
-        head.unwrap_or_default() + &shown::set(&args.rule, set)
+        let head =
+            head.map(|head| format!("Skipped the first line, \"{head}\", because it looks like a column header.\n"));
+        head.unwrap_or_default() + &display::set(&args.rule, set)
     })
 }
 
@@ -142,7 +158,8 @@ async fn set(context: &Context, rule: &str, mut body: Value) -> Result<Value, Fa
                 }
                 if !still_fits(rule, &before, &now) {
                     let said = format!(
-                        "somebody else has just changed `{rule}`: look at `gateway firewall list`, and try again"
+                        "Someone else just changed rule \"{rule}\". Review it with `gateway guardrail list`, then \
+                         try again."
                     );
                     return Err(Failure::Conflict(said));
                 }
@@ -155,7 +172,7 @@ async fn set(context: &Context, rule: &str, mut body: Value) -> Result<Value, Fa
     context.client.json(Call::put(&["firewall", "rules", rule], &body)).await
 }
 
-/// Whether a rule is what it was when its change was thought of.
+/// Returns whether a rule is unchanged since the change to it was prepared.
 fn still_fits(rule: &str, before: &Value, now: &Value) -> bool {
     let of = |rules: &Value| rules["rules"].as_array()?.iter().find(|one| one["name"] == rule).cloned();
     rule == ALL || of(before) == of(now)
@@ -166,9 +183,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_fits_while_nobody_has_touched_its_rule() {
+    fn a_change_applies_while_its_rule_is_unmodified() {
         let rules = |email: &str, card: &str| json!({ "rules": [{ "name": "email", "mode": email }, { "name": "card", "mode": card }] });
-        let (before, now) = (rules("monitor", "monitor"), rules("monitor", "redact"));
+        let before = rules("monitor", "monitor");
+        let now = rules("monitor", "redact");
         assert!(
             still_fits("email", &before, &now) && still_fits("new", &before, &now) && still_fits(ALL, &before, &now)
         );

@@ -1,28 +1,29 @@
-//! Reads a list of words as people save it: with whatever tool, a word or phrase in each line, perhaps as a table of one column.
+//! Reads a word list saved by any tool: one word or phrase per line, optionally as a single-column table.
 
 use super::super::failure::Failure;
 use super::super::sheet;
 use std::path::Path;
 
-/// What the only column of such a table is called. Any other first line is a word.
+/// The recognized column headers. Any other first line is treated as a word.
 const HEADS: [&str; 13] = [
     "word", "words", "term", "terms", "phrase", "phrases", "keyword", "keywords", "name", "names", "value", "values",
     "text",
 ];
 
-/// Words, and the first line where that is none of them.
+/// The words of a list, and its header line if it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct WordList {
     pub(super) words: Vec<String>,
     pub(super) head: Option<String>,
 }
 
-/// Reads a file.
+/// Reads a word list from a file.
 ///
 /// # Errors
-/// Says what is wrong with it, and where.
+///
+/// Returns an error if the file cannot be read or is invalid. The error describes the problem and its location.
 pub(super) fn read(file: &Path) -> Result<WordList, Failure> {
-    let wrong = |why: String| Failure::Usage(format!("{}: {why}", file.display()));
+    let wrong = |why: String| Failure::Usage(format!("Cannot read the word list {}: {why}.", file.display()));
     let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
     parse(&text(&bytes).map_err(wrong)?).map_err(wrong)
 }
@@ -30,10 +31,10 @@ pub(super) fn read(file: &Path) -> Result<WordList, Failure> {
 fn text(bytes: &[u8]) -> Result<String, String> {
     if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) || std::str::from_utf8(bytes).is_ok() {
         let text = sheet::decoded(bytes)?;
-        return if text.contains('\0') { Err("it is no text".to_owned()) } else { Ok(text) };
+        return if text.contains('\0') { Err("it is not a text file".to_owned()) } else { Ok(text) };
     }
     if bytes.contains(&0) {
-        return Err("it is no text: save it as UTF-8".to_owned());
+        return Err("it is not a text file; save it as UTF-8 text".to_owned());
     }
     sheet::western(bytes)
 }
@@ -41,18 +42,18 @@ fn text(bytes: &[u8]) -> Result<String, String> {
 fn parse(text: &str) -> Result<WordList, String> {
     let mut words = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        // Empty columns beside the words.
+        // Remove empty columns next to the words.
         let cell = line.trim_matches([' ', '\t', ';', ',', '\u{a0}']);
         let quoted = cell.strip_prefix('"').and_then(|cell| cell.strip_suffix('"'));
         let word = quoted.map_or_else(|| cell.to_owned(), |cell| cell.replace("\"\"", "\""));
         if quoted.is_none() && word.contains(['\t', ';']) {
-            return Err(format!("line {number} has several columns: save the one with the words alone"));
+            return Err(format!("line {number} has several columns; keep only the column with the words"));
         }
         words.extend(Some(word.trim().to_owned()).filter(|word| !word.is_empty()));
     }
     let is_head = words.len() > 1 && HEADS.contains(&words[0].to_lowercase().as_str());
     let head = is_head.then(|| words.remove(0));
-    if words.is_empty() { Err("it has no words".to_owned()) } else { Ok(WordList { words, head }) }
+    if words.is_empty() { Err("the file contains no words".to_owned()) } else { Ok(WordList { words, head }) }
 }
 
 #[cfg(test)]
@@ -86,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_one_column_may_have_a_head_quotes_and_empty_columns() {
+    fn a_single_column_table_may_have_a_header_quotes_and_empty_columns() {
         let table = list(b"Term;;\n\"Falcon \"\"X\"\"; the second\";;\nOstwind;;\n").unwrap();
         assert_eq!(table.head.as_deref(), Some("Term"));
         assert_eq!(table.words, ["Falcon \"X\"; the second", "Ostwind"]);
@@ -95,9 +96,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_list_of_words_is_told() {
+    fn an_invalid_word_list_is_reported() {
         assert!(list(b"a\nFalcon;secret\n").unwrap_err().starts_with("line 2 has several columns"));
-        assert_eq!(list(b"\n ;; \n"), Err("it has no words".to_owned()));
+        assert_eq!(list(b"\n ;; \n"), Err("the file contains no words".to_owned()));
         assert!(list(b"PK\x03\x04\0\0\xff").is_err());
     }
 }

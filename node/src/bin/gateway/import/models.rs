@@ -1,12 +1,13 @@
-//! Models of a LiteLLM proxy, from its file and its pages, as tables of `provider.local`; with their other names, fallbacks and prices.
+//! Converts the models from a LiteLLM proxy's file and admin UI to `provider.local` tables, along with their aliases,
+//! fallbacks and prices.
 
 use super::providers::{Destination, Skipped, destination};
+use super::report::Verdicts;
 use super::source::Source;
-use super::verdicts::Verdicts;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
-/// Settings of a deployment that say how LiteLLM itself works.
+/// The deployment settings that configure LiteLLM's own behavior.
 const OF_LITELLM: [&str; 11] = [
     "max_retries",
     "num_retries",
@@ -21,19 +22,19 @@ const OF_LITELLM: [&str; 11] = [
     "order",
 ];
 
-/// All that concerns models.
+/// The imported models and their related settings.
 #[derive(Debug, Default)]
 pub(super) struct Models {
-    /// Tables of `provider.local`, by name.
+    /// The `provider.local` tables, by model name.
     pub(super) tables: BTreeMap<String, Map<String, Value>>,
     pub(super) aliases: BTreeMap<String, String>,
-    /// Prices that the proxy has of its own, as the route of prices takes them.
+    /// The proxy's custom prices, in the format of the prices route.
     pub(super) prices: BTreeMap<String, Value>,
-    /// Models by the group that keys may name in their place.
+    /// The models in each access group. A key can list a group in place of its models.
     pub(super) groups: BTreeMap<String, Vec<String>>,
 }
 
-/// One way to a model.
+/// One LiteLLM deployment that serves a model.
 struct Deployment {
     params: Map<String, Value>,
     info: Map<String, Value>,
@@ -67,7 +68,7 @@ impl Models {
                     only
                 }
                 _ => {
-                    // How long a request may take is the model's to say.
+                    // The request timeout is set per model, not per target.
                     let longest =
                         targets.iter_mut().filter_map(|target| target.remove("max_request_ms")?.as_u64()).max();
                     let cap =
@@ -86,7 +87,7 @@ impl Models {
         models
     }
 
-    /// The names that a key may use, where it says such of LiteLLM; nothing for all models.
+    /// Expands a key's LiteLLM model list into the model names that it can use. An empty list allows all models.
     pub(super) fn allowed(&self, named: &[String]) -> Vec<String> {
         let mut allowed = Vec::new();
         for name in named {
@@ -100,12 +101,13 @@ impl Models {
     }
 
     fn price(&mut self, name: &str, deployment: &Deployment, of: &str, said: &mut Verdicts) {
-        // Both places are read; a price of the deployment itself counts first.
+        // A price in the deployment's parameters takes precedence over one in its model info.
         let cost = |field: &str| {
             [&deployment.params, &deployment.info].into_iter().find_map(|table| table.get(field)?.as_f64())
         };
         let per_1k = |cost: f64| (cost * 1e12).round() as u64;
-        let (input, output) = (cost("input_cost_per_token"), cost("output_cost_per_token"));
+        let input = cost("input_cost_per_token");
+        let output = cost("output_cost_per_token");
         let (Some(input), Some(output)) = (input, output) else { return };
         let mut price = json!({ "input_nano_usd_per_1k": per_1k(input), "output_nano_usd_per_1k": per_1k(output) });
         for (there, here) in [
@@ -118,19 +120,25 @@ impl Models {
         }
         let known = self.prices.entry(name.to_owned()).or_insert_with(|| price.clone());
         match *known == price {
-            true => said.exact(of, "input_cost_per_token", "its price"),
-            false => said.near(of, "input_cost_per_token", "a model has one price here: that of its first deployment"),
+            true => said.exact(of, "input_cost_per_token", "Imported as the model's price"),
+            false => said.near(
+                of,
+                "input_cost_per_token",
+                "Each model has a single price, so the price of the first deployment is used",
+            ),
         }
     }
 
     fn fall_back(&mut self, source: &Source, said: &mut Verdicts) {
-        let (router, settings) = (source.section("router_settings"), source.section("litellm_settings"));
+        let router = source.section("router_settings");
+        let settings = source.section("litellm_settings");
         let lists = |field: &str| {
             let lists = router.get(field).or_else(|| settings.get(field)).and_then(Value::as_array).cloned();
             let tables = lists.unwrap_or_default().into_iter().filter_map(|one| one.as_object().cloned());
             tables.flatten().map(|(name, others)| (name, texts(&others))).collect::<BTreeMap<_, _>>()
         };
-        let (own, long) = (lists("fallbacks"), lists("context_window_fallbacks"));
+        let own = lists("fallbacks");
+        let long = lists("context_window_fallbacks");
         let of_all = texts(
             router.get("default_fallbacks").or_else(|| settings.get("default_fallbacks")).unwrap_or(&Value::Null),
         );
@@ -150,15 +158,20 @@ impl Models {
                     &of,
                     "context_window_fallbacks",
                     format!(
-                        "`gateway model set {} --set max_context_length=N` says from which length on {other} is asked",
-                        store::written::word(name)
+                        "Run `gateway model update {} --set max_context_length=N` to set the length above which \
+                         requests go to \"{other}\"",
+                        store::format::word(name)
                     ),
                 );
                 table.insert("larger_model".to_owned(), other.as_str().into());
             }
         }
         if router.contains_key("content_policy_fallbacks") {
-            said.left_out("the proxy", "content_policy_fallbacks", "a refusal of a provider goes to the client");
+            said.left_out(
+                "the proxy",
+                "content_policy_fallbacks",
+                "Not supported. A provider's content policy error is returned to the client",
+            );
         }
     }
 
@@ -170,27 +183,34 @@ impl Models {
         }
     }
 
-    /// Another name of a model that one team or one key has there.
+    /// Imports a model alias, such as one that belongs to a team or key. Returns whether the alias was added.
     pub(super) fn alias(&mut self, of: &str, alias: &str, model: &str, said: &mut Verdicts) -> bool {
         let is_taken = self.tables.contains_key(alias) || self.aliases.get(alias).is_some_and(|known| known != model);
         if is_taken || !self.tables.contains_key(model) {
             said.by_hand(
                 of,
                 "aliases",
-                format!("`{alias}` cannot stand for `{model}`: it is the name of another model, or that is not served"),
+                format!(
+                    "Cannot create alias \"{alias}\" for \"{model}\". The name is already in use, or the model \
+                         was not imported"
+                ),
             );
             return false;
         }
         self.aliases.insert(alias.to_owned(), model.to_owned());
         match of {
             "the proxy" => said.exact(of, "model_group_alias", "aliases"),
-            _ => said.near(of, "aliases", format!("`{alias}` stands for `{model}` for everybody who may use it")),
+            _ => said.near(
+                of,
+                "aliases",
+                format!("Alias \"{alias}\" for \"{model}\" is global, so everyone with access to the model can use it"),
+            ),
         }
         true
     }
 }
 
-/// All deployments by the model that they serve: those of the file, and those that were made in the proxy's pages.
+/// Returns all deployments from the proxy's file and admin UI, grouped by model.
 fn deployments(source: &Source, said: &mut Verdicts) -> BTreeMap<String, Vec<Deployment>> {
     let mut all: BTreeMap<String, Vec<Deployment>> = BTreeMap::new();
     let table = |value: &Value| value.as_object().cloned().unwrap_or_default();
@@ -202,15 +222,21 @@ fn deployments(source: &Source, said: &mut Verdicts) -> BTreeMap<String, Vec<Dep
         let name = row["model_name"].as_str().unwrap_or_default();
         let of = format!("model {name}");
         if row["blocked"] == true {
-            said.left_out(&of, "blocked", "it is not served there either");
+            said.left_out(&of, "blocked", "The model is blocked in LiteLLM");
             continue;
         }
         let Some(params) = decrypted(source, &row["litellm_params"]) else {
-            let why = if source.has_salt() { "another key sealed it" } else { "the key is not known here" };
+            let why = if source.has_salt() {
+                "The deployment was encrypted with a different key"
+            } else {
+                "The deployment is encrypted"
+            };
             said.by_hand(
                 &of,
                 "litellm_params",
-                format!("{why}: set LITELLM_SALT_KEY (or LITELLM_MASTER_KEY, without one), and import again"),
+                format!(
+                    "{why}. Set LITELLM_SALT_KEY (or LITELLM_MASTER_KEY if LiteLLM has no salt key) and import again"
+                ),
             );
             continue;
         };
@@ -247,7 +273,7 @@ fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<Stri
         let values = values.ok_or_else(|| Skipped {
             field: "litellm_credential_name",
             reason: format!(
-                "The credential `{name}` cannot be read. Import again with --database and LITELLM_SALT_KEY"
+                "The credential \"{name}\" cannot be read. Import again with `--database` and LITELLM_SALT_KEY"
             ),
         })?;
         params.extend(values.into_iter().filter(|(_, value)| !value.is_null()));
@@ -262,7 +288,7 @@ fn effective_params(source: &Source, deployment: &Deployment) -> Result<Map<Stri
     Ok(params)
 }
 
-/// A deployment as a target; none where it cannot be one.
+/// Converts a deployment to a target. Returns `None` if it cannot be imported.
 fn target(
     source: &Source,
     deployment: &Deployment,
@@ -282,13 +308,17 @@ fn target(
         said.near(of, "api_base", note);
     }
     if provider.name == "azure" {
-        let command = format!("gateway model test {}", store::written::word(label));
-        said.near(of, "api_version", format!("Azure's `v1` address needs none; `{command}` tries it"));
+        let command = format!("gateway model test {}", store::format::word(label));
+        said.near(
+            of,
+            "api_version",
+            format!("Azure's `v1` endpoint needs no API version. Run `{command}` to check it"),
+        );
     }
     let dialect = provider.dialect();
-    said.exact(of, "model", format!("{dialect} at its address"));
+    said.exact(of, "model", format!("Uses the {dialect} API format"));
     let mut target = Map::from_iter([("dialect".to_owned(), dialect.into()), ("base_url".to_owned(), url.into())]);
-    // A pattern asks for what stood in the place of the star.
+    // Without `upstream_model`, a wildcard model requests the name that matched the wildcard.
     if model != label {
         target.insert("upstream_model".to_owned(), model.into());
     }
@@ -297,16 +327,18 @@ fn target(
     match key {
         Ok(key) if key.is_empty() => {}
         Ok(key) => {
-            said.exact(of, "api_key", "sealed, and shown nowhere");
+            said.exact(of, "api_key", "Stored encrypted and never displayed");
             target.insert("api_key".to_owned(), key.into());
         }
         Err(variable) => {
             let name = deployment.info.get("id").and_then(Value::as_str).unwrap_or(label);
-            let name = store::written::word(name);
+            let name = store::format::word(name);
             said.by_hand(
                 of,
                 "api_key",
-                format!("{variable} is not set here: `gateway target key set {name}` asks for it"),
+                format!(
+                    "{variable} is not set. Run `gateway model target key set {name}` to enter the provider API key"
+                ),
             );
         }
     }
@@ -314,7 +346,7 @@ fn target(
     Some(target)
 }
 
-/// Limits and times of a deployment.
+/// Imports a deployment's limits and timeouts.
 fn numbers(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &str, said: &mut Verdicts) {
     for (there, value) in params {
         let number = value.as_f64().unwrap_or(0.0);
@@ -335,13 +367,13 @@ fn numbers(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &st
             name if name.contains("_cost") => continue,
             name if OF_LITELLM.contains(&name) => {
                 if !matches!(value, Value::Bool(false)) && name != "litellm_credential_name" {
-                    said.left_out(of, name, "the gateway tries again by itself, and elsewhere");
+                    said.left_out(of, name, "Not needed. The gateway uses its own retry and failover settings");
                 }
                 continue;
             }
             name => {
                 if !value.is_null() && *value != Value::Bool(false) {
-                    said.left_out(of, name, "no counterpart: clients may send it with their requests");
+                    said.left_out(of, name, "No equivalent setting. Clients can send this parameter with each request");
                 }
                 continue;
             }
@@ -353,32 +385,53 @@ fn numbers(params: &Map<String, Value>, target: &mut Map<String, Value>, of: &st
     }
 }
 
-/// What concerns the proxy as a whole.
+/// Reports the proxy-wide settings.
 fn settings(source: &Source, said: &mut Verdicts) {
     for (section, field, here) in [
         (
             "litellm_settings",
             "max_budget",
-            "no budget holds for all at once: give one to each team (`gateway quota set team:NAME --budget-usd N`)",
+            "There is no gateway-wide budget. Set one for each team with `gateway quota set team:NAME --budget-usd \
+             USD`",
         ),
-        ("litellm_settings", "success_callback", "usage rows, traces and metrics: docs/operations.md"),
-        ("litellm_settings", "callbacks", "usage rows, traces and metrics: docs/operations.md"),
-        ("litellm_settings", "guardrails", "`gateway firewall list`: docs/firewall.md"),
-        ("general_settings", "alerting", "`quotas.alert_url`: docs/limits.md"),
+        (
+            "litellm_settings",
+            "success_callback",
+            "Use request logs, traces and metrics instead. See docs/observability/overview.md",
+        ),
+        (
+            "litellm_settings",
+            "callbacks",
+            "Use request logs, traces and metrics instead. See docs/observability/overview.md",
+        ),
+        (
+            "litellm_settings",
+            "guardrails",
+            "Set up guardrails with `gateway guardrail set`. See docs/guardrails/overview.md",
+        ),
+        ("general_settings", "alerting", "Set `quotas.alert_url` to your webhook. See docs/observability/alerts.md"),
     ] {
         if source.section(section).get(field).is_some_and(|value| !value.is_null()) {
             said.by_hand("the proxy", field, here);
         }
     }
     for (section, field, here) in [
-        ("general_settings", "master_key", "it stays behind: the admin key of this gateway is its own"),
-        ("router_settings", "routing_strategy", "conversations stay at their target; others are shared out by weight"),
-        ("router_settings", "num_retries", "the gateway tries again by itself, and elsewhere"),
-        ("router_settings", "allowed_fails", "circuits open after three failures in a row"),
-        ("router_settings", "cooldown_time", "circuits try again after 30 s"),
-        ("litellm_settings", "drop_params", "what a provider does not know is left out of translated requests"),
-        ("litellm_settings", "request_timeout", "600 s, as long as SDKs wait"),
-        ("litellm_settings", "cache", "there is no cache of answers yet"),
+        ("general_settings", "master_key", "This gateway has its own admin key"),
+        (
+            "router_settings",
+            "routing_strategy",
+            "Requests are balanced by weight, and each conversation stays on the same target",
+        ),
+        ("router_settings", "num_retries", "Not needed. The gateway uses its own retry and failover settings"),
+        ("router_settings", "allowed_fails", "Circuit breakers open after three consecutive failures"),
+        ("router_settings", "cooldown_time", "An open circuit breaker retries the target after 30 s"),
+        (
+            "litellm_settings",
+            "drop_params",
+            "Parameters that the provider does not support are dropped from translated requests",
+        ),
+        ("litellm_settings", "request_timeout", "The default timeout is 600 s, the same as in the provider SDKs"),
+        ("litellm_settings", "cache", "Enable response caching for a team or API key with `gateway cache on`"),
     ] {
         if source.section(section).get(field).is_some_and(|value| !value.is_null()) {
             said.left_out("the proxy", field, here);

@@ -155,7 +155,7 @@ fn text(source: &Source, table: &Map<String, Value>, field: &'static str) -> Res
             Err(skipped(field, format!("`{field}` is empty or is not a string. Fix it and import again")))
         }
         Ok(text) => Ok(Some(text.trim().to_owned())),
-        Err(variable) => Err(skipped(field, format!("{variable} is not set here. Set it and import again"))),
+        Err(variable) => Err(skipped(field, format!("{variable} is not set. Set it and import again"))),
     }
 }
 
@@ -180,7 +180,8 @@ fn implied_provider(model: &str, has_url: bool) -> Result<&'static str, Skipped>
         _ => Err(skipped(
             "model",
             format!(
-                "The provider of `{model}` is unknown. Add a prefix such as `openai/`, or an `api_base`, and import again"
+                "The provider of \"{model}\" is unknown. Add a prefix such as `openai/`, or an `api_base`, and \
+                 import again"
             ),
         )),
     }
@@ -190,11 +191,13 @@ fn unsupported(name: &str, label: &str) -> Skipped {
     let clouds = [("vertex_ai", "google"), ("azure_ai", "azure"), ("bedrock", "aws")];
     let reason = match clouds.into_iter().find(|(prefix, _)| name.starts_with(prefix)) {
         Some((_, auth)) => format!(
-            "Add the model with `gateway model add {} --auth {auth}`, its upstream name and its region. See docs/clouds.md",
-            store::written::word(label)
+            "Create the model with `gateway model create {} --auth {auth}`, adding its upstream name and region. \
+             See docs/providers/cloud-identity.md",
+            store::format::word(label)
         ),
         None => format!(
-            "The provider `{name}` cannot be imported. If it is OpenAI-compatible, add the model with `gateway model add`"
+            "Provider \"{name}\" cannot be imported. If it is OpenAI-compatible, add the model with `gateway model \
+             create`"
         ),
     };
     skipped("model", reason)

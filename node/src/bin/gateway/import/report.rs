@@ -1,4 +1,5 @@
-//! What becomes of each field of another gateway: the same here, nearly the same, something to do by hand, or nothing.
+//! Records the outcome for each field of the other gateway: imported exactly, imported approximately, in need of manual
+//! work, or skipped.
 
 use crate::output::table;
 use serde::Serialize;
@@ -15,26 +16,26 @@ pub(super) enum Fate {
 impl Fate {
     fn shown(self) -> &'static str {
         match self {
-            Self::ByHand => "by hand",
-            Self::Near => "near",
-            Self::LeftOut => "left out",
+            Self::ByHand => "manual",
+            Self::Near => "approximate",
+            Self::LeftOut => "skipped",
             Self::Exact => "exact",
         }
     }
 }
 
-/// What becomes of one field.
+/// The import outcome of one field.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct Verdict {
     fate: Fate,
-    /// Whose it is, as `key support-bot`.
+    /// The owner of the field, e.g. `key support-bot`.
     of: String,
     field: String,
-    /// What it is here, or what to do.
+    /// The gateway's equivalent of the field, or the action to take.
     here: String,
 }
 
-/// All of them.
+/// The import outcomes of all fields.
 #[derive(Debug, Default, Serialize)]
 #[serde(transparent)]
 pub(super) struct Verdicts(Vec<Verdict>);
@@ -60,7 +61,8 @@ impl Verdicts {
         self.add(Fate::LeftOut, of, field, here);
     }
 
-    /// A table of what is not the same, and how much is. What is said of many in the same words stands there once.
+    /// Formats a table of the fields that were not imported exactly, and counts those that were. Identical outcomes
+    /// share one row.
     pub(super) fn shown(&self) -> String {
         let count = |fate| self.0.iter().filter(|one| one.fate == fate).count();
         let mut others: Vec<&Verdict> = self.0.iter().filter(|one| one.fate != Fate::Exact).collect();
@@ -76,13 +78,17 @@ impl Verdicts {
             match names.matches(", ").count() {
                 _ if names.is_empty() => names.push_str(&one.of),
                 0..3 => names.push_str(&format!(", {}", one.of)),
-                3 => names.push_str(", .."),
+                3 => names.push_str(", ..."),
                 _ => {}
             }
         }
         let fates = [Fate::Exact, Fate::Near, Fate::ByHand, Fate::LeftOut];
         let sums: Vec<String> = fates.into_iter().map(|fate| format!("{} {}", count(fate), fate.shown())).collect();
-        let sums = format!("fields: {}", sums.join(", "));
-        if rows.is_empty() { sums } else { format!("{}\n\n{sums}", table(&["", "OF", "THERE", "HERE"], rows)) }
+        let sums = format!("Settings: {}", sums.join(", "));
+        if rows.is_empty() {
+            sums
+        } else {
+            format!("{}\n\n{sums}", table(&["RESULT", "APPLIES TO", "LITELLM SETTING", "NOTES"], rows))
+        }
     }
 }

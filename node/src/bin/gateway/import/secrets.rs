@@ -1,7 +1,9 @@
-//! Opens what LiteLLM has sealed in its database: each text by itself, with a key that is the SHA-256 of the proxy's salt key.
+//! Decrypts the values in LiteLLM's database. Each value is encrypted separately, with the SHA-256 hash of the proxy's
+//! salt key.
 //!
-//! Two forms stand side by side. The older one is a box of NaCl, XSalsa20 and Poly1305, behind its nonce; the newer one begins with `v2:gcm:` and is
-//! AES-256-GCM. Source: `litellm/proxy/common_utils/encrypt_decrypt_utils.py`, litellm 1.108.
+//! Two formats coexist. The older format is a nonce followed by a `NaCl` box (`XSalsa20` and Poly1305). The newer
+//! format starts with `v2:gcm:` and uses AES-256-GCM. Source: `litellm/proxy/common_utils/encrypt_decrypt_utils.py`,
+//! litellm 1.108.
 
 use base64::Engine;
 use base64::alphabet::URL_SAFE;
@@ -18,7 +20,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// The key of a proxy.
+/// The encryption key of a proxy.
 pub(super) struct Salt([u8; 32]);
 
 impl std::fmt::Debug for Salt {
@@ -28,12 +30,12 @@ impl std::fmt::Debug for Salt {
 }
 
 impl Salt {
-    /// That of a salt key, or of a master key where there is none.
+    /// Derives the encryption key from the salt key, or from the master key if the proxy has no salt key.
     pub(super) fn of(secret: &str) -> Self {
         Self(Sha256::digest(secret).into())
     }
 
-    /// A text that was sealed with it; nothing where it was another one.
+    /// Decrypts a value. Returns `None` if it was not encrypted with this key.
     pub(super) fn open(&self, sealed: &str) -> Option<String> {
         let plain = match sealed.strip_prefix(NEWER) {
             Some(sealed) => self.open_newer(&BASE64.decode(sealed).ok()?)?,
@@ -60,9 +62,9 @@ impl Salt {
 mod tests {
     use super::*;
 
-    /// What a LiteLLM proxy wrote that was made for this.
+    /// The ciphertexts come from a LiteLLM proxy that was set up for this test.
     #[test]
-    fn both_forms_are_opened_with_the_right_key_alone() {
+    fn both_formats_decrypt_only_with_the_right_key() {
         let salt = Salt::of("sk-fixture-salt-1");
         for (sealed, plain) in [
             ("wlpaiRj2OqyKkyi3ySOgM5_qaxpygRLkVKdIdQdrkydyXciygXpb3swlJu91TFLzapWuCOaJKnDh", "openai/gpt-5-nano"),

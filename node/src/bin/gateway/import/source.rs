@@ -1,6 +1,6 @@
-//! What there is of a LiteLLM proxy: its file, its database, and the secrets by which that is read.
+//! Reads a LiteLLM proxy's configuration file and database, and the secrets needed to decrypt them.
 //!
-//! Source of all shapes: litellm 1.108, a database that it wrote itself.
+//! Source of all formats: a database written by litellm 1.108.
 
 use super::secrets::Salt;
 use super::yaml_limits::ExpandedSize;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// The tables that say something of who may do what; LiteLLM has some eighty others.
+/// The tables that are relevant to access control. LiteLLM has about eighty others.
 const TABLES: [&str; 14] = [
     "LiteLLM_VerificationToken",
     "LiteLLM_DeprecatedVerificationToken",
@@ -28,13 +28,13 @@ const TABLES: [&str; 14] = [
     "LiteLLM_DailyUserSpend",
 ];
 
-/// How a value says that it stands in the environment.
+/// The prefix of a value that refers to an environment variable.
 const OF_ENVIRONMENT: &str = "os.environ/";
 
-/// A proxy.
+/// The data of a LiteLLM proxy.
 #[derive(Debug, Default)]
 pub(super) struct Source {
-    /// Its file.
+    /// The contents of the proxy's configuration file.
     pub(super) file: Map<String, Value>,
     tables: BTreeMap<&'static str, Vec<Value>>,
     /// The variables in the proxy's database. A value is `None` if it cannot be decrypted.
@@ -43,7 +43,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Reads the file, and those that it includes.
+    /// Reads the configuration file and the files that it includes.
     pub(super) fn of_file(path: &Path) -> Result<Self, Failure> {
         let mut size = ExpandedSize::default();
         let mut file = read_yaml(path, &mut size)?;
@@ -63,25 +63,27 @@ impl Source {
         if !known.iter().any(|key| file.contains_key(*key)) {
             let shown = path.display();
             return Err(Failure::Refused(format!(
-                "{shown} is no file of a LiteLLM proxy: none of {} is in it",
+                "{shown} is not a LiteLLM proxy config file. It must contain at least one of these sections: {}.",
                 known.join(", ")
             )));
         }
         Ok(Self { file, ..Self::default() })
     }
 
-    /// The database that the file names, where it names one that is known here.
+    /// Returns the database URL from the file, if it is set and can be resolved.
     pub(super) fn database(&self) -> Option<String> {
         self.resolved(&self.file.get("general_settings")?["database_url"]).ok()
     }
 
-    /// Reads the database. `secret` is the salt key; without one the master key is.
+    /// Reads the database. `secret` is the salt key, and defaults to the master key.
     pub(super) async fn read_database(&mut self, url: &str, secret: Option<String>) -> Result<(), Failure> {
         let read = store::db::read_tables(url, &TABLES).await;
-        self.tables = read.map_err(|why| Failure::Refused(format!("LiteLLM's database cannot be read: {why}")))?;
+        self.tables = read.map_err(|why| {
+            Failure::Refused(format!("Cannot read LiteLLM's database: {}.", why.to_string().trim_end_matches('.')))
+        })?;
         if self.rows("LiteLLM_VerificationToken").is_empty() && self.rows("LiteLLM_UserTable").is_empty() {
             return Err(Failure::Refused(
-                "that database has no keys and people of LiteLLM: is it the right one?".to_owned(),
+                "The database contains no LiteLLM keys or users. Check the URL in `--database`.".to_owned(),
             ));
         }
         let master = || self.resolved(&self.file.get("general_settings")?["master_key"]).ok();
@@ -94,38 +96,39 @@ impl Source {
         Ok(())
     }
 
-    /// All rows of a table.
+    /// Returns all rows of a table.
     pub(super) fn rows(&self, table: &str) -> &[Value] {
         self.tables.get(table).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// Settings that were made in the proxy's pages.
+    /// Returns the settings that were made in the proxy's admin UI.
     pub(super) fn config(&self, name: &str) -> Option<&Map<String, Value>> {
         let row = self.rows("LiteLLM_Config").iter().find(|row| row["param_name"] == name)?;
         row["param_value"].as_object()
     }
 
-    /// A section of the file, with what the pages add to it: where both say something the file counts.
+    /// Returns a section of the file merged with the admin UI's settings. The file takes precedence.
     pub(super) fn section(&self, name: &str) -> Map<String, Value> {
         let mut section = self.config(name).cloned().unwrap_or_default();
         section.extend(self.file.get(name).and_then(Value::as_object).cloned().unwrap_or_default());
         section
     }
 
-    /// A value that is sealed in the database.
+    /// Decrypts a value from the database.
     pub(super) fn opened(&self, sealed: &str) -> Option<String> {
         self.salt.as_ref()?.open(sealed)
     }
 
-    /// Whether sealed values can be read at all.
+    /// Returns whether a decryption key is available.
     pub(super) fn has_salt(&self) -> bool {
         self.salt.is_some()
     }
 
-    /// A text, or what the variable holds that it names.
+    /// Returns a string value, resolving any reference to an environment variable.
     ///
     /// # Errors
-    /// Names the variable that is not set here.
+    ///
+    /// Returns an error if a variable is not set on this machine. The error is the variable's name.
     pub(super) fn resolved(&self, value: &Value) -> Result<String, String> {
         let text = value.as_str().unwrap_or_default();
         let Some(name) = text.strip_prefix(OF_ENVIRONMENT) else { return Ok(text.to_owned()) };
@@ -154,14 +157,14 @@ impl Source {
 }
 
 fn read_yaml(path: &Path, size: &mut ExpandedSize) -> Result<Map<String, Value>, Failure> {
-    let wrong = |why: String| Failure::Refused(format!("{}: {why}", path.display()));
+    let wrong = |why: String| Failure::Refused(format!("Cannot read {}: {why}.", path.display()));
     let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
     let text = crate::sheet::decoded(&bytes).map_err(wrong)?;
     size.add_file(&text).map_err(wrong)?;
     let mut documents = YamlLoader::load_from_str(&text).map_err(|error| wrong(error.to_string()))?;
     match documents.pop().map(json).transpose().map_err(|why| wrong(why.to_owned()))? {
         Some(Value::Object(table)) => Ok(table),
-        _ => Err(wrong("it is empty, or no table".to_owned())),
+        _ => Err(wrong("the file is empty or is not a YAML mapping".to_owned())),
     }
 }
 
@@ -187,7 +190,7 @@ fn json(yaml: Yaml) -> Result<Value, &'static str> {
             Value::Object(merged(table)?)
         }
         Yaml::Null => Value::Null,
-        Yaml::Alias(_) | Yaml::BadValue => return Err("an alias or a tagged value cannot be read"),
+        Yaml::Alias(_) | Yaml::BadValue => return Err("the file contains a YAML alias or tag that cannot be resolved"),
     })
 }
 

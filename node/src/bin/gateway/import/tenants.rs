@@ -1,30 +1,30 @@
-//! Teams, people and keys of a LiteLLM proxy, as `PUT /people` takes them, and what they have spent of their budgets.
+//! Converts a LiteLLM proxy's teams, users and keys to the format of `PUT /people`, and collects their spend.
 
 use super::models::{Models, texts};
+use super::report::Verdicts;
 use super::source::Source;
-use super::verdicts::Verdicts;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Rows that are nobody's: the budget of the whole proxy, and the master key.
+/// The rows that are not real users: the proxy-wide budget and the master key.
 const NOBODY: [&str; 2] = ["litellm-proxy-budget", "default_user_id"];
-/// The team of the sessions of the proxy's own pages.
+/// The team that owns the sessions of the proxy's admin UI.
 const PAGES: &str = "litellm-dashboard";
 const NAME_CHARS_MAX: usize = 64;
 
-/// Who may use the proxy.
+/// The teams, users and keys of the proxy.
 #[derive(Debug, Default)]
 pub(super) struct People {
     pub(super) teams: Vec<Value>,
     pub(super) users: Vec<Value>,
     pub(super) keys: Vec<Value>,
-    /// Shared limits, by their names.
+    /// The shared limits, by profile name.
     pub(super) profiles: BTreeMap<String, Map<String, Value>>,
-    /// What was spent of each budget: `scope`, `quota`, `period` and `nano_usd`.
+    /// The spend against each budget: `scope`, `quota`, `period` and `nano_usd`.
     pub(super) spent: Vec<Value>,
 }
 
-/// Budgets by the window in which they begin anew, with what is said of them.
+/// Returns the budget field for a LiteLLM reset period, with a note if the match is inexact.
 fn window(duration: Option<&str>) -> (&'static str, Option<&'static str>) {
     let Some(duration) = duration.filter(|text| !text.is_empty()) else { return ("budget_total_nano_usd", None) };
     let (number, unit) = duration.split_at(duration.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(duration.len()));
@@ -33,13 +33,16 @@ fn window(duration: Option<&str>) -> (&'static str, Option<&'static str>) {
         (1, "d") | (24, "h") => ("budget_day_nano_usd", None),
         (7, "d") | (1, "w") => ("budget_week_nano_usd", None),
         (28..=31, "d") | (1, "mo") => ("budget_nano_usd", None),
-        (days, "d") if days < 28 => ("budget_nano_usd", Some("it holds for each month here, which is less")),
-        _ => ("budget_total_nano_usd", Some("it does not begin anew here: raise it when its time comes")),
+        (days, "d") if days < 28 => ("budget_nano_usd", Some("Imported as a monthly budget, which is stricter")),
+        _ => (
+            "budget_total_nano_usd",
+            Some("Imported as a lifetime budget that does not reset. Raise it manually when needed"),
+        ),
     }
 }
 
 fn nano(usd: f64) -> u64 {
-    // 0 is no budget here, and nothing at all there.
+    // A budget of 0 means unlimited in the gateway, but allows no spend in LiteLLM.
     ((usd * 1e9).round() as u64).max(1)
 }
 
@@ -55,8 +58,12 @@ impl People {
         people.read_users(source, &budgets, said);
         people.read_keys(source, (&teams, &budgets), models, said);
         for (table, what, here) in [
-            ("LiteLLM_EndUserTable", "end users", "people behind one key have no budgets of their own yet"),
-            ("LiteLLM_TagTable", "tags", "tags are for reports: a key of its own has a budget"),
+            (
+                "LiteLLM_EndUserTable",
+                "end users",
+                "End user budgets are not imported. Set them with `gateway key update KEY --end-user-profile PROFILE`",
+            ),
+            ("LiteLLM_TagTable", "tags", "Tags cannot have budgets. Create a separate API key with a budget instead"),
         ] {
             let with_budget = source.rows(table).iter().filter(|row| !row["budget_id"].is_null()).count();
             if with_budget > 0 {
@@ -66,7 +73,7 @@ impl People {
         people
     }
 
-    /// Gives what keys need to know of their teams: the models that they may use, and their other names.
+    /// Imports the teams and their model aliases. Returns each team's allowed models, which the key import needs.
     fn read_teams<'a>(
         &mut self,
         source: &'a Source,
@@ -78,7 +85,8 @@ impl People {
             .iter()
             .filter_map(|row| Some((row["id"].as_i64()?, &row["aliases"])))
             .collect();
-        let (mut names, mut teams) = (Names::default(), BTreeMap::new());
+        let mut names = Names::default();
+        let mut teams = BTreeMap::new();
         for row in source.rows("LiteLLM_TeamTable") {
             let Some(id) = row["team_id"].as_str() else { continue };
             let name = names.of(row["team_alias"].as_str().unwrap_or(id), id);
@@ -91,18 +99,18 @@ impl People {
                 }
             }
             if !allowed.is_empty() {
-                said.near(&of, "models", "each of its keys has them");
+                said.near(&of, "models", "The team's allowed models are copied to each of its API keys");
             }
             teams.insert(id, allowed);
             let mut team = Map::from_iter([("id".to_owned(), id.into()), ("name".to_owned(), name.as_str().into())]);
             limits(row, &mut team, &of, said);
             self.spend(row, &format!("team:{name}"), &team);
             if row["blocked"] == true {
-                said.exact(&of, "blocked", "suspended: `gateway team resume` lets its keys in again");
+                said.exact(&of, "blocked", "Imported as suspended. Run `gateway team resume` to reactivate the team");
                 team.insert("suspended".to_owned(), true.into());
             }
             if row["metadata"]["cost_centre"].is_string() {
-                said.left_out(&of, "metadata", "teams have no fields of your own");
+                said.left_out(&of, "metadata", "Teams do not support custom metadata");
             }
             self.teams.push(team.into());
         }
@@ -132,54 +140,71 @@ impl People {
                 user.insert("email".to_owned(), email.into());
             }
             let teams = texts(&row["teams"]);
-            // Keys without a team are bound by no team there; here they would be by that of their person.
+            // In LiteLLM, no team limits apply to a key without a team. Here, the limits of its user's team would
+            // apply.
             let keys = source.rows("LiteLLM_VerificationToken").iter();
             let has_own =
                 !teams.is_empty() && keys.filter(|key| key["user_id"] == id).any(|key| key["team_id"].is_null());
             if has_own {
-                said.near(&of, "teams", "keys with a team keep it; keys of its own stand outside, as there");
+                said.near(
+                    &of,
+                    "teams",
+                    "The user is not assigned to a team, so personal keys stay outside team limits. Team keys keep \
+                     their team",
+                );
             } else if let Some(first) = teams.first() {
                 user.insert("team".to_owned(), first.as_str().into());
                 match teams.len() {
-                    1 => said.exact(&of, "teams", "its team"),
-                    _ => said.near(&of, "teams", "the first is its team; keys keep theirs"),
+                    1 => said.exact(&of, "teams", "Imported as the user's team"),
+                    _ => {
+                        said.near(&of, "teams", "The user is assigned to the first team. API keys keep their own team")
+                    }
                 }
             }
             limits(row, &mut user, &of, said);
             if !row["max_budget"].is_null() {
-                said.near(&of, "max_budget", "it holds for all of its keys, those of teams among them");
+                said.near(&of, "max_budget", "The budget applies to all of the user's API keys, including team keys");
             }
-            // What somebody may spend as a member of a team.
+            // Look up the user's budget as a team member.
             let member = memberships.get(id).into_iter().flatten().find(|row| row["budget_id"].is_string());
             if let Some(member) = member
                 && let Some(budget) = member["budget_id"].as_str().and_then(|id| budgets.get(id))
             {
                 if row["max_budget"].is_null() && teams.len() == 1 {
                     limits(budget, &mut user, &of, said);
-                    said.near(&of, "budget as a member", "it is its own");
+                    said.near(&of, "budget as a member", "Imported as the user's own budget");
                 } else {
                     said.by_hand(
                         &of,
                         "budget as a member",
-                        "a person has one budget for all teams: `gateway quota show` says which",
+                        "A user has one budget across all teams. Review it with `gateway quota show`",
                     );
                 }
             }
             self.spend(row, &format!("user:{name}"), &user);
             if row["user_role"] == "proxy_admin_viewer" {
-                said.left_out(&of, "user_role", "there is no role yet that sees everything and changes nothing");
+                said.left_out(
+                    &of,
+                    "user_role",
+                    "Roles are not imported. For read-only access, assign the `auditor` role with `gateway user \
+                     update`",
+                );
             } else if row["user_role"] == "proxy_admin" {
                 said.by_hand(
                     &of,
                     "user_role",
                     format!(
-                        "`gateway user update {} --role gateway_admin` makes an admin",
-                        store::written::word(&name)
+                        "Run `gateway user update {} --role gateway_admin` to make this user an admin",
+                        store::format::word(&name)
                     ),
                 );
             }
             if !texts(&row["models"]).is_empty() {
-                said.near(&of, "models", "each of its keys that names none has them");
+                said.near(
+                    &of,
+                    "models",
+                    "The user's allowed models are copied to each of their API keys that has no model list",
+                );
             }
             self.users.push(user.into());
         }
@@ -221,7 +246,7 @@ impl People {
                 ("shown".to_owned(), shown.into()),
                 ("name".to_owned(), name.as_str().into()),
             ]);
-            said.exact(&of, "token", "it goes on working");
+            said.exact(&of, "token", "The API key keeps working");
             let user = row["user_id"].as_str().filter(|id| !NOBODY.contains(id) && people.contains_key(id));
             let team = row["team_id"].as_str().filter(|id| teams.contains_key(id));
             key.extend(user.map(|user| ("user".to_owned(), user.into())));
@@ -239,35 +264,35 @@ impl People {
             self.spend(row, &format!("key:{name}"), &key);
             self.windows(source, row, (&name, hash), &mut key, said);
             if let Some(old) = earlier.remove(hash) {
-                said.exact(&of, "rotated", "the secret before is good as long as there");
+                said.exact(&of, "rotated", "The previous secret stays valid until the same time as in LiteLLM");
                 key.insert("earlier".to_owned(), old.into());
             }
             if row["blocked"] == true {
-                said.exact(&of, "blocked", "suspended: `gateway key resume` lets it in again");
+                said.exact(&of, "blocked", "Imported as suspended. Run `gateway key resume` to reactivate the key");
                 key.insert("suspended".to_owned(), true.into());
             }
             if !row["expires"].is_null() {
-                said.exact(&of, "expires", "it ends then");
+                said.exact(&of, "expires", "Imported as the key's expiration time");
                 key.insert("expires_at".to_owned(), moment(&row["expires"]).into());
             }
             let tags = texts(&row["metadata"]["tags"]);
             if let Some(first) = tags.first() {
                 key.insert("tag".to_owned(), first.as_str().into());
                 match tags.len() {
-                    1 => said.exact(&of, "tags", "its tag"),
-                    _ => said.near(&of, "tags", "a call has one tag here: the first"),
+                    1 => said.exact(&of, "tags", "Imported as the key's tag"),
+                    _ => said.near(&of, "tags", "Each request has a single tag, so the first one is used"),
                 }
             }
             let routes = texts(&row["allowed_routes"]);
             if !routes.is_empty() && !routes.iter().any(|route| route.contains("llm_api") || route.contains("chat")) {
-                said.near(&of, "allowed_routes", "it may list models, and nothing else");
+                said.near(&of, "allowed_routes", "The key can only list models");
                 key.insert("scopes".to_owned(), json!(["models"]));
             }
             self.keys.push(key.into());
         }
     }
 
-    /// The models of a key: its own, else those of its team, else those of its person.
+    /// Returns a key's allowed models: its own list, or else its team's list, or else its user's list.
     fn allowed(
         &self,
         row: &Value,
@@ -291,7 +316,7 @@ impl People {
             }
         }
         if !allowed.is_empty() {
-            said.exact(of, "models", "the models that it may use");
+            said.exact(of, "models", "Imported as the key's allowed models");
         }
         allowed
     }
@@ -307,7 +332,7 @@ impl People {
         if let Some((id, budget)) = row["budget_id"].as_str().and_then(|id| Some((id, budgets.get(id)?))) {
             let mut shared = Map::new();
             limits(budget, &mut shared, of, said);
-            // One that somebody has named is shared by several.
+            // A budget with a custom name is shared, so it becomes a profile.
             if id.len() < 36 && !shared.is_empty() {
                 said.exact(of, "budget_id", "profile");
                 self.profiles.insert(id.to_owned(), shared);
@@ -316,26 +341,30 @@ impl People {
                 shared.into_iter().for_each(|(field, value)| _ = key.entry(field).or_insert(value));
             }
             if let (Some(soft), true) = (budget["soft_budget"].as_f64(), budget["max_budget"].is_null()) {
-                said.exact(of, "soft_budget", "a budget that only warns");
+                said.exact(of, "soft_budget", "Imported as a soft budget, which only warns");
                 key.insert("budget_total_nano_usd".to_owned(), nano(soft).into());
                 key.insert("soft_quotas".to_owned(), json!(["budget_total_nano_usd"]));
             }
         }
         for field in ["model_rpm_limit", "model_tpm_limit"] {
             if row["metadata"][field].is_object() {
-                said.by_hand(of, field, "a key has no limits for one model; the model itself has (`gateway pool set`)");
+                said.by_hand(
+                    of,
+                    field,
+                    "API keys have no per-model rate limits. Limit the model with `gateway model limits update`",
+                );
             }
         }
         if row["model_max_budget"].as_object().is_some_and(|models| !models.is_empty()) {
             said.by_hand(
                 of,
                 "model_max_budget",
-                "set it with `gateway quota set key:NAME --models MODEL --budget-usd X`",
+                "Set it with `gateway quota set key:NAME --models MODEL --budget-usd USD`",
             );
         }
     }
 
-    /// Budgets of several windows at once.
+    /// Imports a key's budgets for multiple periods.
     fn windows(
         &mut self,
         source: &Source,
@@ -362,7 +391,7 @@ impl People {
         }
     }
 
-    /// What was spent of the budget that a row has.
+    /// Records the spend against a row's budget.
     fn spend(&mut self, row: &Value, scope: &str, limits: &Map<String, Value>) {
         let (field, _) = window(row["budget_duration"].as_str());
         let spent = row["spend"].as_f64().filter(|spent| *spent > 0.0 && !row["max_budget"].is_null());
@@ -373,7 +402,7 @@ impl People {
     }
 }
 
-/// Limits as all of LiteLLM's tables name them.
+/// Imports the limit columns that all LiteLLM tables have in common.
 fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, said: &mut Verdicts) {
     for (there, here) in [
         ("rpm_limit", "rpm"),
@@ -384,7 +413,7 @@ fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, said: &mut Verdict
         if let Some(most) = row[there].as_u64().filter(|most| *most > 0) {
             said.exact(of, there, here);
             to.insert(here.to_owned(), most.into());
-            // There, a minute's requests may come at once.
+            // LiteLLM allows a whole minute's requests in one burst.
             if here == "rpm" {
                 to.insert("burst_requests".to_owned(), most.into());
             }
@@ -400,13 +429,13 @@ fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, said: &mut Verdict
     }
 }
 
-/// A time of LiteLLM's database, which is in UTC and does not say so.
+/// Adds the UTC designator to a LiteLLM database timestamp, which is in UTC but has no zone.
 fn moment(value: &Value) -> String {
     let text = value.as_str().unwrap_or_default();
     if text.is_empty() || text.ends_with('Z') || text.contains('+') { text.to_owned() } else { format!("{text}Z") }
 }
 
-/// Names as they may be here, each once.
+/// The names assigned so far, used to generate names that are valid and unique in the gateway.
 #[derive(Debug, Default)]
 struct Names(BTreeSet<String>);
 

@@ -63,8 +63,8 @@ impl ExpandedSize {
             }
             if let Some(excess) = self.excess() {
                 return Err(format!(
-                    "With its aliases and includes expanded, the file has more than {excess} at line {}. Remove nested aliases, or split the \
-                     import.",
+                    "with its aliases and includes expanded, the file has more than {excess} at line {}. Remove \
+                     nested aliases, or split the import",
                     mark.line()
                 ));
             }

@@ -1,6 +1,6 @@
-//! `gateway price builtin`: the list prices that ship with the gateway.
+//! `gateway model price builtin`: the list prices that ship with the gateway.
 
-use super::shown::listed;
+use super::display::listed;
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Action {
-    /// Charge list prices for models without a price of their own, from now on.
+    /// Use list prices for models that have no other price, starting now.
     Enable,
-    /// Charge only explicit and imported prices.
+    /// Use only prices that you set or import.
     Disable,
 }
 
@@ -29,7 +29,7 @@ pub(super) async fn run(context: &Context, action: Option<Action>) -> Result<(),
 fn summary(status: &Value) -> String {
     let state = match status["enabled"] == true {
         true => "enabled",
-        false => "disabled. Enable them with `gateway price builtin enable`",
+        false => "disabled. Enable them with `gateway model price builtin enable`",
     };
     let mut lines = vec![format!(
         "Built-in prices are {state}.\nDate: {}. Source: {}.",
@@ -43,11 +43,11 @@ fn summary(status: &Value) -> String {
         lines.push(listed(prices));
     }
     if !patterns.is_empty() {
-        lines.push(format!("Behind these patterns, each model has its own list price: {}", patterns.join(", ")));
+        lines.push(format!("Models that match these patterns use their own list price: {}", patterns.join(", ")));
     }
     if lines.len() == 1 {
         lines.push(
-            "They cover none of your models: each has its own price, or is not at a provider that they list."
+            "None of your models uses a built-in price. Each has its own price or is not in the built-in list."
                 .to_owned(),
         );
     }

@@ -1,42 +1,44 @@
-//! Prices as people read them: in dollars for a million tokens.
+//! Formats prices for users, in dollars per million tokens.
 
 use crate::output::{cell, table};
 use serde_json::Value;
 use store::prices::{OPTIONAL_PRICES, PriceUnit};
 
-/// The three prices that every model has, as the gateway names them.
+/// The API field names of the three prices that every model has.
 const USUAL: [&str; 3] = ["input_nano_usd_per_1k", "output_nano_usd_per_1k", "cached_input_nano_usd_per_1k"];
 
-/// A table of prices.
+/// Formats a table of prices.
 pub(super) fn listed(prices: &[Value]) -> String {
     let rows = prices.iter().map(|price| {
         let [input, output, cached] = usual(price);
-        let source = if price["imported"] == true { "catalogue".to_owned() } else { cell(&price["source"]) };
+        let source = if price["imported"] == true { "catalog".to_owned() } else { cell(&price["source"]) };
         let source = if price["source"].is_null() { "no price".to_owned() } else { source };
-        let source = price["as_of"].as_str().map_or(source, |date| format!("built in, {date}"));
+        let source = price["as_of"].as_str().map_or(source, |date| format!("built-in ({date})"));
         [cell(&price["model"]), input, output, cached, cell(&price["from"]), source, more(price)]
     });
-    table(&["MODEL", "INPUT/M", "OUTPUT/M", "CACHED/M", "FROM", "SOURCE", "MORE"], rows)
+    table(&["MODEL", "INPUT/M", "OUTPUT/M", "CACHED/M", "FROM", "SOURCE", "OTHER PRICES"], rows)
 }
 
-/// What is read, written and read from a cache, in dollars for a million. Cached tokens of no price of their own cost what others do.
+/// Formats the input, output and cached input prices in dollars per million tokens. Cached tokens without a separate
+/// price cost the same as other input tokens.
 pub(super) fn usual(price: &Value) -> [String; 3] {
     let [input, output, cached] = USUAL.map(|field| dollars(&price[field]));
     [input, output, if cached == "$0" { "-".to_owned() } else { cached }]
 }
 
-/// Nano-USD for a thousand tokens, in dollars for a million.
+/// Formats nano-USD per thousand tokens as dollars per million tokens.
 fn dollars(nano_per_1k: &Value) -> String {
     nano_per_1k.as_u64().map_or_else(|| "-".to_owned(), |nano| format!("${}", decimal(nano, 6)))
 }
 
-/// What a price has beside the usual.
+/// Formats the parts of a price other than the three standard prices.
 pub(super) fn more(price: &Value) -> String {
     let mut parts = Vec::new();
     if price["free"] == true {
         parts.push("free".to_owned());
     }
-    for (field, what) in [("cache_write_nano_usd_per_1k", "cache write"), ("cache_write_1h_nano_usd_per_1k", "for 1 h")]
+    for (field, what) in
+        [("cache_write_nano_usd_per_1k", "cache write"), ("cache_write_1h_nano_usd_per_1k", "1-hour cache write")]
     {
         if price[field].as_u64().is_some_and(|nano| nano > 0) {
             parts.push(format!("{what} {}", dollars(&price[field])));
@@ -63,7 +65,7 @@ pub(super) fn more(price: &Value) -> String {
     if parts.is_empty() { "-".to_owned() } else { parts.join(", ") }
 }
 
-/// A number with so many decimals, of which those at the end that say nothing are left out.
+/// Formats a fixed-point number with `decimals` decimal places, without trailing zeros.
 fn decimal(number: u64, decimals: usize) -> String {
     let digits = format!("{number:0>width$}", width = decimals + 1);
     let (whole, part) = digits.split_at(digits.len() - decimals);
@@ -79,7 +81,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn prices_are_shown_by_the_million() {
+    fn prices_are_shown_per_million_tokens() {
         let price = json!({ "model": "gpt", "input_nano_usd_per_1k": 2_500_000, "source": "database" });
         assert!(listed(&[price]).ends_with("gpt    $2.5     -         -         -     database  -"));
         let none = json!({ "model": "gpt", "from": null, "source": null });
@@ -91,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_price_has_beside_the_usual_is_told() {
+    fn additional_price_components_are_shown() {
         let price = json!({
             "cache_write_nano_usd_per_1k": 125_000, "region_percent": 110, "web_search_nano_usd": 10_000_000,
             "rates": [{ "class": "batch", "above_tokens": 0, "input_nano_usd_per_1k": 50_000, "output_nano_usd_per_1k": 250_000 },

@@ -1,9 +1,9 @@
-//! `gateway price import`: which models of a catalogue the gateway needs, and what becomes of their prices.
+//! `gateway model price import`: selects the catalog models that the gateway needs, and imports their prices.
 
-use super::shown::{more, usual};
+use super::display::{more, usual};
 use crate::Context;
 use crate::client::Call;
-use crate::failure::Failure;
+use crate::failure::{Failure, sentence};
 use crate::output::table;
 use crate::sheet::decoded;
 use serde::Deserialize;
@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::Duration;
 use store::price_catalogue::{Catalogue, Selection, ServedModel};
 
-/// What is to be imported, and how.
+/// The options of a price import.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Choice {
     pub(super) all: bool,
@@ -21,7 +21,7 @@ pub(super) struct Choice {
     pub(super) dry_run: bool,
 }
 
-/// What the gateway says of the models that it serves.
+/// The gateway's report of the models that it serves.
 #[derive(Debug, Deserialize)]
 struct Served {
     served: Vec<ServedModel>,
@@ -29,7 +29,7 @@ struct Served {
 }
 
 pub(super) async fn run(context: &Context, file: &Path, choice: &Choice) -> Result<(), Failure> {
-    let wrong = |why: String| Failure::Usage(format!("{}: {why}", file.display()));
+    let wrong = |why: String| Failure::Usage(sentence(&format!("Could not import \"{}\": {why}", file.display())));
     let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
     let text = decoded(&bytes).map_err(wrong)?;
     let catalogue = Catalogue::of(&text).map_err(wrong)?;
@@ -39,11 +39,11 @@ pub(super) async fn run(context: &Context, file: &Path, choice: &Choice) -> Resu
         let answer: Value = context.client.json(Call::get(&["prices"])).await?;
         let Ok(Served { served, without_price }) = serde_json::from_value(answer) else {
             return Err(Failure::Refused(
-                "this gateway is of an earlier build: upgrade it before an import".to_owned(),
+                "This gateway version does not support price imports. Upgrade the gateway and try again.".to_owned(),
             ));
         };
         let mut selection = Selection::of_served(&catalogue, &served).map_err(wrong)?;
-        // What has a price of its own lacks nothing.
+        // Do not report models that already have a price.
         selection.not_found.retain(|model| without_price.contains(model));
         selection.at_nothing.retain(|model| without_price.contains(model));
         selection
@@ -65,7 +65,7 @@ pub(super) async fn run(context: &Context, file: &Path, choice: &Choice) -> Resu
     context.output.show(&answer, |answer| summary(answer, choice))
 }
 
-/// Has the gateway compare its prices with the catalogue that it is configured with.
+/// Asks the gateway to compare its prices with its configured catalog.
 pub(super) async fn update(context: &Context, accept: bool) -> Result<(), Failure> {
     let client = context.client.patient(Duration::from_secs(90));
     let answer: Value = client.json(Call::post(&["price-updates"], &json!({ "accept": accept }))).await?;
@@ -73,12 +73,13 @@ pub(super) async fn update(context: &Context, accept: bool) -> Result<(), Failur
     context.output.show(&answer, |answer| summary(answer, &choice))
 }
 
-/// What people read of an import.
+/// Formats the result of an import.
 fn summary(answer: &Value, choice: &Choice) -> String {
     let rows: Vec<&Value> = answer["changes"].as_array().into_iter().flatten().collect();
     let count = |change: &str| rows.iter().filter(|row| row["change"] == change).count();
     let shown = rows.iter().filter(|row| row["change"] != "unchanged").map(|row| {
-        let (before, after) = (&row["before"], &row["catalogue"]);
+        let before = &row["before"];
+        let after = &row["catalogue"];
         let is_kept = row["change"] == "kept";
         let [input, output, cached] =
             [0, 1, 2].map(|place| change(&usual(before)[place], &usual(after)[place], is_kept));
@@ -92,26 +93,25 @@ fn summary(answer: &Value, choice: &Choice) -> String {
             more,
         ]
     });
-    let mut said = table(&["MODEL", "CHANGE", "INPUT/M", "OUTPUT/M", "CACHED/M", "MORE"], shown);
+    let mut said = table(&["MODEL", "CHANGE", "INPUT/M", "OUTPUT/M", "CACHED/M", "OTHER PRICES"], shown);
     let [new, changed, kept, unchanged] = ["new", "changed", "kept", "unchanged"].map(count);
-    said += &format!("\n\n{new} new, {changed} changed, {kept} kept, {unchanged} unchanged");
+    said += &format!("\n\n{new} new, {changed} changed, {kept} kept, {unchanged} unchanged.");
     if choice.dry_run {
-        said += "; this was a dry run, nothing is set";
+        said += " This was a dry run, so nothing was changed.";
     }
     let held = count("held");
     if held > 0 {
-        said +=
-            &format!("\n{held} held: they would move by more than half; `gateway price update --accept` takes them");
+        said += &format!(
+            "\n{held} held for review because the price would change by more than 50%. To apply held prices, run \
+             `gateway model price update --accept`."
+        );
     }
     if kept > 0 {
-        said += "\nkept: the price that somebody set; --replace takes that of the catalogue";
+        said += "\nPrices that were set manually were kept. To overwrite them, import with `--replace`.";
     }
     for (field, what) in [
-        ("not_found", "not in the catalogue, `gateway price set` gives them a price"),
-        (
-            "at_nothing",
-            "without a price in the catalogue, `gateway price set MODEL --free` says that they cost nothing",
-        ),
+        ("not_found", "Not in the catalog (set a price with `gateway model price set`)"),
+        ("at_nothing", "No price in the catalog (if a model is free, run `gateway model price set MODEL --free`)"),
     ] {
         let names: Vec<&str> = answer[field].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         if !names.is_empty() {
@@ -121,24 +121,23 @@ fn summary(answer: &Value, choice: &Choice) -> String {
     let not_taken = answer["not_taken"].as_object().into_iter().flatten();
     let not_taken: Vec<String> = not_taken.map(|(field, models)| format!("{field} ({models})")).collect();
     if !not_taken.is_empty() {
-        said +=
-            &format!("\nprices that the gateway does not count, with their number of models: {}", not_taken.join(", "));
+        said += &format!("\nSkipped unsupported price fields (number of models): {}", not_taken.join(", "));
     }
     said
 }
 
-/// The first of many names, and how many there are.
+/// Formats the first few names, followed by the number of remaining names.
 fn first(names: &[&str]) -> String {
     const SHOWN: usize = 10;
     let shown = names[..names.len().min(SHOWN)].join(", ");
     if names.len() > SHOWN { format!("{shown} and {} more", names.len() - SHOWN) } else { shown }
 }
 
-/// How a price changes, or what it is kept from.
+/// Formats a price change, or a kept price along with the catalog price.
 fn change(before: &str, after: &str, is_kept: bool) -> String {
     match before {
         _ if before == after => after.to_owned(),
-        _ if is_kept => format!("{before}, not {after}"),
+        _ if is_kept => format!("{before} (catalog: {after})"),
         "-" => after.to_owned(),
         _ => format!("{before} -> {after}"),
     }
@@ -149,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_new_changed_and_kept_is_told_with_its_prices() {
+    fn new_changed_and_kept_models_are_listed_with_prices() {
         let price =
             |input: u64| json!({ "input_nano_usd_per_1k": input * 1_000_000, "output_nano_usd_per_1k": 5_000_000 });
         let answer = json!({
@@ -165,9 +164,9 @@ mod tests {
         let rows: Vec<Vec<&str>> = said.lines().take(4).map(|line| line.split_whitespace().collect()).collect();
         assert_eq!(rows[1], ["a", "new", "$2", "$5", "-", "-"]);
         assert_eq!(rows[2], ["b", "changed", "$2", "->", "$3", "$5", "-", "-"]);
-        assert_eq!(rows[3], ["c", "kept", "$1,", "not", "$3", "$5", "-", "-"]);
+        assert_eq!(rows[3], ["c", "kept", "$1", "(catalog:", "$3)", "$5", "-", "-"]);
         for part in [
-            "1 new, 1 changed, 1 kept, 1 unchanged; this was a dry run",
+            "1 new, 1 changed, 1 kept, 1 unchanged. This was a dry run",
             "--replace",
             ": llama",
             "input_cost_per_audio_token (2)",

@@ -1,116 +1,217 @@
-//! The price that `gateway price set` sets, from its options.
+//! Builds the price for `gateway model price set` from the command's options.
 
 use crate::limits::nano_usd;
 use clap::Args;
 use serde_json::{Value, json};
 use store::prices::{ImagePrice, Rate, ServiceClass};
 
-/// Tokens by the million, as vendors sell them, in the thousands that the gateway counts by.
+/// The factor between providers' prices per million tokens and the gateway's prices per thousand tokens.
 const THOUSANDS: u64 = 1_000;
 
-/// With one of these, tokens need no price.
+/// The options that make token prices optional.
 const WITHOUT_TOKENS: [&str; 7] =
     ["free", "images", "image_usd", "minute_usd", "characters_usd_per_million", "page_usd", "request_usd"];
 
+const TEXT: &str = "Text token prices";
+const TOOLS: &str = "Tool prices";
+const MEDIA: &str = "Audio, image and video token prices";
+const UNITS: &str = "Per-unit prices";
+
 #[derive(Debug, Args)]
 pub(crate) struct SetArgs {
-    /// The model, or the label of a pool.
+    /// Model name or wildcard pattern.
     pub(super) model: String,
-    /// Dollars for a million tokens that it reads, as 2.5.
-    #[arg(long, value_name = "X", value_parser = per_1k, required_unless_present_any = WITHOUT_TOKENS)]
+    /// Price in USD per million input tokens, e.g. 2.5.
+    #[arg(
+        long = "input-price",
+        alias = "input-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        required_unless_present_any = WITHOUT_TOKENS,
+        help_heading = TEXT
+    )]
     input_usd_per_million: Option<u64>,
-    /// Dollars for a million tokens that it writes.
-    #[arg(long, value_name = "X", value_parser = per_1k, required_unless_present_any = WITHOUT_TOKENS)]
+    /// Price in USD per million output tokens, e.g. 10.
+    #[arg(
+        long = "output-price",
+        alias = "output-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        required_unless_present_any = WITHOUT_TOKENS,
+        help_heading = TEXT
+    )]
     output_usd_per_million: Option<u64>,
-    /// Dollars for a million tokens that it reads from the provider's cache; as any other when not given.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million input tokens read from the provider's prompt cache. Defaults to the input price.
+    #[arg(
+        long = "cached-input-price",
+        alias = "cached-input-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = TEXT
+    )]
     cached_input_usd_per_million: Option<u64>,
-    /// Dollars for a million tokens that go into that cache; what the vendor usually takes when not given.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million tokens written to the prompt cache. Defaults to the provider's standard rate for cache
+    /// writes.
+    #[arg(
+        long = "cache-write-price",
+        alias = "cache-write-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = TEXT
+    )]
     cache_write_usd_per_million: Option<u64>,
-    /// The same, for tokens that stay there for an hour or longer.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million tokens written to the prompt cache with a TTL of one hour or longer.
+    #[arg(
+        long = "cache-write-1h-price",
+        alias = "cache-write-1h-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = TEXT
+    )]
     cache_write_1h_usd_per_million: Option<u64>,
-    /// Prices of long prompts, or of a class of service, in dollars for a million tokens, as
-    /// `above=200000,input=5,output=22.5,cached=0.5` or `class=batch,input=1.5,output=7.5`; once for each.
-    #[arg(long = "rate", value_name = "RATE", value_parser = rate)]
+    /// Prices that apply to long prompts or to a specific service tier, in USD per million tokens, e.g.
+    /// `above=200000,input=5,output=22.5,cached=0.5` or `class=batch,input=1.5,output=7.5`. Can be repeated.
+    #[arg(long = "rate", value_name = "RATE", value_parser = rate, help_heading = TEXT)]
     rates: Vec<Rate>,
-    /// What tokens cost in a request that is served in one region, in percent of these prices, as 110.
-    #[arg(long, value_name = "N")]
+    /// Token price for requests to a regional endpoint, as a percentage of the standard price, e.g. 110.
+    #[arg(long, value_name = "N", help_heading = TEXT)]
     region_percent: Option<u64>,
-    /// Dollars for one search of the web by the vendor's own tool, as 0.01.
-    #[arg(long, value_name = "X", value_parser = fee)]
+    /// Price in USD per call to the provider's web search tool, e.g. 0.01.
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS)]
     web_search_usd: Option<u64>,
-    /// Dollars for one search of stored files by the vendor's own tool.
-    #[arg(long, value_name = "X", value_parser = fee)]
+    /// Price in USD per call to the provider's file search tool.
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS)]
     file_search_usd: Option<u64>,
-    /// Dollars for one session in which the vendor runs code.
-    #[arg(long, value_name = "X", value_parser = fee)]
+    /// Price in USD per session of the provider's code execution tool. If the request sets a container size, the price is per GB.
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS)]
     code_run_usd: Option<u64>,
-    /// Dollars for one Google Maps search.
-    #[arg(long, value_name = "X", value_parser = fee)]
+    /// Price in USD per Google Maps search.
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = TOOLS)]
     maps_search_usd: Option<u64>,
-    /// Dollars for a million audio input tokens.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million audio input tokens.
+    #[arg(
+        long = "audio-input-price",
+        alias = "audio-input-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     audio_input_usd_per_million: Option<u64>,
-    /// Dollars for a million audio output tokens.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million audio output tokens.
+    #[arg(
+        long = "audio-output-price",
+        alias = "audio-output-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     audio_output_usd_per_million: Option<u64>,
-    /// Dollars for a million cached audio input tokens.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million cached audio input tokens.
+    #[arg(
+        long = "cached-audio-input-price",
+        alias = "cached-audio-input-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     cached_audio_input_usd_per_million: Option<u64>,
-    /// Dollars for a million image input tokens.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million image input tokens.
+    #[arg(
+        long = "image-input-price",
+        alias = "image-input-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     image_input_usd_per_million: Option<u64>,
-    /// Dollars for a million image output tokens.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million image output tokens.
+    #[arg(
+        long = "image-output-price",
+        alias = "image-output-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     image_output_usd_per_million: Option<u64>,
-    /// Dollars for a million cached image input tokens.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million cached image input tokens.
+    #[arg(
+        long = "cached-image-input-price",
+        alias = "cached-image-input-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     cached_image_input_usd_per_million: Option<u64>,
-    /// Dollars for a million video input tokens.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million video input tokens.
+    #[arg(
+        long = "video-input-price",
+        alias = "video-input-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     video_input_usd_per_million: Option<u64>,
-    /// Dollars for a million video output tokens.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million video output tokens.
+    #[arg(
+        long = "video-output-price",
+        alias = "video-output-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     video_output_usd_per_million: Option<u64>,
-    /// Dollars for a million audio or image input tokens that have no price above.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million audio or image input tokens, used when no more specific price is set.
+    #[arg(
+        long = "media-input-price",
+        alias = "media-input-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     media_input_usd_per_million: Option<u64>,
-    /// Dollars for a million audio, image or video output tokens that have no price above.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million audio, image or video output tokens, used when no more specific price is set.
+    #[arg(
+        long = "media-output-price",
+        alias = "media-output-usd-per-million",
+        value_name = "USD",
+        value_parser = per_1k,
+        help_heading = MEDIA
+    )]
     media_output_usd_per_million: Option<u64>,
-    /// Dollars for a picture that it makes, as 0.04.
-    #[arg(long, value_name = "X", value_parser = fee)]
+    /// Price in USD per generated image, e.g. 0.04.
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS)]
     image_usd: Option<u64>,
-    /// Dollars for an image of one size or quality, as `size=1792x1024,quality=hd,usd=0.12`. Repeat it for each.
-    #[arg(long = "image-price", value_name = "PRICE", value_parser = image_price)]
+    /// Price in USD per generated image of a given size or quality, e.g. `size=1792x1024,quality=hd,usd=0.12`. Can be
+    /// repeated.
+    #[arg(long = "image-price", value_name = "PRICE", value_parser = image_price, help_heading = UNITS)]
     images: Vec<ImagePrice>,
-    /// Dollars for a minute that it hears, as 0.006.
-    #[arg(long, value_name = "X", value_parser = fee)]
+    /// Price in USD per minute of transcribed audio, e.g. 0.006.
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS)]
     minute_usd: Option<u64>,
-    /// Dollars for a million characters that it speaks, as 15.
-    #[arg(long, value_name = "X", value_parser = per_1k)]
+    /// Price in USD per million characters of text-to-speech input, e.g. 15.
+    #[arg(long, value_name = "USD", value_parser = per_1k, help_heading = UNITS)]
     characters_usd_per_million: Option<u64>,
-    /// Dollars for a page that it reads.
-    #[arg(long, value_name = "X", value_parser = fee)]
+    /// Price in USD per processed document page.
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS)]
     page_usd: Option<u64>,
-    /// Dollars for a request to rank, score, classify or moderate, or for a search of Cohere's.
-    #[arg(long, value_name = "X", value_parser = fee)]
+    /// Price in USD per request for reranking, scoring, classification or moderation. For Cohere, this is the price per
+    /// search unit.
+    #[arg(long, value_name = "USD", value_parser = fee, help_heading = UNITS)]
     request_usd: Option<u64>,
-    /// It costs nothing, on purpose.
+    /// Mark the model as free.
     #[arg(long, conflicts_with_all = ["input_usd_per_million", "output_usd_per_million", "cached_input_usd_per_million", "rates"])]
     free: bool,
-    /// From when on, as 2026-12-01; now when not given. From a past day on it corrects reports and open budgets.
+    /// Date when the price takes effect, e.g. 2026-12-01. Defaults to now. If the date is in the past, the gateway also
+    /// recalculates costs in usage reports and current budgets.
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
-    /// Show what it would change of past calls and whose budget it would end, and change nothing.
+    /// Show how past costs would change and which budgets would be exhausted, without changing anything.
     #[arg(long)]
     pub(super) dry_run: bool,
 }
 
 impl SetArgs {
-    /// What the gateway gets: no more than was given, so that one of an earlier build takes it, too.
+    /// Returns the request body. It contains only the given fields, so that earlier releases also accept it.
     pub(super) fn body(&self) -> Value {
         let mut body = json!({
             "input_nano_usd_per_1k": self.input_usd_per_million,
@@ -150,32 +251,36 @@ impl SetArgs {
     }
 }
 
-/// Dollars for a million tokens as nano-USD for a thousand; `0` and `none` cost nothing.
-fn per_1k(text: &str) -> Result<u64, String> {
+/// Parses dollars per million tokens into nano-USD per thousand tokens. `0` and `none` mean no charge.
+pub(crate) fn per_1k(text: &str) -> Result<u64, String> {
     let nano = fee(text)?;
-    if nano % THOUSANDS == 0 { Ok(nano / THOUSANDS) } else { Err("may have at most six decimals".to_owned()) }
+    if nano % THOUSANDS == 0 { Ok(nano / THOUSANDS) } else { Err("must have at most six decimal places".to_owned()) }
 }
 
-/// Dollars as nano-USD; `0` and `none` are nothing.
+/// Parses dollars into nano-USD. `0` and `none` mean no charge.
 fn fee(text: &str) -> Result<u64, String> {
-    if text == "0" { Ok(0) } else { nano_usd(text) }
+    let invalid = |_| "must be a price in USD, e.g. 2.5 or 0".to_owned();
+    if text == "0" { Ok(0) } else { nano_usd(text).map_err(invalid) }
 }
 
-/// Reads `above=200000,input=5,output=22.5`.
+/// Parses a rate such as `above=200000,input=5,output=22.5`.
 fn rate(text: &str) -> Result<Rate, String> {
-    let (mut rate, mut named) = (Rate::default(), Vec::new());
+    let mut rate = Rate::default();
+    let mut named = Vec::new();
     for part in text.split(',') {
-        let (name, value) = part.split_once('=').ok_or_else(|| format!("`{part}` must be like `input=5`"))?;
-        let (name, value) = (name.trim(), value.trim());
+        let (name, value) =
+            part.split_once('=').ok_or_else(|| format!("`{part}` must have the form NAME=VALUE, e.g. `input=5`"))?;
+        let name = name.trim();
+        let value = value.trim();
         let price = || per_1k(value).map_err(|problem| format!("{name}: {problem}"));
         match name {
             "above" => {
                 rate.above_tokens =
-                    value.parse().map_err(|_| "above: must be a number of tokens, as 200000".to_owned())?;
+                    value.parse().map_err(|_| "`above` must be a number of tokens, e.g. 200000".to_owned())?;
             }
             "class" => {
                 let class = ServiceClass::ALL.into_iter().find(|class| class.name() == value);
-                rate.class = class.ok_or_else(|| format!("class: must be one of {}", names()))?;
+                rate.class = class.ok_or_else(|| format!("`class` must be one of {}", names()))?;
             }
             "input" => rate.input_nano_usd_per_1k = price()?,
             "output" => rate.output_nano_usd_per_1k = price()?,
@@ -191,26 +296,27 @@ fn rate(text: &str) -> Result<Rate, String> {
     }
     let is_named = |name: &str| named.iter().any(|named| named == name);
     if !is_named("above") && !is_named("class") {
-        return Err("must have `above=TOKENS`, `class=CLASS` or both".to_owned());
+        return Err("must include `above=TOKENS`, `class=CLASS` or both".to_owned());
     }
     if !is_named("input") || !is_named("output") {
-        return Err("must have `input=X` and `output=X`".to_owned());
+        return Err("must include `input=USD` and `output=USD`".to_owned());
     }
     Ok(rate)
 }
 
 /// Reads `size=1792x1024,quality=hd,usd=0.12`. The gateway validates the size and quality.
 fn image_price(text: &str) -> Result<ImagePrice, String> {
-    let (mut image, mut usd) = (ImagePrice::default(), None);
+    let mut image = ImagePrice::default();
+    let mut usd = None;
     for part in text.split(',') {
         match part.split_once('=').map(|(name, value)| (name.trim(), value.trim())) {
             Some(("size", size)) => size.clone_into(&mut image.size),
             Some(("quality", quality)) => quality.clone_into(&mut image.quality),
             Some(("usd", value)) => usd = Some(fee(value).map_err(|problem| format!("usd: {problem}"))?),
-            _ => return Err(format!("`{part}` must be `size=WIDTHxHEIGHT`, `quality=NAME` or `usd=X`")),
+            _ => return Err(format!("`{part}` must be `size=WIDTHxHEIGHT`, `quality=NAME` or `usd=USD`")),
         }
     }
-    Ok(ImagePrice { nano_usd: usd.ok_or("must have `usd=X`")?, ..image })
+    Ok(ImagePrice { nano_usd: usd.ok_or("must include the price, e.g. `usd=0.12`")?, ..image })
 }
 
 fn names() -> String {
@@ -222,7 +328,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prices_are_given_by_the_million() {
+    fn prices_are_specified_per_million_tokens() {
         assert_eq!((per_1k("2.5"), per_1k("0.000001"), per_1k("0")), (Ok(2_500_000), Ok(1), Ok(0)));
         assert!(per_1k("0.0000001").is_err() && per_1k("-1").is_err());
         assert_eq!((fee("0.01"), fee("0")), (Ok(10_000_000), Ok(0)));
@@ -235,11 +341,11 @@ mod tests {
         assert_eq!(rate(all), Ok(expected));
         for (wrong, said) in [
             ("input=5,output=5", "above=TOKENS"),
-            ("above=5,input=5", "output=X"),
+            ("above=5,input=5", "output=USD"),
             ("class=best,input=5,output=5", "standard, priority, flex, batch"),
             ("above=5,in=5", "`in` must be one of"),
-            ("above", "must be like"),
-            ("above=5,input=-5,output=5", "input: must be dollars"),
+            ("above", "must have the form"),
+            ("above=5,input=-5,output=5", "input: must be a price in USD"),
         ] {
             assert!(rate(wrong).unwrap_err().contains(said), "{wrong}: {:?}", rate(wrong));
         }

@@ -1,13 +1,13 @@
-//! Reads the file of a spreadsheet itself: Excel's (.xlsx, .xls, .xlsb) or that of LibreOffice (.ods).
+//! Reads native spreadsheet files from Excel (.xlsx, .xls, .xlsb) and `LibreOffice` (.ods).
 
 use super::{Sheet, head_of};
 use calamine::{Data, DataRef, Reader, Sheets, Xlsx, XlsxError, open_workbook_auto_from_rs};
 use std::io::Cursor;
 
-/// How a ZIP archive begins, and Excel's older files.
+/// The magic bytes of ZIP archives and of older Excel files.
 const BEGINNINGS: [&[u8]; 2] = [b"PK\x03\x04", &[0xd0, 0xcf, 0x11, 0xe0]];
 
-/// Packed, a sheet is small, whatever it holds: more cells than people bring are not read.
+/// The maximum number of cells in a sheet. A compressed file can be small no matter how many cells it contains.
 const CELLS_MAX: usize = 20_000_000;
 
 /// The most text in one sheet of an .xlsx file, which stores a repeated text only once.
@@ -43,14 +43,18 @@ fn is_too_large(book: &mut Xlsx<Cursor<Vec<u8>>>, name: &str) -> Result<bool, Xl
     Ok(false)
 }
 
-/// The first of its sheets that has a column of this name.
+/// Reads the first sheet that contains `column`.
 pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
-    let why = |error: calamine::Error| format!("the spreadsheet cannot be read ({error}): save it as `CSV UTF-8`");
+    let why = |error: calamine::Error| {
+        format!("the spreadsheet is damaged or in an unsupported format ({error}). Save it as \"CSV UTF-8\"")
+    };
     let mut book = open_workbook_auto_from_rs(Cursor::new(bytes)).map_err(why)?;
     for name in book.sheet_names() {
         let too_large = || {
             format!(
-                "its sheet `{name}` has more than {CELLS_MAX} cells or 256 MiB of text: save what counts as `CSV UTF-8`"
+                "sheet \"{name}\" has more than {} cells or 256 MiB of text. Save the rows that you need as \"CSV \
+                 UTF-8\"",
+                base::format::count(CELLS_MAX as u64)
             )
         };
         // A sheet that cannot be read is reported, or skipped if it is a chart, by the call below.
@@ -63,7 +67,7 @@ pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
         if range.width().saturating_mul(range.height()) > CELLS_MAX {
             return Err(too_large());
         }
-        // The range begins where the first cell is.
+        // The range starts at the first cell in use.
         let first = range.start().map_or(0, |(row, _)| u64::from(row)) + 1;
         let mut head: Option<Vec<String>> = None;
         let mut rows = Vec::new();
@@ -79,10 +83,10 @@ pub(super) fn read(bytes: Vec<u8>, column: &str) -> Result<Sheet, String> {
             return Ok(Sheet { head, rows });
         }
     }
-    Err(format!("none of its sheets has a cell `{column}`: the first row names the columns"))
+    Err(format!("the spreadsheet has no column named \"{column}\". The first row must contain the column names"))
 }
 
-/// A cell as text. What is a number there can be read in one way only, and stays so.
+/// Converts a cell to text. A numeric cell is unambiguous, and is formatted so that it stays unambiguous.
 fn text(cell: &Data) -> String {
     match cell {
         Data::Float(number) => {
@@ -104,7 +108,7 @@ mod tests {
     use rust_xlsxwriter::Workbook;
 
     #[test]
-    fn a_spreadsheet_is_read_as_what_it_saves_as_text() {
+    fn a_spreadsheet_parses_like_its_text_export() {
         let mut book = Workbook::new();
         book.add_worksheet().write(0, 0, "nothing here").unwrap();
         let sheet = book.add_worksheet();
@@ -120,13 +124,13 @@ mod tests {
         let read = read(bytes, "name").unwrap();
         assert_eq!(read.head, ["name", "budget_usd", "rpm"]);
         assert_eq!(read.rows, [(6, ["Ren\u{e9}e", "1.1250", "1000"].map(str::to_owned).to_vec())]);
-        assert!(super::read(b"PK\x03\x04 no book".to_vec(), "name").unwrap_err().contains("cannot be read"));
+        assert!(super::read(b"PK\x03\x04 no book".to_vec(), "name").unwrap_err().contains("unsupported format"));
     }
 
     #[test]
     fn a_small_file_that_expands_to_a_huge_sheet_is_rejected() {
         let mut book = Workbook::new();
         book.add_worksheet().write(0, 0, "name").unwrap().write(1_000_000, 90, "far away").unwrap();
-        assert!(read(book.save_to_buffer().unwrap(), "name").unwrap_err().contains("more than 20000000 cells"));
+        assert!(read(book.save_to_buffer().unwrap(), "name").unwrap_err().contains("more than 20,000,000 cells"));
     }
 }

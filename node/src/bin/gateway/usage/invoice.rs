@@ -1,7 +1,8 @@
-//! Reads what providers export of costs and usage, as they give it or as a spreadsheet has saved it again.
+//! Reads providers' cost and usage exports, either as downloaded or as saved again by a spreadsheet.
 //!
-//! Source, 2026-12: the heads of files that their users have published. OpenAI's Usage page (`start_time`, `amount_value`, `line_item`), the Claude
-//! Console's Cost and Usage pages (`usage_date_utc`), Google Cloud's billing reports by date and SKU (`SKU description`).
+//! Sources, 2026-12: the headers of files that users have published, from OpenAI's Usage page (`start_time`,
+//! `amount_value`, `line_item`), the Claude Console's Cost and Usage pages (`usage_date_utc`), and Google Cloud's
+//! billing reports by date and SKU (`SKU description`).
 
 use crate::failure::Failure;
 use crate::sheet::{self, Sheet};
@@ -21,7 +22,8 @@ pub(crate) enum Vendor {
     Google,
 }
 
-/// Columns by what they say; of days and costs the first that is there counts, the others are put together.
+/// The column names, grouped by meaning. For days, costs and items, the first column available is used. Token columns
+/// are combined.
 const DAY: [&str; 4] = ["start_time", "usage_date_utc", "date", "usage_date"];
 const COST: [&str; 5] = ["amount_value", "cost_usd", "unrounded_subtotal_($)", "subtotal_($)", "cost_($)"];
 const ITEM: [&str; 4] = ["line_item", "model", "model_version", "sku_description"];
@@ -37,33 +39,37 @@ const TOKENS: [&str; 9] = [
     "usage_output_tokens",
 ];
 
-/// What a file says of one item on one day.
+/// The billed data for one item on one day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Line {
     day: String,
     item: String,
     pub(super) cost_nano_usd: Option<i64>,
     pub(super) tokens: Option<u64>,
-    /// How many of its rows have whole cents, and may be rounded.
+    /// The number of source rows with whole-cent amounts, which may have been rounded.
     rounded: u64,
 }
 
 pub(super) fn read(vendor: Vendor, file: &Path) -> Result<Vec<Line>, Failure> {
     let (column, place) = match vendor {
-        Vendor::Openai => ("start_time", "OpenAI's page Usage exports it: Cost, by day, grouped by line item"),
-        Vendor::Anthropic => ("usage_date_utc", "the Claude Console exports it on its pages Cost and Usage"),
-        Vendor::Google => ("sku_description", "Google Cloud's Billing, Reports exports it: grouped by Date > SKU"),
+        Vendor::Openai => {
+            ("start_time", "Export the file from OpenAI's Usage page: choose Cost, by day, grouped by line item.")
+        }
+        Vendor::Anthropic => ("usage_date_utc", "Export the file from the Cost or Usage page of the Claude Console."),
+        Vendor::Google => {
+            ("sku_description", "Export the file from Billing > Reports in Google Cloud, grouped by Date > SKU.")
+        }
     };
-    let sheet = sheet::read(file, column).map_err(|why| Failure::Usage(format!("{why}; {place}")))?;
-    lines(&sheet).map_err(|why| Failure::Usage(format!("{}: {why}; {place}", file.display())))
+    let sheet = sheet::read(file, column).map_err(|why| Failure::Usage(format!("{why} {place}")))?;
+    lines(&sheet).map_err(|why| Failure::Usage(format!("Cannot read {}: {why}. {place}", file.display())))
 }
 
 fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
     let at = |name: &str| head.iter().position(|column| column == name);
-    let day_at = DAY.into_iter().find_map(at).ok_or("no column has the day")?;
+    let day_at = DAY.into_iter().find_map(at).ok_or("the file has no date column")?;
     let cost_at = COST.into_iter().find_map(at);
     if cost_at.is_none() && head.iter().any(|column| column.contains("subtotal")) {
-        return Err("its costs are not in US dollars, as prices here are".to_owned());
+        return Err("the costs are not in US dollars, the only supported currency".to_owned());
     }
     let column =
         |at: Option<usize>| rows.iter().filter_map(move |(_, row)| Some(row.get(at?)?.trim_matches(['$', '-', ' '])));
@@ -78,15 +84,15 @@ fn lines(Sheet { head, rows }: &Sheet) -> Result<Vec<Line>, String> {
         let wrong = |why: String| format!("line {line}: {why}");
         let is_of_models =
             ["gemini", "vertex", "generative"].iter().any(|word| cell("service_description").contains(word));
-        // Sums and taxes below the table have no day, and a cloud bills more than models.
+        // Skip the totals and taxes below the table, which have no day, and cloud services other than models.
         let Some(day) = text(Some(day_at))
             .filter(|day| !sheet::is_sum(day) && (is_of_models || at("service_description").is_none()))
         else {
             continue;
         };
-        let day = day_of(day, day_form).ok_or_else(|| wrong(format!("`{day}` is no day")))?;
+        let day = day_of(day, day_form).ok_or_else(|| wrong(format!("\"{day}\" is not a valid date")))?;
         if !["", "usd"].contains(&&*cell("amount_currency")) {
-            return Err(wrong("its cost is not in US dollars, as prices here are".to_owned()));
+            return Err(wrong("the cost is not in US dollars, the only supported currency".to_owned()));
         }
         let cost = text(cost_at).map(|cell| number(cell, decimal)).transpose().map_err(wrong)?;
         let is_of_tokens =
@@ -124,29 +130,31 @@ fn number(cell: &str, decimal: Option<char>) -> Result<f64, String> {
     let plain = match decimal {
         Some(',') => bare.replace('.', "").replace(',', "."),
         Some(_) => bare.replace(',', ""),
-        // Providers themselves write a point.
+        // Providers' own exports use a decimal point.
         None if !bare.contains(',') => bare,
         None => sheet::amount(&bare)?,
     };
-    plain.parse::<f64>().ok().filter(|number| number.is_finite()).ok_or_else(|| format!("`{cell}` is no number"))
+    plain
+        .parse::<f64>()
+        .ok()
+        .filter(|number| number.is_finite())
+        .ok_or_else(|| format!("\"{cell}\" is not a valid number"))
 }
 
-/// Tokens are whole, so that three digits behind a sign are thousands.
+/// Parses a token count. Counts are whole numbers, so three digits after a separator are a thousands group.
 fn count(cell: &str, decimal: Option<char>) -> Result<u64, String> {
     if sheet::has_thousands(cell) { number(&cell.replace([',', '.'], ""), None) } else { number(cell, decimal) }
         .map(|tokens| tokens as u64)
 }
 
-/// How days with slashes are written, as far as one of them shows it.
+/// Infers the format of dates with slashes. Fails if the dates fit more than one format.
 fn day_form<'a>(days: impl Iterator<Item = &'a str>) -> Result<&'static str, String> {
     let days: Vec<&str> = days.filter(|day| day.contains('/')).collect();
     let mut forms = ["%m/%d/%Y", "%d/%m/%Y", "%Y/%m/%d"]
         .into_iter()
         .filter(|form| days.iter().all(|day| day_of(day, form).is_some()));
     match (days.first(), forms.next(), forms.next()) {
-        (Some(day), Some(_), Some(_)) => {
-            Err(format!("`{day}` may have its day or its month first: write days as 2026-11-23"))
-        }
+        (Some(day), Some(_), Some(_)) => Err(format!("the date \"{day}\" is ambiguous; use the format YYYY-MM-DD")),
         (_, form, _) => Ok(form.unwrap_or("%m/%d/%Y")),
     }
 }
@@ -170,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn each_vendors_export_is_read() {
+    fn each_providers_export_is_parsed() {
         let openai = "start_time,end_time,amount_value,amount_currency,quantity,quantity_unit,line_item\n1795392000,1,,,,,\n\
                       1795392000,1,0E-6176,usd,0.0,tokens,\"gpt-5, input\"\n1795392000,1,1.250000000000000000000,usd,1000.0,tokens,\"gpt-5, input\"\n";
         assert_eq!(of(Vendor::Openai, openai).unwrap(), ["2026-11-23 gpt-5, input Some(1250000000) Some(1000)"]);
@@ -178,11 +186,11 @@ mod tests {
                       2026-11-23,Gemini API,gemini 3 flash,\"1,200,000\",count,0.6,0.604\n2026-11-23,Cloud Storage,Disks,5,gibibyte,1,1\n,,,,,Tax,0.1\n";
         assert_eq!(of(Vendor::Google, google).unwrap(), ["2026-11-23 gemini 3 flash Some(604000000) Some(1200000)"]);
         assert!(of(Vendor::Google, &google.replace('$', "€")).unwrap_err().contains("not in US dollars"));
-        assert!(of(Vendor::Anthropic, google).unwrap_err().contains("the Claude Console exports it"));
+        assert!(of(Vendor::Anthropic, google).unwrap_err().contains("of the Claude Console"));
     }
 
     #[test]
-    fn a_bill_that_a_spreadsheet_has_saved_says_the_same() {
+    fn a_bill_resaved_by_a_spreadsheet_parses_the_same() {
         for text in [
             "usage_date_utc,model,usage_type,cost_usd\n2026-11-23,Claude,batch,1200.50\n",
             "Costs\r\n\r\nUSAGE_DATE_UTC;Model;usage_type;cost_usd\r\n23.11.2026;Claude;Batch;1.200,5\r\nSumme;;;1.200,5\r\n",
@@ -194,10 +202,6 @@ mod tests {
                 "{text}"
             );
         }
-        assert!(
-            of(Vendor::Anthropic, "usage_date_utc,cost_usd\n11/03/2026,1\n")
-                .unwrap_err()
-                .contains("day or its month first")
-        );
+        assert!(of(Vendor::Anthropic, "usage_date_utc,cost_usd\n11/03/2026,1\n").unwrap_err().contains("is ambiguous"));
     }
 }

@@ -1,30 +1,32 @@
-//! `gateway usage reconcile`: where a provider's bill and the books differ, and why.
+//! `gateway usage reconcile`: shows where a provider's invoice differs from recorded usage, and why.
 
-use super::bill::{self, Vendor};
+use super::invoice::{self, Vendor};
 use crate::Context;
 use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::{cell, table};
+use base::format::signed_money;
 use clap::Args;
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use store::identity::Amount;
 
 #[derive(Debug, Args)]
 pub(crate) struct ReconcileArgs {
-    /// Whose bill it is.
+    /// Provider that issued the invoice.
     #[arg(value_enum, ignore_case = true)]
     vendor: Vendor,
-    /// Its export of costs by day; and that of usage, whose tokens tell another price from other calls.
+    /// Daily cost report exported from the provider. You can also pass the provider's usage report. Its token counts
+    /// help distinguish price differences from missing requests.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// The targets of this account [default: those at the vendor's own address, else all that serve the bill's models].
+    /// Targets that are billed to this provider account. Defaults to the targets that use the provider's public URL. If
+    /// no target uses that URL, defaults to all targets that serve the models on the invoice.
     #[arg(long = "provider", value_name = "TARGET,..", value_delimiter = ',')]
     providers: Vec<String>,
-    /// Where the bill's days begin [default: UTC; for Google America/Los_Angeles].
+    /// Time zone of the invoice's dates [default: UTC, or America/Los_Angeles for Google].
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// Show days and models that agree, too.
+    /// Also show the days and models for which the invoice matches the recorded usage.
     #[arg(long)]
     all: bool,
 }
@@ -32,13 +34,13 @@ pub(crate) struct ReconcileArgs {
 impl ReconcileArgs {
     pub(super) async fn run(self, context: &Context) -> Result<(), Failure> {
         let mut lines =
-            self.files.iter().map(|file| bill::read(self.vendor, file)).collect::<Result<Vec<_>, _>>()?.concat();
+            self.files.iter().map(|file| invoice::read(self.vendor, file)).collect::<Result<Vec<_>, _>>()?.concat();
         if lines.iter().all(|line| line.cost_nano_usd.is_none()) {
             return Err(Failure::Usage(
-                "no line has a cost: name the export of costs, and not only that of usage".to_owned(),
+                "The files contain no costs. Include the provider's cost export, not only its usage export.".to_owned(),
             ));
         }
-        // Tokens that stand in both exports count once.
+        // Count tokens that appear in both exports only once.
         if lines.iter().any(|line| line.cost_nano_usd.is_some() && line.tokens.is_some()) {
             lines.retain(|line| line.cost_nano_usd.is_some());
         }
@@ -49,7 +51,9 @@ impl ReconcileArgs {
         if found["agree"] == true {
             Ok(())
         } else {
-            Err(Failure::Unhealthy("the bill and the books differ".to_owned()))
+            Err(Failure::Unhealthy(
+                "The invoice does not match the recorded usage. See the differences above.".to_owned(),
+            ))
         }
     }
 }
@@ -57,7 +61,7 @@ impl ReconcileArgs {
 fn described(found: &Value, all: bool) -> String {
     let amounts = |of: &Value| {
         let [billed, booked] = ["billed_nano_usd", "booked_nano_usd"].map(|name| of[name].as_i64().unwrap_or(0));
-        [billed, booked, billed.saturating_sub(booked)].map(|nano| Amount(nano).to_string())
+        [billed, booked, billed.saturating_sub(booked)].map(signed_money)
     };
     let rows = || found["rows"].as_array().into_iter().flatten();
     let reasons = |row: &Value| row["reasons"].as_array().cloned().unwrap_or_default();
@@ -69,19 +73,21 @@ fn described(found: &Value, all: bool) -> String {
             .chain([why.join("; ")])
             .collect::<Vec<_>>()
     });
-    let (shown, [billed, booked, _]) = (shown.collect::<Vec<_>>(), amounts(found));
+    let shown = shown.collect::<Vec<_>>();
+    let [billed, booked, _] = amounts(found);
     let [from, through, zone, providers] = ["from", "through", "time_zone", "providers"].map(|name| cell(&found[name]));
     let agree = rows().filter(|row| row["agrees"] == true).count();
     let mut text = format!(
-        "{from} through {through} ({zone}), targets {providers}\nbilled {billed}, booked {booked}; {agree} of {} lines agree",
+        "{from} through {through} ({zone}), targets: {providers}\nBilled {billed}, recorded {booked}. {agree} of {} \
+         lines match.",
         rows().count()
     );
     if !shown.is_empty() {
-        text += &format!("\n\n{}", table(&["DAY", "MODEL", "BILLED", "BOOKED", "DIFFERENCE", "WHY"], shown));
+        text += &format!("\n\n{}", table(&["DAY", "MODEL", "BILLED", "RECORDED", "DIFFERENCE", "REASON"], shown));
     }
     if rows().flat_map(reasons).any(|reason| reason["kind"] == "price") {
-        text +=
-            "\n\n`gateway price set MODEL --from DAY` with the right price corrects the books; --dry-run shows how.";
+        text += "\n\nTo correct the recorded costs, run `gateway model price set MODEL --from DAY` with the right \
+                 price. Add `--dry-run` to preview the correction.";
     }
     text
 }

@@ -1,19 +1,23 @@
-//! A report as people read it at a terminal: names, dollars, and what all of it comes to.
+//! Formats a usage report for a terminal, with names, dollar amounts and totals.
 
 use super::TOTAL_COLUMNS;
 use crate::failure::Failure;
 use crate::output::{plain, table};
-use store::identity::Amount;
+use base::format::{count, signed_money};
 
-/// The table of a report that is there as CSV, whose columns before `calls` say what a row is of.
+/// Converts a CSV report to a table. The columns before `calls` identify each row's group.
 pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
-    let unreadable = |why: &dyn std::fmt::Display| Failure::Unhealthy(format!("the report cannot be read: {why}"));
+    let unreadable = |why: &dyn std::fmt::Display| {
+        Failure::Unhealthy(format!("Cannot parse the report that the gateway returned: {why}."))
+    };
     let mut reader = csv::Reader::from_reader(rows);
     let head = reader.headers().map_err(|error| unreadable(&error))?.clone();
     let place = |name: &str| {
-        head.iter().position(|column| column == name).ok_or_else(|| unreadable(&format!("it has no {name}")))
+        head.iter()
+            .position(|column| column == name)
+            .ok_or_else(|| unreadable(&format!("the column `{name}` is missing")))
     };
-    // A report by one thing has its id, and beside that its name if there is one.
+    // A report with one grouping has an ID column, followed by a name column if the group has names.
     let named = place("name").ok();
     let things = named.unwrap_or(place("calls")?);
     // A node of the previous release does not separate outcomes, and its `ok` includes provider errors.
@@ -21,8 +25,8 @@ pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
     let numbers = columns.iter().map(|(_, field)| place(field)).collect::<Result<Vec<_>, _>>()?;
     let line = |mut of: Vec<String>, sums: &[i64]| {
         of.extend(columns.iter().zip(sums).map(|((_, field), sum)| match *field {
-            "cost_nano_usd" => Amount(*sum).to_string(),
-            _ => sum.to_string(),
+            "cost_nano_usd" => signed_money(*sum),
+            _ => u64::try_from(*sum).map_or_else(|_| sum.to_string(), count),
         }));
         of
     };
@@ -38,7 +42,7 @@ pub(super) fn as_table(rows: &[u8]) -> Result<String, Failure> {
         }
         lines.push(line(of.map(|of| if of.is_empty() { "-".to_owned() } else { plain(of) }).collect(), &sums));
     }
-    lines.push(line((0..things).map(|place| if place == 0 { "all" } else { "" }.to_owned()).collect(), &total));
+    lines.push(line((0..things).map(|place| if place == 0 { "Total" } else { "" }.to_owned()).collect(), &total));
     let titles: Vec<String> = head.iter().take(things).map(str::to_uppercase).collect();
     let titles: Vec<&str> = titles.iter().map(String::as_str).chain(columns.iter().map(|(title, _)| *title)).collect();
     Ok(table(&titles, lines))
@@ -49,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn people_read_names_dollars_and_a_total() {
+    fn the_report_shows_names_dollars_and_a_total() {
         let words = |rows: &str| {
             let shown = as_table(rows.as_bytes()).unwrap();
             shown.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect::<Vec<_>>()
@@ -57,9 +61,9 @@ mod tests {
         let by_team = "team,name,calls,charged_tokens,cost_nano_usd\n0a,search,3,900,12500000000\n,,1,50,1500000\n";
         assert_eq!(
             words(by_team),
-            ["TEAM CALLS TOKENS COST", "search 3 900 $12.50", "- 1 50 $0.0015", "all 4 950 $12.50"]
+            ["TEAM REQUESTS TOKENS COST", "search 3 900 $12.50", "- 1 50 $0.0015", "Total 4 950 $12.50"]
         );
         let by_two = "month,model,calls,charged_tokens,cost_nano_usd\n2026-12,m,0,0,-2500000000\n";
-        assert_eq!(words(by_two), ["MONTH MODEL CALLS TOKENS COST", "2026-12 m 0 0 -$2.50", "all 0 0 -$2.50"]);
+        assert_eq!(words(by_two), ["MONTH MODEL REQUESTS TOKENS COST", "2026-12 m 0 0 -$2.50", "Total 0 0 -$2.50"]);
     }
 }

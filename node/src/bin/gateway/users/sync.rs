@@ -1,4 +1,4 @@
-//! `gateway user sync`: a sheet as the truth of who there is, and what each may spend.
+//! `gateway user sync`: synchronizes users and their spend limits with a spreadsheet, which is the source of truth.
 
 use super::users_of;
 use crate::Context;
@@ -6,6 +6,7 @@ use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::{cell, table};
 use crate::sheet::{self, Sheet};
+use base::format::plural;
 use clap::Args;
 use serde_json::{Value, json};
 use std::fs::OpenOptions;
@@ -13,20 +14,21 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Thousands of people are written in one transaction.
+/// The timeout for the sync, which writes thousands of users in one transaction.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Args)]
 pub(crate) struct SyncArgs {
-    /// The file: CSV, or the spreadsheet itself, with the columns of `gateway user import`.
+    /// CSV or spreadsheet file, in the same format that `gateway user import` accepts.
     file: PathBuf,
-    /// Suspend who is not in it: their keys are refused until `gateway user resume`. Admins stay.
+    /// Suspend users who are not in the file, except admins. Undo with `gateway user resume`.
     #[arg(long)]
     suspend_missing: bool,
-    /// Make a key for each person who has none, and write them into this new file, which only its owner can read.
+    /// Create an API key for each user who does not have one, and save the keys to a new CSV file at this path. Only
+    /// you can read the file.
     #[arg(long, value_name = "PATH")]
     keys: Option<PathBuf>,
-    /// Only say what would change.
+    /// Show what would change without applying it.
     #[arg(long)]
     dry_run: bool,
 }
@@ -53,13 +55,15 @@ impl SyncArgs {
             return match refused.len() {
                 0 => Ok(()),
                 rows => Err(Failure::Refused(format!(
-                    "nothing was changed: mend the {rows} rows above and type the command again"
+                    "Nothing was changed. Fix the {} listed above and run the command again.",
+                    plural(rows as u64, "row")
                 ))),
             };
         }
         if !changes.is_empty() {
             context.output.say(&preview(&shown))?;
-            context.confirm("This changes as many people as stand above", &changes.len().to_string())?;
+            let warning = format!("This changes the {} listed above", plural(changes.len() as u64, "user"));
+            context.confirm(&warning, &changes.len().to_string())?;
         }
         let done: Value = client.json(Call::put(&["people"], &body(false))).await?;
         let keys = match &self.keys {
@@ -68,13 +72,16 @@ impl SyncArgs {
         };
         let result = json!({ "changes": changes, "same": done["same"], "refused": [], "done": true, "keys": keys });
         context.output.show(&result, |_| {
-            let keys =
-                self.keys.as_ref().zip(keys).map(|(path, count)| {
-                    format!("\n{count} keys are in {}: hand them out, and remove it", path.display())
-                });
+            let keys = self.keys.as_ref().zip(keys).map(|(path, count)| {
+                format!(
+                    "\nWrote {} to {}. Distribute the keys, then delete the file.",
+                    plural(count as u64, "API key"),
+                    path.display()
+                )
+            });
             let count = |name: &str| cell(&done[name]);
             format!(
-                "{} made, {} changed, {} suspended, {} as they were{}",
+                "Users: {} created, {} updated, {} suspended, {} unchanged.{}",
                 count("made"),
                 count("changed"),
                 count("suspended"),
@@ -104,42 +111,48 @@ fn preview(shown: &Value) -> String {
                     format!("{name} {} \u{2192} {now}", amount(&change["was"]))
                 }
             });
-        [cell(&step["did"]), cell(&step["name"]), changes.collect::<Vec<_>>().join(", ")]
+        let action = match step["did"].as_str() {
+            Some("make") => "create".to_owned(),
+            Some("change") => "update".to_owned(),
+            _ => cell(&step["did"]),
+        };
+        [action, cell(&step["name"]), changes.collect::<Vec<_>>().join(", ")]
     });
     let mut parts = Vec::new();
     let rows: Vec<_> = rows.collect();
     if !rows.is_empty() {
-        parts.push(table(&["", "NAME", "WHAT"], rows));
+        parts.push(table(&["ACTION", "NAME", "CHANGES"], rows));
     }
     let refused = list("refused");
     if !refused.is_empty() {
         parts.push(table(
-            &["LINE", "NAME", "REFUSED"],
+            &["LINE", "NAME", "ERROR"],
             refused.iter().map(|row| ["line", "name", "why"].map(|name| cell(&row[name]))),
         ));
     }
-    parts.push(format!("{} stay as they are", cell(&shown["same"])));
+    parts.push(format!("{} unchanged.", plural(shown["same"].as_u64().unwrap_or(0), "user")));
     parts.join("\n\n")
 }
 
-/// Makes a key for each person of the sheet who has none; says how many.
+/// Creates a key for each user in the sheet who has none. Returns the number of keys created.
 async fn make_keys(context: &Context, path: &Path, people: &[&Value]) -> Result<usize, Failure> {
-    let wrong = |error: std::io::Error| Failure::Refused(format!("{}: {error}", path.display()));
-    // Before any key is made: a file that is there may be open to others.
+    let wrong = |error: std::io::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
+    // Create the file before any key. An existing file is rejected because other users may be able to read it.
     let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(wrong)?;
     let mut sheet = csv::Writer::from_writer(file);
-    let written = |error: csv::Error| Failure::Refused(format!("{}: {error}", path.display()));
+    let written = |error: csv::Error| Failure::Refused(format!("Cannot write {}: {error}.", path.display()));
     sheet.write_record(["name", "email", "key"]).map_err(written)?;
     let keys = context.client.pages("keys", || Call::get(&["keys"])).await?;
     let owners: std::collections::HashSet<&str> = keys.iter().filter_map(|key| key["user"].as_str()).collect();
     let mut made = 0;
     for person in people.iter().filter(|person| !owners.contains(person["name"].as_str().unwrap_or_default())) {
-        let (name, email) = (cell(&person["name"]), person["email"].as_str().unwrap_or_default());
+        let name = cell(&person["name"]);
+        let email = person["email"].as_str().unwrap_or_default();
         let key: Value = context.client.json(Call::post(&["keys"], &json!({ "name": name, "user": name }))).await?;
-        // What a spreadsheet would take for a formula stays text.
+        // Escape names that a spreadsheet would evaluate as formulas.
         let name = if name.starts_with(['=', '+', '-', '@']) { format!("'{name}") } else { name };
         sheet.write_record([name.as_str(), email, key["key"].as_str().unwrap_or_default()]).map_err(written)?;
-        // Each is shown once: what breaks off must not lose those before it.
+        // Each key is returned only once, so an interruption must not lose the earlier keys.
         sheet.flush().map_err(wrong)?;
         made += 1;
     }

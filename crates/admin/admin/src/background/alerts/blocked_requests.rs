@@ -1,6 +1,8 @@
-//! Tells the webhook of requests that a rule of the firewall refused: at most once an hour for each rule and team, with how many there were
-//! since the last time. Nodes add them up in the database; the node that finds some to be sent notes that there, and sends them. What it
-//! has not sent when it ends is lost.
+//! Alerts the webhook about requests that a firewall rule blocked.
+//!
+//! Each rule and team gets at most one alert per hour, with the number of requests since the previous alert. Nodes add
+//! up the counts in the database. A node that finds counts to report marks them as reported and then sends the alerts.
+//! Unsent alerts are lost when that node exits.
 
 use super::{Alert, Sender, TRIED_US, WAITING_MAX, send};
 use futures_util::future::BoxFuture;
@@ -15,10 +17,10 @@ use store::db::sql::{Row, sql};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// How long there is no further alert about a rule and team.
+/// The minimum interval between alerts for the same rule and team.
 const QUIET_US: u64 = 3_600_000_000;
 
-/// Requests of a team, or of keys without one, that a rule refused.
+/// The number of requests that a rule blocked for one team, or for keys without a team.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Refusals {
     rule: String,
@@ -26,12 +28,13 @@ struct Refusals {
     refused: u64,
 }
 
-/// Looks for them. Ends with the process.
+/// Polls the database for blocked requests and sends their alerts. Runs until the process exits.
 pub(super) fn run<'a>(sender: &'a Sender, reporter: &'a Reporter) -> BoxFuture<'a, ()> {
     let Sender { leader, identity, webhook } = sender;
     Box::pin(async move {
         let (mut waiting, mut pause): (VecDeque<Alert>, _) = (VecDeque::new(), Duration::ZERO);
-        let (mut look, mut next) = (interval(LOOK_EVERY), Instant::now());
+        let mut look = interval(LOOK_EVERY);
+        let mut next = Instant::now();
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             waiting.retain(|alert| leader.stamp().0.saturating_sub(alert.at.0) < TRIED_US);
@@ -45,7 +48,7 @@ pub(super) fn run<'a>(sender: &'a Sender, reporter: &'a Reporter) -> BoxFuture<'
                     }
                     for refusals in found.unwrap_or_default() {
                         let alert = Alert { at: leader.stamp(), ..alert(&refusals, now_us) };
-                        tracing::warn!(id = alert.id, alert = %alert.body, "the firewall refuses requests");
+                        tracing::warn!(id = alert.id, alert = %alert.body, "a guardrail blocked requests");
                         waiting.push_back(alert);
                     }
                 }
@@ -58,7 +61,7 @@ pub(super) fn run<'a>(sender: &'a Sender, reporter: &'a Reporter) -> BoxFuture<'
     })
 }
 
-/// Takes what is to be sent now out of the database.
+/// Returns the counts that are due for an alert, and marks them as reported in the database.
 async fn untold(database: &Database, now_us: u64) -> Result<Vec<Refusals>, sqlx::Error> {
     let query = sql("UPDATE firewall_refusals SET told_before = told, told = refused, told_at = $1 \
                      WHERE refused > told AND told_at <= $2 RETURNING rule, team, refused - told_before AS untold");
@@ -95,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_rule_and_team_is_told_of_once_an_hour_on_both_databases() {
+    async fn each_rule_and_team_alerts_once_per_hour_on_both_databases() {
         let dir = tempfile::tempdir().unwrap();
         let server = support::PostgresServer::start().unwrap();
         let sqlite = format!("sqlite:{}", dir.path().join("i.db").display());
@@ -106,7 +109,8 @@ mod tests {
                 untold.sort_by_key(|refusals| refusals.team);
                 untold.into_iter().map(|refusals| (refusals.team, refusals.refused)).collect::<Vec<_>>()
             };
-            let (begin, team) = (1_790_000_000_000_000, hex::encode([2; 16]));
+            let begin = 1_790_000_000_000_000;
+            let team = hex::encode([2; 16]);
             assert_eq!(untold(begin).await, []);
             refuse(&database, &team, 2).await;
             assert_eq!(untold(begin).await, [(Some([2; 16]), 2)]);
@@ -120,8 +124,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_webhook_hears_of_rule_team_and_count() {
-        // The program does so at its start.
+    async fn the_alert_contains_the_rule_team_and_count() {
+        // In production, the program installs the crypto provider at startup.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let hook = support::Hook::start(&[500]).await.unwrap();
         let webhook =
@@ -137,7 +141,7 @@ mod tests {
         assert!(waiting.is_empty());
         let mut told: serde_json::Value = serde_json::from_slice(&hook.called(2).await[1].body).unwrap();
         assert_eq!(told["id"].take().as_str().map(str::len), Some(32));
-        let what = "the firewall refused 7 requests of keys without a team by the rule card";
+        let what = "Guardrail \"card\" blocked 7 requests from API keys without a team.";
         let expected = json!({ "id": null, "type": "firewall_refused", "what": what, "scope": null, "name": null, "rule": "card", "refused": 7 });
         assert_eq!(told, expected);
     }

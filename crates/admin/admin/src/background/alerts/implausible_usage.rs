@@ -1,5 +1,7 @@
-//! Tells the webhook of a provider that reports more usage than a call can have: once a day for each target of a pool, from the node
-//! whose call it was. Nodes that meet the same give it the same `id`.
+//! Alerts the webhook when a provider reports more usage than a call can have used.
+//!
+//! The node that made the call sends the alert, once per day for each target of a pool. Nodes that detect the same
+//! problem use the same `id`.
 
 use super::{Alert, Sender, TRIED_US, WAITING_MAX, send};
 use futures_util::future::BoxFuture;
@@ -15,7 +17,7 @@ use tokio::sync::broadcast::error::RecvError;
 
 const DAY_US: u64 = 86_400_000_000;
 
-/// Hears of such calls. Ends with the process.
+/// Receives calls with implausible usage and sends their alerts. Runs until the process exits.
 pub(super) fn run<'a>(
     calls: &'a mut Receiver<(Intent, Settled)>,
     sender: &'a Sender,
@@ -24,7 +26,8 @@ pub(super) fn run<'a>(
     let Sender { leader, identity, webhook } = sender;
     Box::pin(async move {
         let (mut waiting, mut pause): (VecDeque<Alert>, _) = (VecDeque::new(), Duration::ZERO);
-        let (mut today, mut sent) = (0, HashSet::new());
+        let mut today = 0;
+        let mut sent = HashSet::new();
         loop {
             waiting.retain(|alert| leader.stamp().0.saturating_sub(alert.at.0) < TRIED_US);
             if waiting.is_empty() {
@@ -39,11 +42,11 @@ pub(super) fn run<'a>(
                         }
                         if waiting.len() < WAITING_MAX && sent.insert((intent.pool.clone(), intent.target.clone())) {
                             let alert = Alert { at: leader.stamp(), ..alert(&intent, &settled) };
-                            tracing::warn!(id = alert.id, alert = %alert.body, "a provider reports more usage than can be");
+                            tracing::warn!(id = alert.id, alert = %alert.body, "a provider reported implausibly high token usage");
                             waiting.push_back(alert);
                         }
                     }
-                    // Others of the same will come.
+                    // Missed calls do not matter, because similar calls will follow.
                     Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => return,
                 },

@@ -8,14 +8,22 @@ pub(super) fn of_overload(app: &App) -> Option<Found> {
     let shed = app.overload.recently_shed()?;
     let node = name(app);
     let seconds = shed.since.as_secs().max(1);
-    let what =
-        format!("{node} is short of CPU and rejected {} requests with 503 in the last {seconds} s", shed.requests);
+    let what = format!(
+        "{node} is short of CPU and rejected {} with status 503 in the last {seconds} s",
+        base::format::plural(shed.requests, "request")
+    );
     let affected = match shed.top_key {
         (Some(key), count) => {
-            format!("the lowest priorities and the busiest keys; {count} requests were from key {key}")
+            format!(
+                "Requests with the lowest priorities and from the busiest keys are rejected first. Key \"{key}\" sent \
+                 {count} of them"
+            )
         }
-        (None, count) => format!("the lowest priorities and the busiest keys; {count} requests had no valid key"),
+        (None, count) => format!(
+            "Requests with the lowest priorities and from the busiest keys are rejected first. Of these, {count} had \
+             no valid key"
+        ),
     };
-    let next = "stop the client if it is in a retry loop; otherwise give the node more CPU or add nodes";
+    let next = "If a client is in a retry loop, stop it. Otherwise, give the node more CPU or add nodes";
     Some(found("overloaded", &node, false, [what, affected, next.to_owned()]))
 }

@@ -26,7 +26,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[serde(default)]
 struct Record {
     pools: BTreeMap<String, Settings>,
-    /// Pools that were removed from the file keep their limits in the ledger, because other nodes may still serve them.
+    /// The pools that were removed from the file. They keep their limits in the ledger, because other nodes may still
+    /// serve them.
     removed: BTreeMap<String, Settings>,
 }
 
@@ -35,7 +36,8 @@ pub(crate) struct FileLimits {
     app: Arc<App>,
     writer: LimitWriter,
     path: PathBuf,
-    /// The record is absent on a node's first start, when the file only provides the limits of pools that the ledger lacks.
+    /// The recorded limits. They are absent on a node's first start, when the file only provides the limits of pools
+    /// that the ledger lacks.
     record: Mutex<Option<Record>>,
 }
 

@@ -1,8 +1,8 @@
 //! Finds the source of each limit in effect by comparing the limit with its declarations.
 
 use super::{DEGRADED_MODE, LIMITS, Limit, named_keys, to_settings};
-use crate::pool_view::LimitSource;
-use crate::seed_table::{ClusterEntry, SeedTable};
+use crate::limits::declared_limits::{ClusterEntry, SeedTable};
+use crate::limits::pool_view::LimitSource;
 use engine::admission::Seed;
 use engine::admission::start::seeds;
 use engine::routing::Configured;

@@ -1,7 +1,7 @@
 //! Puts the limits in effect into the tables of models, so that exports, diffs and `model show` never present an outdated value.
 
 use super::{DEGRADED_MODE, LIMITS, LimitWriter, Settings, declared, patched, to_settings};
-use crate::pool_view::PoolChange;
+use crate::limits::pool_view::PoolChange;
 use engine::admission::Seed;
 use ledger::model::PoolLimits;
 use serde_json::{Map, Value};

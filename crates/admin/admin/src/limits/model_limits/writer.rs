@@ -2,8 +2,8 @@
 
 use super::{LIMITS, Settings, patched, to_change, to_settings};
 use crate::error::AdminError;
-use crate::seed_table::SeedTable;
-use crate::time_rule_views::{held, own_limits, unscheduled_limits};
+use crate::limits::declared_limits::SeedTable;
+use crate::limits::time_rule_views::{held, own_limits, unscheduled_limits};
 use engine::admission::start::mode_op;
 use ledger::entry::{Op, Outcome};
 use ledger::model::TimeRuleChange;
@@ -48,7 +48,7 @@ impl LimitWriter {
 
     async fn write_entry(&self, mut pending: Vec<(&String, &Settings)>) -> Result<(), AdminError> {
         let unconfirmed = || {
-            let next = "the limits may not have changed. Check `gateway pool list`, and repeat the command if needed";
+            let next = "Check the limits with `gateway model limits list`, and repeat the command if needed.";
             AdminError::Indeterminate(next.to_owned())
         };
         for _ in 0..ATTEMPTS_MAX {

@@ -1,10 +1,11 @@
-//! Who held the limit that a request met, and who went first while it waited: by the records of all nodes, and of a quota by the sums of usage.
+//! Finds the callers that used up the limit that a request hit, and those that were served while it waited. The data
+//! comes from all nodes' records, or from usage totals for a quota.
 
 use super::READ_MAX;
 use crate::error::AdminError;
-use crate::quota_sums::{counted_of, sums_between, window_begins_us};
-use crate::recorded::RecordedTime;
-use crate::tenants::Tenants;
+use crate::limits::quota_history::{counted_of, sums_between, window_begins_us};
+use crate::limits::tenant_cache::Tenants;
+use crate::reports::decision_reader::RecordedTime;
 use ledger::model::{Dimension, QuotaKind, Scope, ScopeKind, Spend};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,37 +14,37 @@ use store::identity::{Identity, Size, parse_id};
 use store::usage::decisions::{End, Entry, Head, LimitMet, LimitOf, Who, dimension_number};
 use store::usage::{By, Only};
 
-/// What took a rate is counted over so long before the request.
+/// The period before the request over which the usage of a rate limit is counted.
 const RATE_US: u64 = 60_000_000;
-/// So long before a request those may have come that ran, or waited, when it did.
+/// The period before a request that is searched for other requests that were running or queued at the same time.
 const BEFORE_US: u64 = 600_000_000;
 
-/// Who else had a part in it.
+/// The other callers that affected a request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Others {
-    /// Who held the limit when the request came, the largest part first.
+    /// The callers that were using the limit when the request arrived, largest share first.
     pub(crate) held_by: Vec<Share>,
-    /// Since when that is counted; none where it is what ran at that moment.
+    /// The start of the period that `held_by` covers, or `None` if it covers the requests running at that moment.
     pub(crate) since_us: Option<u64>,
-    /// Who was served while it waited.
+    /// The callers that were served while the request waited.
     pub(crate) went_first: Vec<Share>,
-    /// Whether there were more requests around it than are read.
+    /// Whether there were too many surrounding requests to read them all.
     pub(crate) is_partial: bool,
 }
 
-/// The part of one caller.
+/// One caller's share of a limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Share {
     pub(crate) who: Who,
     pub(crate) requests: u64,
-    /// Of what the limit counts.
+    /// The amount used, in the unit of the limit.
     pub(crate) amount: u64,
 }
 
 type Shares = BTreeMap<Who, (u64, u64)>;
 
 impl Others {
-    /// Of the try of a request that met a limit.
+    /// Finds the other callers for the attempt that hit a limit.
     pub(crate) async fn of(
         identity: &Identity,
         calendar: &Calendar,
@@ -51,7 +52,7 @@ impl Others {
     ) -> Result<Self, AdminError> {
         let Some(limit) = &head.limit else { return Ok(Self::default()) };
         match (limit.dimension(), limit.scope().map(|scope| (scope, head.who.owner_of(scope)))) {
-            // A session, or an allowance of the gateway's own.
+            // The limit belongs to a session, or is one of the gateway's own allowances.
             (_, Some((_, None))) => Ok(Self::default()),
             (Dimension::Quota(kind), Some((scope, Some(owner)))) => {
                 of_quota(identity, calendar, (scope, owner, kind), entry.decided_us()).await
@@ -62,7 +63,9 @@ impl Others {
 }
 
 async fn of_records(identity: &Identity, own: &Head, limit: &LimitMet, entry: &Entry) -> Result<Others, AdminError> {
-    let (at_us, decided_us, dimension) = (entry.at_us, entry.decided_us(), limit.dimension());
+    let at_us = entry.at_us;
+    let decided_us = entry.decided_us();
+    let dimension = limit.dimension();
     let since_us = (dimension != Dimension::Concurrent).then(|| at_us.saturating_sub(RATE_US));
     let mut records = RecordedTime::of(identity, at_us.saturating_sub(BEFORE_US)..decided_us.saturating_add(1)).await?;
     let is_partial = records.keep_near(at_us, READ_MAX);
@@ -70,7 +73,8 @@ async fn of_records(identity: &Identity, own: &Head, limit: &LimitMet, entry: &E
         (LimitOf::Pool(_), _) => head.terms.pool == own.terms.pool,
         (_, scope) => scope.is_some_and(|scope| head.who.owner_of(scope).is_some()),
     };
-    let (mut held_by, mut went_first) = (Shares::new(), Shares::new());
+    let mut held_by = Shares::new();
+    let mut went_first = Shares::new();
     while let Some(slots) = records.next().await? {
         for (head, other) in slots.iter().flat_map(|slot| slot.decisions()) {
             let (End::Called(call), began_us) = (other.facts.end, other.decided_us()) else { continue };
@@ -102,7 +106,8 @@ async fn of_quota(
     let clock = tenant.as_ref().and_then(|tenant| tenant.limits.tenant(owner, 0).clock);
     let groups = tenant.iter().flat_map(|tenant| &tenant.groups).map(|(group, _)| group);
     let models = groups.into_iter().find(|group| group.scope(owner) == scope).map(|group| group.patterns());
-    let (since_us, calendar) = (window_begins_us(calendar, clock, kind, at_us), calendar.clone());
+    let since_us = window_begins_us(calendar, clock, kind, at_us);
+    let calendar = calendar.clone();
     let of = |kind: ScopeKind| (owner.kind == kind).then_some(owner.id);
     let only =
         Only { key: of(ScopeKind::Key), user: of(ScopeKind::User), team: of(ScopeKind::Team), ..Only::default() };

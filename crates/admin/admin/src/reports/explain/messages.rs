@@ -1,24 +1,25 @@
-//! A story in three sentences, which can be sent to whoever asked: what happened, why, and what helps. They name nobody else, and of a model
-//! no more than that it was full.
+//! Explains a request in three sentences that can be sent to its caller: what happened, why, and what to do.
+//!
+//! The sentences never name other callers, and reveal nothing about a model except that it was at capacity.
 
 use super::{Others, Story};
-use crate::in_words::{self, amount, money, several, span};
+use crate::format::{self, amount, capitalized, money, several, span, terminated};
 use engine::admission::Admission;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ledger::model::{Dimension, ScopeKind, Spend};
 use store::usage::decisions::{Amounts, End, Entry, Head, LimitMet, Refused};
 
-/// What the sentences call things.
+/// The names that the sentences use.
 pub(crate) struct Names<'a> {
-    /// The name of the request's key.
+    /// The name of the request's API key.
     pub(crate) key: Option<&'a str>,
-    /// That of whoever has the limit that it met.
+    /// The name of the owner of the limit that the request hit.
     pub(crate) owner: Option<&'a str>,
     pub(crate) zone: &'a TimeZone,
 }
 
-/// The three sentences.
+/// Returns the three sentences that explain a request.
 pub(crate) fn sentences(story: &Story, others: &Others, names: &Names<'_>) -> [String; 3] {
     let [why, next] = match story.held_up() {
         Some((head, entry)) if head.refusal.is_some() || story.last().0.refusal.is_none() => {
@@ -39,52 +40,85 @@ fn time(wall_us: u64, zone: &TimeZone, form: &str) -> String {
 }
 
 fn happened(story: &Story, names: &Names<'_>) -> String {
-    let ((first, came), (head, last)) = (&story.tries[0], story.last());
-    let of = names.key.map_or_else(|| "without a known key".to_owned(), |key| format!("of the key {key}"));
-    let model = first.terms.model.as_ref().map(|model| format!(" for {model}")).unwrap_or_default();
-    let wait = Some(story.wait_us()).filter(|us| *us > 0).map(|us| format!(" after a wait of {}", span(us)));
+    let (first, came) = &story.tries[0];
+    let (head, last) = story.last();
+    let of = names.key.map_or_else(|| "without a valid API key".to_owned(), |key| format!("from key \"{key}\""));
+    let model = first.terms.model.as_ref().map(|model| format!(" to model \"{model}\"")).unwrap_or_default();
+    let wait = Some(story.wait_us()).filter(|us| *us > 0).map(|us| format!(" after waiting {} in the queue", span(us)));
     let end = match (last.facts.end, &head.refusal) {
-        (_, Some(refusal)) if story.tries.len() > 1 => format!("ended with an error ({})", refusal.status),
+        (_, Some(refusal)) if story.tries.len() > 1 => format!("failed with status {}", refusal.status),
         (_, Some(refusal)) => {
-            format!("was refused ({}){}", refusal.status, wait.unwrap_or_else(|| " at once".to_owned()))
+            format!("was rejected with status {}{}", refusal.status, wait.unwrap_or_default())
         }
-        (End::Called(call), _) if call.is_cut => format!("broke off after {}", span(call.took_us)),
+        (End::Called(call), _) if call.is_cut => format!("was interrupted after {}", span(call.took_us)),
         (End::Called(call), _) if call.http_status >= 400 => {
-            format!("got an error of the provider ({})", call.http_status)
+            format!("failed with an upstream error (status {})", call.http_status)
         }
-        (End::Called(_), _) => format!("was answered{}", wait.unwrap_or_else(|| " without waiting".to_owned())),
-        (End::Unreached, _) => "reached no provider".to_owned(),
-        _ => format!("was given up by its client{}", wait.unwrap_or_default()),
+        (End::Called(_), _) => succeeded(story.tries.len(), wait),
+        (End::Unreached, _) => "could not reach any provider".to_owned(),
+        _ => format!("was canceled by the client{}", wait.unwrap_or_default()),
     };
-    format!("The request {of}{model} on {} {end}.", time(came.came_us(), names.zone, "%Y-%m-%d at %H:%M:%S %Z"))
+    format!("On {}, the request {of}{model} {end}.", time(came.came_us(), names.zone, "%Y-%m-%d at %H:%M:%S %Z"))
+}
+
+/// Describes a successful request. Earlier attempts took time too, so only a first attempt counts as not delayed.
+fn succeeded(attempts: usize, queue_wait: Option<String>) -> String {
+    match (attempts, queue_wait) {
+        (1, None) => "succeeded without waiting in the queue".to_owned(),
+        (1, Some(wait)) => format!("succeeded{wait}"),
+        (_, wait) => format!("succeeded on attempt {attempts}{}", wait.unwrap_or_default()),
+    }
+}
+
+/// Describes why a rate limit was reached, given the amount that was used in the preceding minute.
+fn rate_exhausted(limit: &LimitMet, used: u64, own_share: &str) -> String {
+    if used == 0 {
+        return "the limit was exhausted".to_owned();
+    }
+    let usage = format!("{} had been used in the preceding minute{own_share}", amount(limit.dimension(), used));
+    if limit.per_us == 60_000_000 && used < limit.most {
+        format!(
+            "its burst allowance was exhausted. Only {usage}, but the limit refills evenly over the minute and cannot \
+             all be used in one burst"
+        )
+    } else {
+        format!("the limit was exhausted, because {usage}")
+    }
 }
 
 fn of_model(story: &Story, (head, entry): (&Head, &Entry), others: &Others) -> [String; 2] {
     let first: u64 = others.went_first.iter().map(|share| share.requests).sum();
     let own: u64 = others.went_first.iter().filter(|share| share.who == head.who).map(|share| share.requests).sum();
-    let own = if own > 0 { format!(" ({} of its own key)", in_words::number(own)) } else { String::new() };
-    let first = (first > 0).then(|| format!("{} went first{own}", several(first, "request")));
+    let own = if own > 0 { format!(" ({} from the same key)", format::number(own)) } else { String::new() };
+    let first = (first > 0).then(|| format!("{} ahead of it{own}", several(first, "request")));
     let urgent = match head.terms.priority {
         0 => String::new(),
-        priority => format!("; with a more urgent priority than {priority} it goes sooner"),
+        priority => {
+            format!(" This request had priority {priority}. Requests with a lower priority number are served sooner.")
+        }
     };
     match &head.refusal {
         Some(refusal) if refusal.status == 400 => [
-            format!("With its {} it is larger than what the model takes at once.", size(entry)),
-            "Make it shorter, or ask whoever runs the gateway for a larger limit of the model.".to_owned(),
+            format!(
+                "The request needed {}, which is more than the model's limits allow for a single request.",
+                size(entry)
+            ),
+            "Shorten the request, or ask an admin to raise the model's limits.".to_owned(),
         ],
         Some(refusal) => [
             format!(
-                "The model was full: {}{}.",
-                first.map(|first| first + ", and ").unwrap_or_default(),
-                refusal.sentence
+                "The model was at capacity{}. The gateway returned: {}",
+                first.map(|first| format!(", with {first}")).unwrap_or_default(),
+                terminated(&refusal.sentence)
             ),
-            format!("No limit of your own was reached, and it cost nothing: try again later{urgent}."),
+            format!(
+                "You did not reach any of your own limits, and the request was not charged. Try again later.{urgent}"
+            ),
         ],
         None => [
-            format!("The model was full{}.", first.map(|first| format!(": {first}")).unwrap_or_default()),
+            format!("The model was at capacity{}.", first.map(|first| format!(", with {first}")).unwrap_or_default()),
             format!(
-                "No limit of your own was reached{}{urgent}.",
+                "You did not reach any of your own limits{}.{urgent}",
                 charged(story).map(|cost| format!(", and {cost}")).unwrap_or_default()
             ),
         ],
@@ -93,101 +127,112 @@ fn of_model(story: &Story, (head, entry): (&Head, &Entry), others: &Others) -> [
 
 fn of_caller((head, entry): (&Head, &Entry), limit: &LimitMet, others: &Others, names: &Names<'_>) -> [String; 2] {
     let stood = if let End::Refused(stood) = entry.facts.end { stood } else { Refused::default() };
-    let (dimension, scope) = (limit.dimension(), limit.scope().filter(|scope| head.who.owner_of(*scope).is_some()));
-    let name = names.owner.map(|name| format!(" {name}")).unwrap_or_default();
+    let dimension = limit.dimension();
+    let scope = limit.scope().filter(|scope| head.who.owner_of(*scope).is_some());
+    let name = names.owner.map(|name| format!(" \"{name}\"")).unwrap_or_default();
     let (whose, ask) = match (scope.map(|scope| scope.kind), limit.scope().map(|scope| scope.kind)) {
-        (Some(ScopeKind::Key), _) => (format!("The key{name}"), "your team's lead or an admin"),
-        (Some(ScopeKind::User), _) => (format!("The user{name}"), "your team's lead or an admin"),
-        (Some(_), _) => (format!("The team{name}"), "an admin"),
-        (None, Some(ScopeKind::Session)) => ("Its session".to_owned(), "an admin"),
-        (None, _) => ("Every request of this kind together".to_owned(), "an admin"),
+        (Some(ScopeKind::Key), _) => (format!("API key{name}"), "your team lead or an admin"),
+        (Some(ScopeKind::User), _) => (format!("User{name}"), "your team lead or an admin"),
+        (Some(_), _) => (format!("Team{name}"), "an admin"),
+        (None, Some(ScopeKind::Session)) => ("The session".to_owned(), "an admin"),
+        (None, _) => ("This type of request".to_owned(), "an admin"),
     };
-    let all: u64 = others.held_by.iter().map(|share| share.amount).fold(0, u64::saturating_add);
-    let own = others.held_by.iter().find(|share| share.who == head.who).map_or(0, |share| share.amount);
+    // Parallel requests that started while this one was queued used the same rate limit.
+    let is_rate = !matches!(dimension, Dimension::Concurrent | Dimension::Quota(_));
+    let shares = || others.held_by.iter().chain(others.went_first.iter().filter(|_| is_rate));
+    let all = shares().map(|share| share.amount).fold(0, u64::saturating_add);
+    let own = shares().filter(|share| share.who == head.who).map(|share| share.amount).fold(0, u64::saturating_add);
     let is_shared = scope.is_some_and(|scope| scope.kind != ScopeKind::Key) && all > 0;
     let own = if is_shared {
-        format!(" ({} % by this caller)", u128::from(own) * 100 / u128::from(all))
+        format!(" ({}% by this caller)", u128::from(own) * 100 / u128::from(all))
     } else {
         String::new()
     };
     let is_too_large = head.refusal.as_ref().is_some_and(|refusal| refusal.status == 400);
     let taken = match dimension {
-        _ if is_too_large => format!("with its {} this request alone is larger than that lets pass", size(entry)),
+        _ if is_too_large => format!(
+            "this request alone needed {}, which is more than the limit allows for a single request",
+            size(entry)
+        ),
         Dimension::Quota(kind) => {
-            let held = (stood.held > 0).then(|| format!(", requests that ran held {}", amount(dimension, stood.held)));
+            let held = (stood.held > 0)
+                .then(|| format!(", {} was reserved for running requests", amount(dimension, stood.held)));
             let needed = entry.facts.size.map_or(0, |size| {
                 kind.of(Spend { cost_nano_usd: size.least_nano_usd, ..Spend::tokens(size.least_tokens) })
             });
-            let (used, needed) = (amount(dimension, stood.used), amount(dimension, needed));
-            format!("{used} had been used{own}{}, and this request needed {needed}", held.unwrap_or_default())
+            let used = amount(dimension, stood.used);
+            let needed = amount(dimension, needed);
+            format!("{used} had already been used{own}{}, and this request needed {needed}", held.unwrap_or_default())
         }
-        Dimension::Concurrent => format!("as many were running{own}"),
-        _ if all > 0 && limit.per_us == 60_000_000 && all < limit.most => format!(
-            "its burst capacity was exhausted: the limit refills evenly over the minute, and {} had been used in the minute before{own}",
-            amount(dimension, all)
-        ),
-        _ if all > 0 => {
-            format!("that was used up: {} had been taken in the minute before{own}", amount(dimension, all))
-        }
-        _ => "that was used up".to_owned(),
+        Dimension::Concurrent => format!("that many were already running{own}"),
+        _ => rate_exhausted(limit, all, &own),
     };
     let again = match dimension {
-        _ if is_too_large => "Make it shorter".to_owned(),
-        Dimension::Quota(kind) if kind.is_total() && stood.held == 0 => "It never begins anew".to_owned(),
+        _ if is_too_large => "Shorten the request".to_owned(),
+        Dimension::Quota(kind) if kind.is_total() && stood.held == 0 => "This limit does not reset".to_owned(),
         Dimension::Quota(_) if stood.retry_ms > 1_000 => {
-            // Windows begin with a minute.
+            // Windows start on a whole minute, so round to the nearest minute.
             let anew_us =
                 entry.decided_us().saturating_add(stood.retry_ms.saturating_mul(1_000)).saturating_add(30_000_000);
-            format!("It begins anew on {}", time(anew_us, names.zone, "%Y-%m-%d at %H:%M %Z"))
+            format!("The limit resets on {}", time(anew_us, names.zone, "%Y-%m-%d at %H:%M %Z"))
         }
-        Dimension::Quota(_) | Dimension::Concurrent => "There is room again when one of those has ended".to_owned(),
-        _ => format!("There was room again {} later", span(stood.retry_ms.max(1).saturating_mul(1_000))),
+        Dimension::Quota(_) | Dimension::Concurrent => {
+            "Capacity becomes available when a running request completes".to_owned()
+        }
+        _ => format!("Capacity was available again {} later", span(stood.retry_ms.max(1).saturating_mul(1_000))),
     };
     [
-        format!("{whose} has a limit of {}, and {taken}.", in_words::limit(limit)),
-        format!("{again}; for more, ask {ask}."),
+        format!("{whose} has a limit of {}. At that time, {taken}.", format::limit(limit)),
+        format!("{again}. To raise the limit, ask {ask}."),
     ]
 }
 
 fn without_limit(story: &Story) -> [String; 2] {
     let (head, _) = story.last();
     let tried: Vec<String> = story.tries.iter().filter_map(tried).collect();
-    let cost = charged(story).unwrap_or_else(|| "it cost nothing".to_owned());
-    let limits = if story.wait_us() > 0 { "It had to wait for capacity" } else { "No limit held it up" };
-    let calls = if tried.is_empty() { String::new() } else { format!("; {}", tried.join(", then ")) };
+    let cost = charged(story).unwrap_or_else(|| "the request was not charged".to_owned());
+    let limits =
+        if story.wait_us() > 0 { "The request had to wait for capacity" } else { "No limit delayed the request" };
+    let calls = if tried.is_empty() { String::new() } else { format!(" {}.", capitalized(&tried.join("; then "))) };
     match &head.refusal {
         Some(refusal) => {
             let next = if refusal.status < 500 && refusal.status != 429 {
-                "it fails again until that is mended"
+                "Retrying will not help until the cause is fixed"
             } else {
-                "try again later"
+                "Try again later"
             };
             [
-                format!("It was no limit: {} ({}){calls}.", refusal.sentence.trim_end_matches('.'), refusal.reason),
-                format!("{}; {next}.", capital(&cost)),
+                format!(
+                    "The error was not caused by a limit. The gateway returned `{}`: {}{calls}",
+                    refusal.reason,
+                    terminated(&refusal.sentence)
+                ),
+                format!("{}. {next}.", capitalized(&cost)),
             ]
         }
-        None => [format!("{limits}{calls}."), format!("{}.", capital(&cost))],
+        None => [format!("{limits}.{calls}"), format!("{}.", capitalized(&cost))],
     }
 }
 
-/// What a target did with it.
+/// Describes the result of one attempt at a target.
 fn tried((head, entry): &(Head, Entry)) -> Option<String> {
     let target = head.terms.target.as_ref()?;
     Some(match entry.facts.end {
-        End::Called(call) if call.is_cut => format!("the call of {target} broke off"),
-        End::Called(call) if call.http_status >= 400 => format!("{target} answered {}", call.http_status),
-        // Nobody knows how long it took there.
-        End::Called(_) if head.terms.pool.as_deref().is_some_and(Admission::is_service_pool) => {
-            format!("the batch service of {target} answered")
+        End::Called(call) if call.is_cut => format!("the response from target \"{target}\" was interrupted"),
+        End::Called(call) if call.http_status >= 400 => {
+            format!("target \"{target}\" returned an upstream error (status {})", call.http_status)
         }
-        End::Called(call) => format!("{target} answered in {}", span(call.took_us)),
-        End::Unreached => format!("{target} could not be reached"),
+        // The processing time at the provider is unknown.
+        End::Called(_) if head.terms.pool.as_deref().is_some_and(Admission::is_service_pool) => {
+            format!("the batch API of target \"{target}\" responded")
+        }
+        End::Called(call) => format!("target \"{target}\" responded in {}", span(call.took_us)),
+        End::Unreached => format!("target \"{target}\" could not be reached"),
         End::Left | End::Refused(_) => return None,
     })
 }
 
-/// What all its calls were charged, if anything.
+/// Describes the total charge for all of a request's attempts, if there was any.
 fn charged(story: &Story) -> Option<String> {
     let calls = story
         .tries
@@ -198,8 +243,8 @@ fn charged(story: &Story) -> Option<String> {
     };
     match calls.fold((0, 0), add) {
         (0, 0) => None,
-        (tokens, 0) => Some(format!("it was charged {}", several(tokens, "token"))),
-        (tokens, cost) => Some(format!("it was charged {} and {}", several(tokens, "token"), money(cost))),
+        (tokens, 0) => Some(format!("the request was charged for {}", several(tokens, "token"))),
+        (tokens, cost) => Some(format!("the request was charged for {} ({})", several(tokens, "token"), money(cost))),
     }
 }
 
@@ -207,8 +252,27 @@ fn size(entry: &Entry) -> String {
     several(entry.facts.size.map_or(0, |size| size.reserved.tokens), "token")
 }
 
-fn capital(text: &str) -> String {
-    let mut text = text.to_owned();
-    text.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
-    text
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use store::usage::decisions::LimitOf;
+
+    #[test]
+    fn a_rejection_below_the_rate_limit_is_explained_by_the_burst_allowance() {
+        let mut limit = LimitMet::unknown(LimitOf::Pool("m".into()), Dimension::Requests);
+        limit.most = 60;
+        limit.per_us = 60_000_000;
+        let burst = rate_exhausted(&limit, 5, "");
+        assert!(burst.starts_with("its burst allowance was exhausted. Only 5 requests had been used"), "{burst}");
+        assert_eq!(
+            rate_exhausted(&limit, 60, ""),
+            "the limit was exhausted, because 60 requests had been used in the preceding minute"
+        );
+    }
+
+    #[test]
+    fn a_request_that_a_fallback_served_is_not_described_as_undelayed() {
+        assert_eq!(succeeded(1, None), "succeeded without waiting in the queue");
+        assert_eq!(succeeded(2, None), "succeeded on attempt 2");
+    }
 }

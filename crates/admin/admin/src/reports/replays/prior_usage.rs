@@ -1,18 +1,19 @@
-//! What was used of quotas when a replay begins: a budget of the month does not begin with the last seven days.
+//! The quota usage at the start of a replay. For example, a monthly budget is already partly spent when a replay of the
+//! last seven days starts.
 
 use crate::error::AdminError;
-use crate::quota_sums::{counted_of, sums_between, window_at, window_begins_us};
-use crate::quotas::QuotaLedger;
+use crate::limits::quota_history::{counted_of, sums_between, window_at, window_begins_us};
+use crate::limits::quotas::QuotaLedger;
 use ledger::model::{QuotaKind, Scope, ScopeKind, TenantLimits};
 use replay::UsedBefore;
 use std::collections::HashMap;
 use store::identity::{Identity, ModelQuotas, Size};
 use store::usage::{By, Only, UsageSum};
 
-/// What each key, user or team used of each model in some time, by its id.
+/// The usage of each model in one time range, by key, user or team ID.
 type Sums = HashMap<String, Vec<(String, UsageSum)>>;
 
-/// The sums that were read so far.
+/// A cache of the usage totals that have been read.
 pub(super) struct UsedBefores<'a> {
     identity: &'a Identity,
     quotas: &'a QuotaLedger,
@@ -25,21 +26,23 @@ impl<'a> UsedBefores<'a> {
         Self { identity, quotas, begins_us, known: HashMap::new() }
     }
 
-    /// Of the quotas of a key, a user or a team, or of one of its groups of models.
+    /// Returns the earlier usage of the quotas of a key, user or team, or of one of its model groups.
     pub(super) async fn of(
         &mut self,
         owner: Scope,
         limits: &TenantLimits,
         group: Option<&ModelQuotas>,
     ) -> Result<Vec<UsedBefore>, AdminError> {
-        let (mut all, begins_us, calendar) = (Vec::new(), self.begins_us, &self.quotas.calendar);
+        let mut all = Vec::new();
+        let begins_us = self.begins_us;
+        let calendar = &self.quotas.calendar;
         for (kind, _) in limits.quotas.iter().filter(|(_, limit)| !limit.soft) {
             let window = window_at(calendar, limits.clock, kind, begins_us);
             let open = self.quotas.of(limits.scope).into_iter().find(|used| (used.kind, used.window) == (kind, window));
             let used = match open {
-                // The ledger knows of what was given back, and since when the quota counts.
+                // Prefer the ledger, which accounts for refunds and for the time at which the quota started counting.
                 Some(open) => open.used.saturating_sub(self.sum(owner, group, kind, begins_us, u64::MAX).await?),
-                // It would count from the moment at which it is set.
+                // A lifetime quota would only count from the moment at which it is set.
                 None if kind.is_total() => 0,
                 None => {
                     let from_us = window_begins_us(calendar, limits.clock, kind, begins_us);
@@ -80,7 +83,8 @@ impl<'a> UsedBefores<'a> {
         });
         let mut sums = Sums::new();
         for mut row in rows.await? {
-            let (model, id) = (row.of.pop().unwrap_or_default(), row.of.pop().unwrap_or_default());
+            let model = row.of.pop().unwrap_or_default();
+            let id = row.of.pop().unwrap_or_default();
             sums.entry(id).or_default().push((model, row.sum));
         }
         Ok(sums)

@@ -1,8 +1,8 @@
-//! The limits of today, and what a scenario changes of them.
+//! The current limits, and the changes that a scenario makes to them.
 
-use crate::quotas::QuotaLedger;
-use crate::tenants::Tenant;
-use crate::time_rule_views::{hours, own_limits};
+use crate::limits::quotas::QuotaLedger;
+use crate::limits::tenant_cache::Tenant;
+use crate::limits::time_rule_views::{hours, own_limits};
 use engine::App;
 use engine::admission::Options;
 use ledger::model::{BucketLimit, PoolLimits, Rate, Scope, TimeRule, TimedKind, TimedSubject};
@@ -14,36 +14,36 @@ use store::identity::LimitsChange;
 
 const MINUTE_US: u128 = 60_000_000;
 
-/// The limits that hold, as far as the ledger and the configuration have them.
+/// The limits in effect, according to the ledger and the configuration.
 pub(crate) struct Today {
-    /// Of each pool: its own limits where no rule by time says otherwise, and what its provider says.
+    /// Each pool's own limits without schedules, and the limits that its provider has reported.
     pools: BTreeMap<Arc<str>, [PoolLimits; 2]>,
-    /// The pools in which the limits of the targets of a model would stand, where it has several.
+    /// The names of the pools that would contain the limits of each model's targets, for a model with several targets.
     targets: BTreeMap<Arc<str>, Vec<Arc<str>>>,
     /// The models that have replicas.
     pub(crate) with_replicas: BTreeSet<Arc<str>>,
     rules: Vec<TimeRule>,
     options: Options,
-    /// Whether limits count at all, and priorities.
+    /// Whether limits are enforced at all. `has_priorities` is the same switch for priorities.
     pub(crate) has_limits: bool,
     pub(crate) has_priorities: bool,
 }
 
-/// What is otherwise than today.
+/// A set of changes to the current limits.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scenario {
     pub(crate) pools: BTreeMap<Arc<str>, PoolLimits>,
-    /// Models that have so many hundredths of all their limits, those of targets and providers too.
+    /// The percentage by which each model's limits are multiplied, including its target and provider limits.
     pub(crate) scaled: BTreeMap<Arc<str>, u64>,
     pub(crate) tenants: BTreeMap<Scope, Tenant>,
     pub(crate) profiles: BTreeMap<String, LimitsChange>,
-    /// Rules by time by their names; none is one that is removed.
+    /// The changed schedules, by name. `None` removes a schedule.
     pub(crate) rules: BTreeMap<Arc<str>, Option<TimeRule>>,
-    /// Values that rules by time leave as they are.
+    /// The values that schedules leave unchanged.
     pub(crate) kept: BTreeSet<(TimedSubject, TimedKind)>,
-    /// What is made of all that is not known exactly.
+    /// The assumptions for values that are not known exactly.
     pub(crate) guesses: Guesses,
-    /// Whether it is noted what each limit does.
+    /// Whether the replay records the effect of each limit.
     pub(crate) is_watched: bool,
 }
 
@@ -64,7 +64,8 @@ impl Today {
             rule.sets.retain(|(of, value)| rules.by_hand(of, value.kind()) != Some(true));
         }
         let options = Options::of(&app.pools.configured().served);
-        let (has_limits, has_priorities) = (options.enabled, app.priorities.are_enabled());
+        let has_limits = options.enabled;
+        let has_priorities = app.priorities.are_enabled();
         let with_replicas =
             models.iter().filter(|pool| pool.replicas.is_some()).map(|pool| pool.label.clone()).collect();
         Self {
@@ -78,17 +79,17 @@ impl Today {
         }
     }
 
-    /// The limits that a pool has by itself; none where there is no such pool.
+    /// Returns a pool's own limits, or `None` if the pool does not exist.
     pub(crate) fn own_limits(&self, scenario: &Scenario, label: &str) -> Option<PoolLimits> {
         scenario.pools.get(label).copied().or_else(|| self.pools.get(label).map(|[own, _]| *own))
     }
 
-    /// How many targets a model has.
+    /// Returns the number of targets that a model has.
     pub(crate) fn target_count(&self, label: &str) -> u64 {
         self.targets.get(label).map_or(1, |targets| targets.len() as u64)
     }
 
-    /// Whether some target of a model has limits of its own, or of its provider.
+    /// Returns whether any target of a model has its own limits or provider limits.
     pub(crate) fn has_limited_targets(&self, scenario: &Scenario, label: &str) -> bool {
         self.targets.get(label).into_iter().flatten().any(|name| self.in_force(scenario, name) != PoolLimits::default())
     }
@@ -98,7 +99,7 @@ impl Today {
         least(self.own_limits(scenario, label).unwrap_or_default(), providers)
     }
 
-    /// What a model takes: its own limits, or what its targets take together where that is less.
+    /// Returns a model's effective limits: its own limits, or the sum of its targets' limits where that is lower.
     pub(super) fn pool_limits(&self, scenario: &Scenario, label: &str) -> PoolLimits {
         if !self.has_limits {
             return PoolLimits::default();
@@ -128,7 +129,7 @@ impl Today {
 }
 
 impl Scenario {
-    /// What it makes of a tenant.
+    /// Returns a tenant with this scenario's changes applied.
     pub(crate) fn tenant<'a>(&'a self, today: &'a Tenant) -> Cow<'a, Tenant> {
         let tenant = self.tenants.get(&today.scope).unwrap_or(today);
         match tenant.profile.as_ref().and_then(|name| self.profiles.get(name)) {
@@ -142,7 +143,7 @@ fn per_min(limit: BucketLimit) -> u64 {
     u64::try_from(u128::from(limit.rate.units) * MINUTE_US / u128::from(limit.rate.per_us.max(1))).unwrap_or(u64::MAX)
 }
 
-/// The lower of each limit.
+/// Returns the lower value of each limit.
 fn least(one: PoolLimits, other: PoolLimits) -> PoolLimits {
     let lower =
         |at: usize| [one, other].into_iter().filter_map(|of| of.rates()[at]).min_by_key(|limit| per_min(*limit));
@@ -150,10 +151,11 @@ fn least(one: PoolLimits, other: PoolLimits) -> PoolLimits {
     PoolLimits { concurrent, ..one.with_rates(std::array::from_fn(lower)) }
 }
 
-/// What two take together; without a limit where one of them has none.
+/// Returns the sum of each limit. The sum is unlimited if either side is unlimited.
 fn sum(one: PoolLimits, other: PoolLimits) -> PoolLimits {
     let both = |at: usize| {
-        let (one, other) = (one.rates()[at]?, other.rates()[at]?);
+        let one = one.rates()[at]?;
+        let other = other.rates()[at]?;
         let rate = Rate::per_min(per_min(one).saturating_add(per_min(other)));
         Some(BucketLimit { rate, burst: one.burst.saturating_add(other.burst) })
     };
@@ -176,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_take_the_sum_of_what_each_of_them_limits() {
+    fn target_limits_are_summed() {
         let of = |per_sec: u64, concurrent| PoolLimits {
             tokens: (per_sec > 0).then(|| BucketLimit { rate: Rate::per_sec(per_sec), burst: per_sec }),
             concurrent,

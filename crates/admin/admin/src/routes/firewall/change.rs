@@ -1,8 +1,8 @@
-//! What a request says of a rule, and how it is merged with what holds.
+//! Parses a request's changes to a guardrail rule and merges them into the current rule.
 
 use super::super::fields::Fields;
 use super::ALL;
-use super::filter::FilterFields;
+use super::external_filter::FilterFields;
 use crate::error::AdminError;
 use firewall::builtin;
 use firewall::rules::{Finds, For, LONGEST, LONGEST_MAX, LooksAt, Mode, Rule, RuleSet};
@@ -10,10 +10,10 @@ use firewall::scan::{Scanner, Way};
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 
-/// All that may be said of a rule. What is not said stays.
+/// The fields of a rule that a request can set. Omitted fields keep their values.
 pub(super) struct RuleFields {
     scope: For,
-    /// `Some(None)`: what holds for more than this scope counts.
+    /// The new mode. `Some(None)` inherits the mode of the broader scope.
     mode: Option<Option<Mode>>,
     pattern: Option<String>,
     longest: Option<u64>,
@@ -43,12 +43,12 @@ impl RuleFields {
         })
     }
 
-    /// Whether it is about a filter outside.
+    /// Returns whether the request configures an external guardrail.
     pub(super) fn names_service(&self) -> bool {
         self.filter.is_given()
     }
 
-    /// What is noted of it: no word, and no pattern, which may have some in it.
+    /// Returns the audit detail of the change. It omits the words, and the pattern, which may contain such words.
     pub(super) fn noted(&self) -> Value {
         let count = |texts: &Option<Vec<String>>| texts.as_ref().map(Vec::len);
         let mode = self.mode.map(|mode| mode.map_or("inherit", Mode::as_str));
@@ -72,12 +72,16 @@ impl RuleFields {
             || self.looks_at.is_some()
             || self.names_service();
         let Some(mode) = self.mode.filter(|_| !is_more) else {
-            return Err(AdminError::invalid("mode", "is what can be set of all rules, and nothing else"));
+            return Err(AdminError::invalid(
+                "mode",
+                "You can only set the mode when you change all guardrails together. To change other settings, specify \
+                 one guardrail.",
+            ));
         };
         for name in builtin::names() {
             rules.rules.entry(name.to_owned()).or_default();
         }
-        // Names cost seconds: they are looked for where somebody has asked for that rule itself.
+        // Name detection takes seconds, so it runs only where that rule was enabled explicitly.
         let is_set = |rule: &&mut Rule| {
             let is_on = rule.modes.get(&self.scope).is_some_and(|mode| *mode != Mode::Disabled);
             !matches!(rule.finds, Finds::Names(_)) || is_on || mode == Some(Mode::Disabled)
@@ -86,15 +90,18 @@ impl RuleFields {
         Ok(())
     }
 
-    /// Sets what was said of one rule. One that nobody has set before only counts, unless it is said what it does.
+    /// Applies these fields to one rule. A new rule starts in monitor mode unless a mode is given.
     pub(super) fn over(self, name: &str, rules: &mut RuleSet) -> Result<(), AdminError> {
         if name == ALL {
-            return Err(AdminError::invalid("name", "`all` stands for all rules: choose another"));
+            return Err(AdminError::invalid(
+                "name",
+                "The name \"all\" is reserved, because it refers to all guardrails. Choose a different name.",
+            ));
         }
         let before = rules.rules.get(name).cloned();
         let mut rule = before.clone().unwrap_or_default();
         if before.is_none() && self.mode.is_none() {
-            // No text goes to a filter outside but of those who were named.
+            // An external guardrail only receives the text of the scope that was specified.
             rule.modes.insert(if self.names_service() { self.scope.clone() } else { For::Cluster }, Mode::Monitor);
         }
         if let Some(mode) = self.mode {
@@ -111,7 +118,7 @@ impl RuleFields {
         }
         rule.finds = self.finds(rule.finds)?;
         let is_filter = rule.finds.service().is_some();
-        // An answer waits for a filter outside, so that it looks at requests unless it is set to look at answers.
+        // Responses are delayed by an external guardrail, so by default it scans only requests.
         let of_new = if is_filter { LooksAt::Requests } else { LooksAt::Both };
         rule.looks_at = looks_at.unwrap_or(if before.is_none() { of_new } else { rule.looks_at });
         if before.as_ref().is_none_or(|before| !looks_alike(before, &rule)) {
@@ -128,7 +135,10 @@ impl RuleFields {
         if let [_, second, ..] = named[..] {
             return Err(AdminError::invalid(
                 second,
-                format!("cannot stand beside `{}`: have a rule for each", named[0]),
+                format!(
+                    "A guardrail cannot use both `{}` and `{second}`. Create a separate guardrail for each.",
+                    named[0]
+                ),
             ));
         }
         let longest = self.longest.and_then(|longest| usize::try_from(longest).ok());
@@ -141,7 +151,7 @@ impl RuleFields {
             (.., before) => before,
         })?;
         if longest.is_some() && !matches!(finds, Finds::Pattern { .. }) {
-            return Err(AdminError::invalid("longest", "is said of a pattern only"));
+            return Err(AdminError::invalid("longest", "applies only to guardrails that have a `pattern`"));
         }
         Ok(finds)
     }
@@ -154,24 +164,25 @@ fn set_mode(rule: &mut Rule, scope: &For, mode: Option<Mode>) {
     }
 }
 
-/// Texts without the blanks around them, each once, in the order in which they were given.
+/// Trims the strings and removes empty strings and duplicates, preserving the order.
 fn trimmed(texts: Vec<String>) -> Vec<String> {
     let mut seen = std::collections::BTreeSet::new();
     let texts = texts.into_iter().map(|text| text.trim().to_owned());
     texts.filter(|text| !text.is_empty() && seen.insert(text.clone())).collect()
 }
 
-/// Whether two rules find the same, whatever they do with it.
+/// Returns whether two rules match the same content, regardless of their modes.
 fn looks_alike(one: &Rule, other: &Rule) -> bool {
     (&one.finds, &one.near, &one.allow, &one.allow_for) == (&other.finds, &other.near, &other.allow, &other.allow_for)
 }
 
-/// Has what a rule looks for built once, so that no node learns of one that cannot be. Of a pattern the longest match is known then.
+/// Compiles a rule once, so that no node receives a rule that fails to compile. For a pattern, also records the longest
+/// possible match.
 fn build(name: &str, rule: &mut Rule) -> Result<(), AdminError> {
     let modes = BTreeMap::from([(For::Cluster, Mode::Redact)]);
     let looking = Rule { modes, looks_at: LooksAt::Both, ..rule.clone() };
     let rules = RuleSet { rules: [(name.to_owned(), looking)].into(), ..RuleSet::default() };
-    let bad = |bad: firewall::rules::BadRule| AdminError::invalid(&bad.rule, bad.problem);
+    let bad = |bad: firewall::rules::BadRule| AdminError::from(bad);
     rules.check().map_err(bad)?;
     let scanner = Scanner::new(&rules).map_err(bad)?;
     if let Finds::Pattern { longest, .. } = &mut rule.finds {
@@ -192,6 +203,6 @@ fn parse_looks_at(text: &str) -> Result<LooksAt, AdminError> {
         "both" => Ok(LooksAt::Both),
         "requests" => Ok(LooksAt::Requests),
         "answers" => Ok(LooksAt::Answers),
-        _ => Err(AdminError::invalid("looks_at", "must be both, requests or answers")),
+        _ => Err(AdminError::invalid("looks_at", "must be `both`, `requests` or `answers`")),
     }
 }

@@ -1,5 +1,7 @@
-//! `POST /api/v1/admin/firewall/test`: what the rules find in a text, before anybody's request depends on it. Nothing of it is kept, and
-//! its stand-ins are its own: nobody learns here which ones a team has.
+//! `POST /api/v1/admin/firewall/test`: shows what the rules match in a sample text, before real requests depend on
+//! them.
+//!
+//! The text is not stored. The test uses separate placeholders, so it does not reveal the placeholders of any team.
 
 use super::super::Admin;
 use super::super::fields::Fields;
@@ -8,9 +10,9 @@ use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use engine::screening::Match;
+use firewall::placeholder::StandIns;
 use firewall::rules::{Finds, For, LooksAt, Mode, Rule, RuleSet, Whose};
 use firewall::scan::{Found, Scanner, Way};
-use firewall::stand_in::StandIns;
 use firewall::text_stream::joined;
 use firewall::{builtin, rules::BadRule};
 use http::StatusCode;
@@ -20,10 +22,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::identity::{KeyRef, OwnerRef};
 
-/// The longest body.
+/// The maximum body size.
 const BODY_MAX: usize = 1 << 20;
 
-/// Whose request the text is tried as.
+/// The key, team or model whose request the test simulates.
 #[derive(Default)]
 struct As {
     key: [u8; 16],
@@ -33,19 +35,24 @@ struct As {
 
 pub(in super::super) async fn try_text(State(admin): State<Admin>, request: Request) -> Result<Response, AdminError> {
     let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
-    let (text, of, rules) = (fields.text("text")?, fields.text("as")?, fields.objects("rules")?);
+    let text = fields.text("text")?;
+    let of = fields.text("as")?;
+    let rules = fields.objects("rules")?;
     fields.done()?;
-    let text = text.ok_or_else(|| AdminError::invalid("text", "is missing"))?;
+    let text = text.ok_or_else(|| AdminError::invalid("text", "is required"))?;
     let whose = whose(&admin, of).await?;
     let mut tried = Vec::new();
     for mut rule in rules {
-        let name = rule.text("name")?.ok_or_else(|| AdminError::invalid("name", "is missing in one of `rules`"))?;
+        let name = rule
+            .text("name")?
+            .ok_or_else(|| AdminError::invalid("name", "Every entry in `rules` must have a `name`."))?;
         let given = RuleFields::read(&mut rule, For::Cluster)?;
         rule.done()?;
         tried.push((name, given));
     }
     let rules = admin.settings.rules.state().await.rules;
-    // Of filters outside, the one that runs beside the gateway is asked, as it is set: a rule that is only tried names no address to send to.
+    // The only external guardrail that is called is the one that runs next to the gateway, with its stored settings. A
+    // rule that is only being tested cannot direct the text to an address.
     let mut names = BTreeMap::new();
     for (name, rule) in rules.rules.iter().filter(|(name, _)| tried.iter().all(|(other, _)| other != *name)) {
         if let Finds::Names(service) = &rule.finds {
@@ -66,11 +73,19 @@ async fn whose(admin: &Admin, text: Option<String>) -> Result<As, AdminError> {
     let Some(text) = text else { return Ok(As::default()) };
     match text.split_once(':') {
         Some(("key", name)) => {
-            let caller = admin.identity.key(&KeyRef::parse(name)?).await?.caller;
+            let caller = admin.identity.key(&KeyRef::parse(name)?).await.map_err(AdminError::naming(name))?.caller;
             Ok(As { key: caller.key_id, team: caller.team, ..As::default() })
         }
         Some(("team", name)) => Ok(As {
-            team: Some(admin.identity.owner(ScopeKind::Team, &OwnerRef::parse(name)).await?.scope.id),
+            team: Some(
+                admin
+                    .identity
+                    .owner(ScopeKind::Team, &OwnerRef::parse(name))
+                    .await
+                    .map_err(AdminError::naming(name))?
+                    .scope
+                    .id,
+            ),
             ..As::default()
         }),
         Some(("model", name)) => {
@@ -78,13 +93,14 @@ async fn whose(admin: &Admin, text: Option<String>) -> Result<As, AdminError> {
             let names = found.as_ref().map_or([name; 3], |found| [name, &found.model, &found.pool.label]);
             Ok(As { model: names.map(str::to_owned), ..As::default() })
         }
-        _ => Err(AdminError::invalid("as", "must be key:NAME, team:NAME or model:NAME")),
+        _ => Err(AdminError::invalid("as", "must be `key:NAME`, `team:NAME` or `model:NAME`")),
     }
 }
 
-/// Looks with all rules, also with those that are disabled: so people see what one would find before they switch it on.
+/// Scans the text with all rules, including disabled rules, so that users can see what a rule would match before they
+/// enable it.
 fn find(rules: &RuleSet, whose: &As, text: &str, names: &BTreeMap<String, Arc<[Match]>>) -> Result<Value, AdminError> {
-    let bad = |bad: BadRule| AdminError::invalid(&bad.rule, bad.problem);
+    let bad = |bad: BadRule| AdminError::from(bad);
     let model = whose.model.each_ref().map(String::as_str);
     let whose = Whose { key: whose.key, team: whose.team, model, other_models: &[] };
     let mut all: BTreeMap<String, Rule> = builtin::names().map(|name| (name.to_owned(), Rule::default())).collect();
@@ -99,7 +115,8 @@ fn find(rules: &RuleSet, whose: &As, text: &str, names: &BTreeMap<String, Arc<[M
     }
     let scanner = Scanner::new(&RuleSet { rules: all, ..RuleSet::default() }).map_err(bad)?;
     let looks = scanner.modes(whose, Way::Request);
-    let (mut found, mut kinds) = (scanner.find(&looks, text, ""), BTreeMap::new());
+    let mut found = scanner.find(&looks, text, "");
+    let mut kinds = BTreeMap::new();
     for (rule, name, _) in scanner.rules().filter(|(rule, ..)| looks[usize::from(*rule)] != Mode::Disabled) {
         for one in names
             .get(&**name)
@@ -119,7 +136,9 @@ fn find(rules: &RuleSet, whose: &As, text: &str, names: &BTreeMap<String, Arc<[M
     };
     let refused_by = found.iter().find(|found| mode(found) == Mode::Enforce).map(|found| scanner.name(found.rule));
     let redacted: Vec<Found> = found.iter().filter(|found| mode(found) == Mode::Redact).cloned().collect();
-    let (mut after, mut at, mut stand_ins) = (String::new(), 0, StandIns::new([0; 32]));
+    let mut after = String::new();
+    let mut at = 0;
+    let mut stand_ins = StandIns::new([0; 32]);
     for (place, rule) in joined(&redacted, &looks) {
         after.push_str(&text[at..place.start]);
         after.push_str(stand_ins.put(

@@ -1,12 +1,13 @@
-//! What a request says of a filter outside, and how it is merged with what holds.
+//! Parses a request's settings for an external guardrail and merges them into the current settings.
 
 use super::super::fields::Fields;
 use super::pass_or_refuse;
 use crate::error::AdminError;
-use crate::redacted_settings::{missing_error, restore};
+use crate::settings::redacted_settings::{missing_error, restore};
 use firewall::rules::{Finds, NEW_CHARACTERS_MAX, Service, Unreadable};
 
-/// A kind of filter: the field that names one, what makes a rule of it, and how long it may take where nobody says.
+/// A type of external guardrail: the field that selects it, the constructor for its rule, and its default timeout in
+/// milliseconds.
 type Kind = (&'static str, fn(Service) -> Finds, u64);
 
 const KINDS: [Kind; 6] = [
@@ -18,12 +19,12 @@ const KINDS: [Kind; 6] = [
     ("openai_moderation", Finds::OpenaiModeration, 5_000),
 ];
 
-/// No deadline leaves time for more.
+/// The upper bound for `new_characters_max`. No deadline is long enough to scan more.
 const NEW_CHARACTERS_MOST: u64 = 10_000_000;
 
-/// All that may be said of a filter. What is not said stays.
+/// The fields of an external guardrail that a request can set. Omitted fields keep their values.
 pub(super) struct FilterFields {
-    /// Its address; of a guardrail of Bedrock the ARN.
+    /// The selected types, each with its URL, or with its ARN for a Bedrock guardrail.
     named: Vec<(Kind, String)>,
     settings: Settings,
 }
@@ -63,17 +64,17 @@ impl FilterFields {
         Ok(Self { named, settings })
     }
 
-    /// Whether anything is said.
+    /// Returns whether the request sets any of these fields.
     pub(super) fn is_given(&self) -> bool {
         !self.named.is_empty() || self.settings != Settings::default()
     }
 
-    /// The kinds that are named.
+    /// Returns the guardrail types that the request selects.
     pub(super) fn kinds(&self) -> impl Iterator<Item = &'static str> {
         self.named.iter().map(|((kind, ..), _)| *kind)
     }
 
-    /// Where texts go from now on, without anything else of the address.
+    /// Returns the new destination of scanned text for the audit log: the ARN, or only the origin of the URL.
     pub(super) fn noted(&self) -> Option<String> {
         let named = self.settings.url.as_ref().or(self.named.first().map(|(_, text)| text))?;
         if named.starts_with("arn:") {
@@ -83,12 +84,13 @@ impl FilterFields {
         }
     }
 
-    /// What a rule looks for with this said of it.
+    /// Applies these fields to a rule's detector and returns the result.
     pub(super) fn over(mut self, before: Finds) -> Result<Finds, AdminError> {
         let named = self.named.pop();
         let of_before = KINDS.into_iter().find(|(kind, ..)| *kind == before.kind());
         let Some((kind, make, deadline_ms)) = named.as_ref().map(|(kind, _)| *kind).or(of_before) else {
-            let problem = "is needed, or `presidio`, `names` or another kind: the address of the filter";
+            let problem = "These settings apply only to an external guardrail. Specify its URL in `guardrail`, \
+                `presidio`, `names` or another provider field.";
             return if self.is_given() { Err(AdminError::invalid("guardrail", problem)) } else { Ok(before) };
         };
         let kept = before.service().filter(|_| before.kind() == kind).cloned();
@@ -107,7 +109,7 @@ impl FilterFields {
         self.settings.over(kind, &mut service)?;
         let stored = before.service().map(|service| service.url.as_str());
         service.url = restore("url", &service.url, stored)
-            .map_err(|secrets| missing_error(kind, &[format!("the URL is missing {secrets}")]))?;
+            .map_err(|secrets| missing_error(kind, &[format!("The URL is missing {secrets}")]))?;
         Ok(make(service))
     }
 }
@@ -120,7 +122,7 @@ impl Settings {
             ("guardrail_version", self.guardrail_version.is_some(), "bedrock_guardrail"),
         ];
         if let Some((field, _, of)) = only.into_iter().find(|(_, is_given, of)| *is_given && *of != kind) {
-            return Err(AdminError::invalid(field, format!("is said of `{of}` only")));
+            return Err(AdminError::invalid(field, format!("applies only to guardrails of the type `{of}`")));
         }
         let text =
             |given: Option<String>, before: &mut String| *before = given.unwrap_or_else(|| std::mem::take(before));
@@ -144,7 +146,8 @@ impl Settings {
             "openai_moderation" if service.key.is_empty() => {
                 return Err(AdminError::invalid(
                     "service_key",
-                    "is needed, as env:OPENAI_API_KEY (`--service-key` of the command)",
+                    "OpenAI moderation requires an API key. Set `service_key` (`--service-key` in the CLI), e.g. to \
+                     `env:OPENAI_API_KEY`.",
                 ));
             }
             _ => {}

@@ -1,8 +1,9 @@
-//! The rules as they are shown: of lists of words only how many there are.
+//! The admin API representation of guardrail rules. For a word list, only the number of words is shown.
 
 use super::super::Admin;
+use super::released_title::released_title;
 use super::tenant;
-use crate::rule_documents::FirewallState;
+use crate::settings::rule_documents::FirewallState;
 use firewall::builtin;
 use firewall::rules::{Finds, For, Mode, Rule, Service};
 use ledger::model::Scope;
@@ -10,7 +11,7 @@ use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 use store::redact;
 
-/// All that is known of the rules that are `asked` for, those among them that are built in and that nobody has set.
+/// Returns the details of the rules that `asked` selects, including built-in rules that have never been configured.
 pub(super) async fn all(admin: &Admin, state: &FirewallState, asked: impl Fn(&str) -> bool) -> Value {
     let unset = Rule::default();
     let mut rules: BTreeMap<&str, &Rule> = builtin::names().map(|name| (name, &unset)).collect();
@@ -39,7 +40,8 @@ pub(super) async fn all(admin: &Admin, state: &FirewallState, asked: impl Fn(&st
     })
 }
 
-/// What `tokligence-names` beside this node runs, and what that takes; null where it does not answer.
+/// Returns the model that the `tokligence-names` service next to this node runs, and its speed. Returns null if the
+/// service does not respond.
 async fn reads(admin: &Admin, service: &Service) -> Value {
     let Some(about) = admin.app.firewall_services.names_model(service).await else { return Value::Null };
     let mut reads = value!(about);
@@ -62,7 +64,8 @@ fn shown(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
     });
     let allow_for: Vec<Value> = allow_for.collect();
     let mut shown = value!({
-        "name": name, "title": title(name, rule), "kind": rule.finds.kind(), "modes": modes,
+        "name": name, "title": title(name, rule), "description": description(name, rule),
+        "kind": rule.finds.kind(), "modes": modes,
         "looks_at": rule.looks_at, "near": rule.near, "allow": rule.allow, "allow_for": allow_for, "longest": longest(name, rule),
     });
     match &rule.finds {
@@ -76,25 +79,31 @@ fn shown(name: &str, rule: &Rule, names: &BTreeMap<Scope, String>) -> Value {
 
 fn title(name: &str, rule: &Rule) -> String {
     let url = rule.finds.service().map(|service| redact::url(&service.url)).unwrap_or_default();
+    released_title(name, &rule.finds, &url).unwrap_or_else(|| description(name, rule))
+}
+
+fn description(name: &str, rule: &Rule) -> String {
+    let url = rule.finds.service().map(|service| redact::url(&service.url)).unwrap_or_default();
     match &rule.finds {
         Finds::BuiltIn => builtin::find(name).map_or_else(String::new, |known| known.title.to_owned()),
-        Finds::Pattern { .. } => "a pattern".to_owned(),
+        Finds::Pattern { .. } => "custom pattern".to_owned(),
         Finds::Words { words } if words.len() == 1 => "1 word".to_owned(),
         Finds::Words { words } => format!("{} words", words.len()),
-        Finds::Guardrail(_) => format!("guardrail at {url}"),
+        Finds::Guardrail(_) => format!("external guardrail at {url}"),
         Finds::Presidio(_) => format!("Presidio at {url}"),
         Finds::Names(_) => {
-            format!("names, places, addresses, birth dates and document numbers, by {url}")
+            format!("names, places, addresses, birth dates and document numbers (detected by {url})")
         }
-        Finds::PromptShields(_) => format!("Azure's Prompt Shields at {url}"),
+        Finds::PromptShields(_) => format!("Azure Prompt Shields at {url}"),
         Finds::BedrockGuardrail(service) => {
-            format!("Bedrock's {}, version {}", service.guardrail, service.guardrail_version)
+            format!("Bedrock guardrail {}, version {}", service.guardrail, service.guardrail_version)
         }
-        Finds::OpenaiModeration(_) => format!("OpenAI's moderation at {url}"),
+        Finds::OpenaiModeration(_) => format!("OpenAI moderation at {url}"),
     }
 }
 
-/// The longest match, in bytes; so much of an answer may be held back until it is decided.
+/// Returns the length of a rule's longest match, in bytes. Up to this much of a response may be buffered until a match
+/// is decided.
 fn longest(name: &str, rule: &Rule) -> Option<usize> {
     match &rule.finds {
         Finds::BuiltIn => builtin::find(name).map(|known| known.longest),

@@ -1,9 +1,9 @@
 //! Carries the usage of a member's revoked keys over to a new key, so that recreating a key does not reset its quotas.
 
-use crate::admin::Admin;
-use crate::admin::who::Who;
 use crate::error::AdminError;
-use crate::quotas::QuotaUse;
+use crate::limits::quotas::QuotaUse;
+use crate::routes::Admin;
+use crate::routes::principal::Who;
 use ledger::model::{QuotaKind, Scope, ScopeKind};
 use serde_json::json;
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(super) async fn carry_over(admin: &Admin, who: &Who, key: &Key) -> Result<()
             actor: who.actor.clone(),
             action: "quota.adjust".to_owned(),
             target_kind: "quota",
-            target_name: store::written::scope(scope),
+            target_name: store::format::scope(scope),
             detail: json!({ "quota": quota_name(kind), "delta": delta, "reason": "carried over from a revoked key" }),
         };
         admin.identity.note(event).await;
@@ -61,6 +61,6 @@ async fn settled_usage(admin: &Admin, keys: &[[u8; 16]]) -> Result<Vec<QuotaUse>
         }
         tokio::time::sleep(POLL).await;
     }
-    let problem = "a key that you revoked still has running requests. Try again when they complete".to_owned();
+    let problem = "A key that you revoked still has requests in progress. Try again when they complete.".to_owned();
     Err(AdminError::Conflict { field: "name".to_owned(), problem })
 }

@@ -1,10 +1,10 @@
-//! `PUT /api/v1/admin/users`: makes the users of a list, all of them or nobody.
+//! `PUT /api/v1/admin/users`: creates a list of users atomically.
 
 use super::new_owner;
-use crate::admin::Admin;
-use crate::admin::fields::Fields;
-use crate::admin::who::Who;
 use crate::error::{AdminError, json};
+use crate::routes::Admin;
+use crate::routes::fields::Fields;
+use crate::routes::principal::Who;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -12,18 +12,20 @@ use ledger::model::ScopeKind;
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
 
-/// The longest body: tens of thousands of users.
+/// The maximum body size, which is enough for tens of thousands of users.
 const BODY_MAX: usize = 8 << 20;
 
-pub(in crate::admin) async fn import_users(
+pub(in crate::routes) async fn import_users(
     State(admin): State<Admin>,
     who: Who,
     request: Request,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
-    let (rows, dry_run) = (fields.objects("users")?, fields.flag("dry_run")?);
+    let rows = fields.objects("users")?;
+    let dry_run = fields.flag("dry_run")?;
     fields.done()?;
-    let (mut users, mut refused) = (Vec::new(), BTreeMap::new());
+    let mut users = Vec::new();
+    let mut refused = BTreeMap::new();
     for (at, mut row) in rows.into_iter().enumerate() {
         let read = new_owner(&admin, &who, ScopeKind::User, &mut row).await.and_then(|user| row.done().map(|()| user));
         match read {
@@ -34,7 +36,8 @@ pub(in crate::admin) async fn import_users(
             Err(error) => return Err(error),
         }
     }
-    let (all, is_meant) = (users.len(), refused.is_empty() && !dry_run);
+    let all = users.len();
+    let is_meant = refused.is_empty() && !dry_run;
     let found = admin.identity.create_users(users, is_meant, &who.actor).await?;
     refused.extend(found.into_iter().map(|(at, error)| (at, AdminError::from(error).to_string())));
     let made = if is_meant && refused.is_empty() { all } else { 0 };

@@ -1,10 +1,10 @@
-//! When somebody leaves: which keys stop and which stay, and forgetting who it was.
+//! User offboarding: lists the keys that would be revoked or kept, and erases the user's identity.
 
 use super::{Users, remove, show};
-use crate::admin::Admin;
-use crate::admin::fields::PathName;
-use crate::admin::who::Who;
 use crate::error::{AdminError, json};
+use crate::routes::Admin;
+use crate::routes::fields::PathName;
+use crate::routes::principal::Who;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
@@ -12,13 +12,15 @@ use ledger::model::{Credential, Scope, ScopeKind};
 use serde_json::{Value, json as value};
 use store::identity::{Key, ListPage, OwnerRef, PAGE};
 
-/// The person's own keys, which stop with them, and those of the team's applications, which they may know and which stay.
-pub(in crate::admin) async fn keys_of(
+/// Lists the user's own keys, which are revoked with the user, and the team's application keys, which the user may know
+/// but which stay valid.
+pub(in crate::routes) async fn keys_of(
     State(admin): State<Admin>,
     who: Who,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
-    let person = admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await?;
+    let person =
+        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
     who.sees_owner(&person)?;
     let own = ListPage { user: Some(person.scope.id), team: who.team()?, ..ListPage::default() };
     let stop = listed(&admin, own, |_| true).await?;
@@ -45,13 +47,14 @@ async fn listed(admin: &Admin, mut page: ListPage, is_meant: fn(&Key) -> bool) -
     }
 }
 
-/// Removes a person, if that was not done, and takes their names out of the database.
-pub(in crate::admin) async fn forget(
+/// Deletes a user if necessary, and erases the user's names from the database.
+pub(in crate::routes) async fn forget(
     State(admin): State<Admin>,
     who: Who,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
-    let person = admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await?;
+    let person =
+        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
     let id = hex::encode(person.scope.id);
     remove::<Users>(State(admin.clone()), who.clone(), PathName(id.clone())).await?;
     admin.identity.forget_person(&person, &who.actor).await?;
@@ -60,12 +63,13 @@ pub(in crate::admin) async fn forget(
 
 /// Removes a user's link to an identity provider account, and revokes the user's sign-ins and tokens. The next sign-in with the user's
 /// verified email address creates a new link.
-pub(in crate::admin) async fn unlink(
+pub(in crate::routes) async fn unlink(
     State(admin): State<Admin>,
     who: Who,
     PathName(which): PathName,
 ) -> Result<Response, AdminError> {
-    let user = admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await?;
+    let user =
+        admin.identity.owner(ScopeKind::User, &OwnerRef::parse(&which)).await.map_err(AdminError::naming(&which))?;
     let keys = admin.identity.sign_in_keys(user.scope.id).await?.into_iter();
     let keys: Vec<Credential> = keys.map(|id| Credential::Scope(Scope { kind: ScopeKind::Key, id })).collect();
     if !keys.is_empty() {

@@ -1,16 +1,16 @@
-//! `PUT /api/v1/admin/people`: brings people, teams and keys in line with a sheet, or with another gateway, whole or not at all.
+//! `PUT /api/v1/admin/people`: atomically synchronizes users, teams and keys with a spreadsheet or another gateway.
 //!
-//! What comes from another gateway is known by what it is called there. Of that only what has changed there since the last time is taken over: who
-//! was changed here stays changed.
+//! An object from another gateway is identified by its ID in that gateway. Only the fields that changed there since the
+//! last import are applied, so local changes are preserved.
 
 use super::{Person, may_give, profile, shown};
-use crate::admin::Admin;
-use crate::admin::fields::Fields;
-use crate::admin::keys::{self, KeyView};
-use crate::admin::period::instant;
-use crate::admin::permissions;
-use crate::admin::who::Who;
 use crate::error::{AdminError, json};
+use crate::routes::Admin;
+use crate::routes::fields::Fields;
+use crate::routes::keys::{self, KeyView};
+use crate::routes::period::instant;
+use crate::routes::permissions;
+use crate::routes::principal::Who;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -18,30 +18,33 @@ use ledger::model::ScopeKind;
 use serde_json::{Map, Value, json as value};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use store::calendar::Calendar;
+use store::format::moment;
 use store::identity::{
     Key, KeyChange, KeyHash, ListPage, MemberKeysChange, Owner, OwnerChange, PAGE, Role, Source, StoreError, Taken,
     TakenKey, TakenOwner, hashed_origin,
 };
-use store::written::moment;
 
-/// The longest body: a hundred thousand people with their keys.
+/// The maximum body size, which is enough for a hundred thousand users with their keys.
 const BODY_MAX: usize = 64 << 20;
 
-/// The longest thing that a key may be called by whoever made it: `sk-...abcd`.
+/// The maximum length of the display form that a key's issuer gave it, e.g. `sk-...abcd`.
 const SHOWN_CHARS_MAX: usize = 24;
 
-pub(in crate::admin) async fn sync(
+pub(in crate::routes) async fn sync(
     State(admin): State<Admin>,
     who: Who,
     request: Request,
 ) -> Result<Response, AdminError> {
     let mut fields = Fields::of_large_body(request.into_body(), BODY_MAX).await?;
     let from = fields.text("from")?.unwrap_or_default();
-    let (teams, users, keys) = (fields.objects("teams")?, fields.objects("users")?, fields.objects("keys")?);
-    let (suspend_missing, dry_run) = (fields.flag("suspend_missing")?, fields.flag("dry_run")?);
+    let teams = fields.objects("teams")?;
+    let users = fields.objects("users")?;
+    let keys = fields.objects("keys")?;
+    let suspend_missing = fields.flag("suspend_missing")?;
+    let dry_run = fields.flag("dry_run")?;
     fields.done()?;
     if !keys.is_empty() {
-        who.root("only a root_admin brings keys along")?;
+        who.root("Only a root_admin can import API keys.")?;
     }
     let mut sync = Sync {
         admin: &admin,
@@ -76,14 +79,14 @@ pub(in crate::admin) async fn sync(
     Ok(json(StatusCode::OK, &body))
 }
 
-/// What becomes of a row.
+/// The outcome for one row.
 #[derive(Debug)]
 struct Step {
     kind: &'static str,
     at: Option<usize>,
     name: String,
     did: &'static str,
-    /// What it was, and what it is to be.
+    /// The old and new value of each changed field.
     changes: BTreeMap<String, [Value; 2]>,
     why: Option<String>,
 }
@@ -106,22 +109,22 @@ impl Step {
 struct Sync<'a> {
     admin: &'a Admin,
     who: &'a Who,
-    /// The other gateway; empty for a sheet.
+    /// The name of the source gateway; empty for a spreadsheet.
     from: String,
     steps: Vec<Step>,
-    /// Each with the place of its step.
+    /// The changes to apply, each with the index of its step.
     taken: Vec<(usize, Taken)>,
-    /// Teams and people by what they are called there.
+    /// The local IDs of teams and users, by their IDs in the source.
     ids: HashMap<(ScopeKind, String), [u8; 16]>,
     /// The source IDs of teams and users that were removed here. An import does not bring them or their keys back.
     removed: HashSet<(ScopeKind, String)>,
 }
 
-/// A row, and what is known of it.
+/// An input row and its origin.
 struct Row {
-    /// What it is called there.
+    /// The row's identifier in the source.
     origin: Option<String>,
-    /// All that it says.
+    /// The row's original fields, as JSON text.
     said: String,
     fields: Map<String, Value>,
 }
@@ -142,7 +145,8 @@ impl Sync<'_> {
         for (at, fields) in rows.into_iter().enumerate() {
             let row = self.row(fields);
             let text = |field: &str| row.fields.get(field).and_then(Value::as_str).unwrap_or_default();
-            let (name, email) = (text("name").to_owned(), text("email").to_lowercase());
+            let name = text("name").to_owned();
+            let email = text("email").to_lowercase();
             let by_origin = row.origin.as_deref().and_then(|origin| origins.get(origin));
             let found = by_origin.or_else(|| mails.get(email.as_str())).or_else(|| names.get(name.as_str())).copied();
             let is_removed = |origin: &&str| removed.contains(&hashed_origin(origin));
@@ -152,7 +156,12 @@ impl Sync<'_> {
                 && !is_recreated
             {
                 self.removed.insert((kind, there.to_owned()));
-                self.steps.push(Step::skipped(store::written::kind(kind), at, name, "it was removed here"));
+                self.steps.push(Step::skipped(
+                    store::format::kind(kind),
+                    at,
+                    name,
+                    "It was deleted from this gateway.",
+                ));
                 continue;
             }
             let id = found.map_or_else(new_id, |owner| Ok(owner.scope.id))?;
@@ -161,16 +170,17 @@ impl Sync<'_> {
             }
             let twice = !met.insert(id);
             let read = if twice {
-                Err(AdminError::invalid("name", "stands in two rows"))
+                Err(AdminError::invalid("name", format!("\"{name}\" appears in more than one row.")))
             } else if by_origin.is_none() && found.is_some_and(|user| is_namesake(user, &email)) {
-                let problem = "belongs to a user who signs in with another email address. Use a different name, or update that user's address first";
+                let problem = "This name belongs to a user who signs in with another email address. Use a different \
+                    name, or update that user's address first.";
                 Err(AdminError::invalid("name", problem))
             } else {
                 self.owner(kind, &row, found).await
             };
             let place = self.steps.len();
             let mut step = Step {
-                kind: store::written::kind(kind),
+                kind: store::format::kind(kind),
                 at: Some(at),
                 name,
                 did: "same",
@@ -203,7 +213,7 @@ impl Sync<'_> {
         let is_theirs = |owner: &Owner| self.from.is_empty() || self.comes_from_there(owner.source.as_ref());
         let missing = known.iter().filter(|owner| !met.contains(&owner.scope.id) && is_theirs(owner));
         let missing = missing.filter(|owner| owner.role == Role::GatewayUser && owner.suspended_at.is_none());
-        // People behind the key of a chat server stand in nobody's table.
+        // End users behind a chat server's key never appear in an imported table.
         let missing = missing.filter(|owner| !owner.scope.is_named_person());
         let missing: Vec<&Owner> = missing.filter(|_| suspend_missing && kind == ScopeKind::User).collect();
         for owner in missing {
@@ -220,12 +230,12 @@ impl Sync<'_> {
         source.is_some_and(|source| source.origin.split_once(':').is_some_and(|(from, _)| from == self.from))
     }
 
-    /// Takes a row apart.
+    /// Splits a row into its origin and its fields.
     fn row(&self, fields: Fields) -> Row {
         let mut fields: Map<String, Value> = fields.into_members().into_iter().collect();
         let id = fields.remove("id").and_then(|id| id.as_str().map(str::to_owned)).filter(|_| !self.from.is_empty());
         let said = Value::Object(fields.clone()).to_string();
-        // Amounts are kept in billionths.
+        // Amounts are stored in nano-USD.
         let dollars: Vec<String> =
             fields.keys().filter(|name| name.ends_with("_usd") && !name.ends_with("_nano_usd")).cloned().collect();
         for name in dollars {
@@ -238,7 +248,7 @@ impl Sync<'_> {
         Row { origin: id.map(|id| format!("{}:{id}", self.from)), said, fields }
     }
 
-    /// What a row asks for of somebody, and what of that is not so yet.
+    /// Returns the change that a row requests for a user or team, and the fields that differ from the current values.
     async fn owner(
         &self,
         kind: ScopeKind,
@@ -254,15 +264,16 @@ impl Sync<'_> {
             changes.remove("team");
             left.extend(found.is_none().then(|| ("suspended".to_owned(), true.into())));
         }
-        // Somebody of the same document has no name yet.
+        // A team from the same import cannot be looked up by name yet.
         let team = self.take_id(&mut left, "team", ScopeKind::Team);
         let mut fields = Fields::of_object(left);
         let name = fields.text("name")?;
         if found.is_none() && name.as_deref().is_none_or(str::is_empty) {
-            return Err(AdminError::invalid("name", "is missing"));
+            return Err(AdminError::invalid("name", "is required"));
         }
         let person = Person::read(self.admin, kind, &mut fields).await?;
-        let (profile, suspended) = (profile(&mut fields)?, fields.choice("suspended")?);
+        let profile = profile(&mut fields)?;
+        let suspended = fields.choice("suspended")?;
         let tag = fields.nullable_text("tag")?.map(Option::unwrap_or_default);
         let limits = fields.limits()?;
         fields.done()?;
@@ -304,7 +315,7 @@ impl Sync<'_> {
         fields.get(field).and_then(Value::as_str).is_some_and(|id| self.removed.contains(&(kind, id.to_owned())))
     }
 
-    /// The id of a team or a user that a row names as it is called there.
+    /// Removes a field that refers to a team or user by its source ID, and returns the local ID.
     fn take_id(&self, fields: &mut Map<String, Value>, field: &str, kind: ScopeKind) -> Option<[u8; 16]> {
         let named = fields.get(field)?.as_str()?.to_owned();
         let id = *self.ids.get(&(kind, named))?;
@@ -312,7 +323,7 @@ impl Sync<'_> {
         Some(id)
     }
 
-    /// Takes keys along; gives those that came from there, and are there no more.
+    /// Imports keys. Returns the previously imported keys that no longer exist in the source.
     async fn keys(&mut self, rows: Vec<Fields>) -> Result<Vec<Value>, AdminError> {
         if self.from.is_empty() {
             return Ok(Vec::new());
@@ -338,19 +349,20 @@ impl Sync<'_> {
                         .extend(instant(&mut one, "until", self.admin.calendar())?.map(|until| (KeyHash(hash), until)));
                 }
             }
-            let (row, found) = (self.row(fields), known.get(&hash));
+            let row = self.row(fields);
+            let found = known.get(&hash);
             let name = row.fields.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
             let has_removed_owner = self.names_removed(&row.fields, "user", ScopeKind::User)
                 || self.names_removed(&row.fields, "team", ScopeKind::Team);
             if found.map_or(has_removed_owner, |key| key.disabled || has_removed_owner) {
-                self.steps.push(Step::skipped("key", at, name, "its user or team was removed here"));
+                self.steps.push(Step::skipped("key", at, name, "Its user or team was deleted from this gateway."));
                 continue;
             }
             let mut step = Step { kind: "key", at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
             let place = self.steps.len();
             match self.key(&row, found).await {
                 _ if found.is_some_and(|key| key.revoked_at.is_some()) => {
-                    step.why = Some("it was revoked here".to_owned());
+                    step.why = Some("It was revoked in this gateway.".to_owned());
                 }
                 Ok((change, changes)) => {
                     step.did = if found.is_none() {
@@ -395,7 +407,7 @@ impl Sync<'_> {
         let user = self.take_id(&mut left, "user", ScopeKind::User);
         let mut fields = Fields::of_object(left);
         let name = fields.text("name")?;
-        // It may be over already.
+        // The expiry time may already have passed.
         let ends_at = if fields.has("expires_at") {
             Some(instant(&mut fields, "expires_at", self.admin.calendar())?)
         } else {
@@ -422,7 +434,7 @@ fn is_namesake(user: &Owner, email: &str) -> bool {
     user.is_linked && !email.is_empty() && user.email.as_deref() != Some(email)
 }
 
-/// What a row says that it did not say the last time, and what of that is not so.
+/// Returns the fields that have changed in the source since the last import and that differ from the current values.
 fn differences(
     row: &Row,
     source: Option<&Source>,

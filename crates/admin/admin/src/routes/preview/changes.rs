@@ -1,40 +1,42 @@
-//! Reads the changes of a preview, which are the calls of admin routes that would make them, into a scenario. Nothing is changed.
+//! Builds a scenario from the changes in a preview request. Each change is written as the admin API call that would
+//! make it. Nothing is actually changed.
 
-use crate::admin::fields::Fields;
-use crate::admin::who::Who;
-use crate::admin::{Admin, keys, pools, quotas, time_rules};
 use crate::error::AdminError;
-use crate::replays::{Scenario, Today};
-use crate::tenants::{Tenant, Tenants};
-use crate::time_rule_views::kinds_of;
+use crate::limits::tenant_cache::{Tenant, Tenants};
+use crate::limits::time_rule_views::kinds_of;
+use crate::reports::replays::{Scenario, Today};
+use crate::routes::fields::Fields;
+use crate::routes::principal::Who;
+use crate::routes::{Admin, keys, pools, quotas, time_rules};
 use ledger::model::{PoolLimits, TimedKind, TimedSubject};
 use store::identity::{LIMITS, Limits, LimitsChange, ModelQuotas, Tier};
 
-const KNOWN: &str =
-    "a preview takes changes of limits: of pools, keys, users, teams, quotas, profiles and rules by time";
+const KNOWN: &str = "You can only preview changes to the limits of models, keys, users, teams, quotas, profiles and \
+    schedules.";
 
-/// A scenario as it is read.
+/// A scenario under construction.
 pub(super) struct Changes<'a> {
     pub(super) admin: &'a Admin,
     pub(super) who: &'a Who,
     pub(super) today: &'a Today,
     pub(super) scenario: Scenario,
-    /// What the changes say that no replay can tell anything of.
+    /// The changed fields that a replay cannot simulate.
     pub(super) left_out: Vec<String>,
 }
 
 impl Changes<'_> {
-    /// Takes in one change: `method`, `path` below the admin routes, and `body`.
+    /// Adds one change, which consists of a `method`, a `path` relative to the admin API, and a `body`.
     pub(super) async fn add(&mut self, mut change: Fields) -> Result<(), AdminError> {
-        let mut text = |field| change.text(field)?.ok_or_else(|| AdminError::invalid(field, "is missing"));
-        let (method, path) = (text("method")?.to_lowercase(), text("path")?);
+        let mut text = |field| change.text(field)?.ok_or_else(|| AdminError::invalid(field, "is required"));
+        let method = text("method")?.to_lowercase();
+        let path = text("path")?;
         let mut body = Fields::of_object(change.table("body")?.unwrap_or_default());
         change.done()?;
         body.whole("version", u64::MAX)?;
         let (list, name) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
         if self.who.team()?.is_some() && !["keys", "users", "teams", "quotas"].contains(&list) {
-            return Err(AdminError::Forbidden("a lead previews changes within the team".to_owned()));
+            return Err(AdminError::Forbidden("A team lead can only preview changes to their own team.".to_owned()));
         }
         match (method.as_str(), list) {
             ("put", "pools") => self.pool(&name, Some(body)),
@@ -58,7 +60,7 @@ impl Changes<'_> {
                 self.scenario.rules.insert(name.into(), None);
                 Ok(())
             }
-            ("delete", "time-rules") => Err(AdminError::NotFound("rule by time".to_owned())),
+            ("delete", "time-rules") => Err(AdminError::not_found("schedule", &name)),
             _ => Err(AdminError::invalid("changes", KNOWN)),
         }
     }
@@ -80,7 +82,8 @@ impl Changes<'_> {
         Ok(())
     }
 
-    /// Of `key:NAME`, `user:NAME` or `team:NAME`; `models` are those of a quota, or else those that a key may use.
+    /// Adds a change to `key:NAME`, `user:NAME` or `team:NAME`. If `is_of_quotas` is set, the `models` field selects a
+    /// per-model quota. Otherwise, it lists the models that a key can use.
     async fn tenant(&mut self, named: &str, mut body: Fields, is_of_quotas: bool) -> Result<(), AdminError> {
         let found = quotas::find(self.admin, named, None).await?;
         self.who.sees(found.team)?;
@@ -88,10 +91,11 @@ impl Changes<'_> {
             Some(changed) => changed,
             None => {
                 let today = Tenants::new(&self.admin.identity).get(found.scope).await?;
-                Tenant::clone(&*today.ok_or_else(|| AdminError::NotFound(named.to_owned()))?)
+                Tenant::clone(&*today.ok_or_else(|| AdminError::Unknown(format!("\"{named}\" was not found.")))?)
             }
         };
-        let (change, is_kept) = (body.limits()?, body.flag("keep")?);
+        let change = body.limits()?;
+        let is_kept = body.flag("keep")?;
         let mut models = if is_of_quotas { body.texts("models")? } else { Vec::new() };
         models.sort_unstable();
         let limits = match tenant.groups.iter().position(|(group, _)| group.models == models) {
@@ -108,7 +112,8 @@ impl Changes<'_> {
         limits.check()?;
         let mut kinds: Vec<TimedKind> = change.by_time().into_iter().collect();
         if let Some(key) = &mut tenant.priority {
-            let (tier, own) = (keys::tier(&mut body)?, keys::priority(&mut body, "priority")?);
+            let tier = keys::tier(&mut body)?;
+            let own = keys::priority(&mut body, "priority")?;
             let own = own.or(tier.map(Tier::priority)).map(|priority| priority.0);
             kinds.extend(own.map(|_| TimedKind::Priority));
             (key.own, key.tier) = (own.unwrap_or(key.own), tier.unwrap_or(key.tier));
@@ -127,7 +132,7 @@ impl Changes<'_> {
         self.scenario.kept.extend(kinds.into_iter().filter(|_| is_kept).map(|kind| (of.clone(), kind)));
     }
 
-    /// Sessions are not replayed.
+    /// Records changed session limits as ignored, because sessions are not replayed.
     fn note_sessions(&mut self, change: &LimitsChange) {
         let set = change.over(Limits::default());
         let rows = LIMITS.iter().filter(|row| row.name.starts_with("session") && row.of(&set) > 0);

@@ -1,44 +1,51 @@
-//! What happened to the requests of each key, beside what the ledger decides of them under today's limits and under changed ones.
+//! Compares the actual outcomes of each key's requests with the ledger's decisions under the current limits and under
+//! the changed limits.
 
-use crate::in_words::{listed, money, number, several, span};
-use crate::replays::Outcome;
+use crate::format::{listed, money, number, several, span};
+use crate::reports::replays::Outcome;
 use replay::Tally;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// How far a replay under today's limits may be from what happened and be believed: refusals in percent of a key's requests, the median wait
-/// in percent of itself. A request or two, and a round of the leader, are chance.
+/// The tolerances within which a replay under the current limits counts as matching what happened.
+///
+/// The tolerance for rejections is a percentage of a key's requests. The tolerance for the median wait is a percentage
+/// of that median. The slack values treat one or two requests, and one leader round, as noise.
 const REFUSED_PERCENT: u64 = 2;
 const REFUSED_SLACK: u64 = 2;
 const WAIT_PERCENT: u64 = 10;
 const WAIT_SLACK_US: u64 = 50_000;
 
-/// A figure is told closely whose whole range is within those percentages of it, or within this.
+/// The slack for a precise result. A figure is precise if its whole range is within the percentages above, or within
+/// this time.
 const CLOSE_SLACK_US: u64 = 20_000;
-/// The median may be any wait between these, in percent of the served requests, since so many may be decided otherwise.
+/// The percentiles of served requests between which the median wait may lie, because that many requests may be decided
+/// differently.
 const AROUND_MEDIAN: [u64; 2] = [50 - REFUSED_PERCENT, 50 + REFUSED_PERCENT];
-/// With fewer guessed answers than one in so many, no error of theirs moves a key's figures by as much.
+/// The threshold for estimated responses. If fewer than one in this many is estimated, estimation errors cannot move a
+/// key's figures by as much as the tolerance.
 const GUESSED_OF: u64 = 10;
 
-/// Keys that a sentence names.
+/// The maximum number of keys that a sentence lists.
 const NAMED: usize = 3;
 
-/// The requests of one key, or of all.
+/// The actual and replayed outcomes for the requests of one key, or of all keys.
 #[derive(Clone, Debug, Default)]
-pub(in crate::admin) struct Compared {
-    pub(in crate::admin) happened: Tally,
-    pub(in crate::admin) today: Tally,
-    pub(in crate::admin) changed: Tally,
-    /// The same with all that is not known exactly at its shortest and at its longest, where that was tried.
+pub(in crate::routes) struct Compared {
+    pub(in crate::routes) happened: Tally,
+    pub(in crate::routes) today: Tally,
+    pub(in crate::routes) changed: Tally,
+    /// The outcomes under the changed limits with all estimates at their shortest and at their longest, if those
+    /// replays were run.
     pub(super) at_extremes: Option<[Tally; 2]>,
-    /// By how much steps may move a wait.
+    /// The maximum error in a wait that replaying in steps can cause.
     step_us: u64,
 }
 
-/// Adds up the streams of each key, of one team alone where that is given; who is changed most comes first. `today` and `changed` are
-/// those of the outcome's runs.
-pub(in crate::admin) fn by_key(
+/// Aggregates the streams by key, with the most affected key first. If `team` is given, only that team is included.
+/// `today` and `changed` are the tallies of the outcome's runs.
+pub(in crate::routes) fn by_key(
     outcome: &Outcome,
     [today, changed]: [&[Tally]; 2],
     team: Option<[u8; 16]>,
@@ -61,7 +68,7 @@ pub(in crate::admin) fn by_key(
 }
 
 impl Compared {
-    pub(in crate::admin) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
+    pub(in crate::routes) fn sum<'a>(all: impl Iterator<Item = &'a Self>) -> Self {
         all.fold(Self::default(), |mut sum, one| {
             sum.happened.add(&one.happened);
             sum.today.add(&one.today);
@@ -74,31 +81,34 @@ impl Compared {
         })
     }
 
-    /// Whether the replay under today's limits comes to what happened.
-    pub(in crate::admin) fn is_confirmed(&self) -> bool {
+    /// Returns whether the replay under the current limits matches what happened.
+    pub(in crate::routes) fn is_confirmed(&self) -> bool {
         let Self { happened, today, .. } = self;
-        let (real_us, [least_us, most_us]) = (happened.wait_us_of(50), AROUND_MEDIAN.map(|at| today.wait_us_of(at)));
+        let real_us = happened.wait_us_of(50);
+        let [least_us, most_us] = AROUND_MEDIAN.map(|at| today.wait_us_of(at));
         let slack_us = (real_us * WAIT_PERCENT / 100).max(WAIT_SLACK_US + self.step_us);
         happened.refused.abs_diff(today.refused) <= self.refused_slack()
             && real_us.abs_diff(real_us.clamp(least_us, most_us)) <= slack_us
     }
 
-    /// Whether so many are served with guessed answers under the changed limits, or depend on how long permits are taken, that an error
-    /// of those may show.
+    /// Returns whether estimation errors could be visible under the changed limits. This is the case if enough requests
+    /// have estimated responses or depend on how long permits are held.
     pub(super) fn leans_on_guesses(&self) -> bool {
         self.changed.guessed.max(self.changed.met_permits) * GUESSED_OF >= self.changed.requests.max(1)
     }
 
-    /// Whether refusals and the median wait under the changed limits are known as closely as a replay is confirmed.
+    /// Returns whether the rejections and the median wait under the changed limits are known as precisely as is
+    /// required to confirm a replay.
     pub(super) fn is_close(&self) -> bool {
-        let ([refused, waits_us], median_us) = (self.ranges(), self.changed.wait_us_of(50));
+        let [refused, waits_us] = self.ranges();
+        let median_us = self.changed.wait_us_of(50);
         let slack_us = (median_us * WAIT_PERCENT / 100).max(CLOSE_SLACK_US + self.step_us);
         (self.at_extremes.is_some() || !self.leans_on_guesses())
             && refused.iter().all(|end| end.abs_diff(self.changed.refused) <= self.refused_slack())
             && waits_us.iter().all(|end_us| end_us.abs_diff(median_us) <= slack_us)
     }
 
-    /// The least and the most that refusals and the median wait may be under the changed limits.
+    /// Returns the possible ranges of the rejections and of the median wait under the changed limits.
     fn ranges(&self) -> [[u64; 2]; 2] {
         let ends = |first: [u64; 2], of: fn(&Tally) -> u64| {
             self.at_extremes.iter().flatten().map(of).fold(first, |[least, most], one| [least.min(one), most.max(one)])
@@ -139,34 +149,42 @@ impl Compared {
     }
 }
 
-/// What the change would have done, in a few sentences; keys come with their names.
+/// Summarizes the effect of the change in a few sentences. `keys` contains each key's name and outcomes.
 pub(super) fn summary(all: &Compared, keys: &[(String, &Compared)]) -> String {
     if all.happened.requests == 0 {
-        return "No request of this time is recorded, so that nothing can be said.".to_owned();
+        return "No requests were recorded in this period, so there is nothing to preview.".to_owned();
     }
     let part = |count: fn(&Compared) -> u64, verb: &str| {
         let some: Vec<_> = keys.iter().filter(|(_, key)| count(key) > 0).collect();
-        let names: Vec<String> = some.iter().map(|(name, key)| format!("{} of {name}", number(count(key)))).collect();
+        let names: Vec<String> =
+            some.iter().map(|(name, key)| format!("{} from key \"{name}\"", number(count(key)))).collect();
         let sum: u64 = some.iter().map(|(_, key)| count(key)).sum();
         (sum > 0).then(|| format!("{verb} {} ({})", several(sum, "more request"), listed(&names, NAMED)))
     };
-    let parts: Vec<String> = [part(Compared::more_refused, "refused"), part(Compared::served_after_all, "served")]
+    let parts: Vec<String> = [part(Compared::more_refused, "rejected"), part(Compared::served_after_all, "served")]
         .into_iter()
         .flatten()
         .collect();
-    let done = if parts.is_empty() { "refused no more and no fewer".to_owned() } else { parts.join(", and ") };
-    let first = format!("Of {}, this would have {done}.", several(all.happened.requests, "recorded request"));
+    let done = if parts.is_empty() {
+        "rejected the same number as the current limits".to_owned()
+    } else {
+        parts.join(", and ")
+    };
+    let first =
+        format!("Out of {}, this change would have {done}.", several(all.happened.requests, "recorded request"));
     let Compared { today, changed, .. } = all;
     let longer = keys.iter().max_by_key(|(_, key)| key.changed.wait_us.abs_diff(key.today.wait_us));
     let waits = match longer.filter(|(_, key)| key.changed.wait_us.abs_diff(key.today.wait_us) > WAIT_SLACK_US) {
-        None => "Waits stay as they are.".to_owned(),
+        None => "Queue times would not change.".to_owned(),
         Some((name, key)) if key.changed.wait_us_of(50) == key.today.wait_us_of(50) => format!(
-            "All together would have waited {} instead of {}; most changes for {name}, in its longer waits.",
+            "Total queue time would have been {} instead of {}. Key \"{name}\" is affected most, mainly in its \
+             slowest requests.",
             span(changed.wait_us),
             span(today.wait_us)
         ),
         Some((name, key)) => format!(
-            "All together would have waited {} instead of {}; most changes for {name}, whose median wait is {} instead of {}.",
+            "Total queue time would have been {} instead of {}. Key \"{name}\" is affected most, with a median wait \
+             of {} instead of {}.",
             span(changed.wait_us),
             span(today.wait_us),
             span(key.changed.wait_us_of(50)),
@@ -175,8 +193,14 @@ pub(super) fn summary(all: &Compared, keys: &[(String, &Compared)]) -> String {
     };
     let cost = match (changed.cost_nano_usd, today.cost_nano_usd) {
         (0, 0) => String::new(),
-        (then, now) if then == now => format!(" It would have cost the same, {}.", money(now)),
-        (then, now) => format!(" It would have cost {} instead of {}.", money(then), money(now)),
+        (then, now) if then == now => format!(" The cost would have stayed at {}.", money(now)),
+        (then, now) => {
+            if money(then) == money(now) {
+                format!(" The cost would have stayed at about {}.", money(now))
+            } else {
+                format!(" The cost would have been {} instead of {}.", money(then), money(now))
+            }
+        }
     };
     format!("{first} {waits}{cost}")
 }
@@ -185,7 +209,7 @@ pub(super) fn summary(all: &Compared, keys: &[(String, &Compared)]) -> String {
 mod tests {
     use super::*;
 
-    /// So many that are refused, and so many that wait for each of these milliseconds.
+    /// Builds a tally with `refused` rejections and, for each `(count, ms)` pair, `count` requests that wait that long.
     fn tally(refused: u64, waits: &[(u64, u64)]) -> Tally {
         let mut tally = Tally::default();
         (0..refused).for_each(|_| tally.refuse());
@@ -212,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_that_lean_on_guesses_are_close_only_where_those_change_little() {
+    fn estimated_rejections_are_close_only_if_assumptions_matter_little() {
         let refusing = |refused: u64| tally(refused, &[(1_000 - refused, 0)]);
         let mut changed = refusing(100);
         changed.guessed = 300;

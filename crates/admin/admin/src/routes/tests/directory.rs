@@ -1,4 +1,4 @@
-//! Users, teams, roles, changes of keys, and the OpenAPI document held against the routes.
+//! Tests for users, teams, roles and key changes, and for the OpenAPI document's consistency with the routes.
 
 use super::*;
 use store::identity::Role;
@@ -23,7 +23,7 @@ async fn ask(fixture: &Fixture, key: &str, method: &str, path: &str, headers: &[
     }
     let response = fixture.router.clone().oneshot(request.body(Body::from(body)).unwrap()).await.unwrap();
     let status = response.status().as_u16();
-    // A backup is bytes.
+    // A backup response is binary.
     let is_json = response.headers().get("content-type").is_some_and(|kind| kind == "application/json");
     let bytes = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
     Answer { status, body: if is_json { serde_json::from_slice(&bytes).unwrap() } else { Value::Null } }
@@ -33,7 +33,7 @@ async fn root(fixture: &Fixture, method: &str, path: &str, body: Value) -> Answe
     ask(fixture, KEY, method, &format!("/api/v1/admin{path}"), &[], body).await
 }
 
-/// An admin key of a user of this role.
+/// Creates a user with this role and returns a key for that user with the given scopes.
 async fn key_of(fixture: &Fixture, role: Role, scopes: Value) -> String {
     let name = format!("{}-{}", role.as_str(), scopes[0].as_str().unwrap_or("none"));
     let made = root(fixture, "POST", "/users", json!({ "name": name, "role": role.as_str() })).await;
@@ -43,7 +43,7 @@ async fn key_of(fixture: &Fixture, role: Role, scopes: Value) -> String {
 }
 
 #[tokio::test]
-async fn each_role_may_do_what_it_may_and_nothing_else() {
+async fn each_role_has_exactly_its_permissions() {
     let fixture = Fixture::new().await;
     let keys = [
         (key_of(&fixture, Role::RootAdmin, json!(["admin"])).await, 2),
@@ -85,14 +85,14 @@ async fn each_role_may_do_what_it_may_and_nothing_else() {
     assert!(actors.contains("admin key") && actors.iter().any(|actor| actor.starts_with("gateway_admin-admin (tok_")));
 }
 
-/// The address of a route, of things that are there once they were made.
+/// Returns a route's path with its parameters replaced by the names of objects that the tests create.
 fn filled(path: &str) -> String {
     let path = path.replace("{*model}", "m").replace("{scope}", "key:key").replace(['{', '}'], "");
-    format!("{}{path}", crate::admin::route::ROOT)
+    format!("{}{path}", crate::routes::route::ROOT)
 }
 
 #[tokio::test]
-async fn every_route_asks_for_the_role_that_it_names() {
+async fn every_route_requires_its_declared_role() {
     let fixture = Fixture::new().await;
     let mut keys = vec![
         (key_of(&fixture, Role::GatewayUser, json!(["admin"])).await, None),
@@ -106,8 +106,9 @@ async fn every_route_asks_for_the_role_that_it_names() {
     }
     let lead = root(&fixture, "PATCH", "/users/team_lead-admin", json!({ "team": "core" })).await;
     assert_eq!(lead.status, 200, "{}", lead.body);
-    for route in table::routes() {
-        let (method, path) = (route.method.to_uppercase(), filled(route.path));
+    for route in route_table::routes() {
+        let method = route.method.to_uppercase();
+        let path = filled(route.path);
         for (key, role) in &keys {
             let answer = ask(&fixture, key, &method, &path, &[], json!({})).await;
             let may = role.is_some_and(|role| route.may().contains(&role));
@@ -119,7 +120,7 @@ async fn every_route_asks_for_the_role_that_it_names() {
 }
 
 #[tokio::test]
-async fn a_lead_changes_people_keys_and_budgets_of_the_own_team_alone() {
+async fn a_team_lead_manages_only_their_own_teams_users_keys_and_budgets() {
     let fixture = Fixture::new().await;
     for (path, body) in [
         ("/profiles/member", json!({ "rpm": 60 })),
@@ -204,7 +205,7 @@ async fn a_lead_changes_people_keys_and_budgets_of_the_own_team_alone() {
 }
 
 #[tokio::test]
-async fn every_change_is_noted_once_with_who_made_it() {
+async fn every_change_is_audited_once_with_its_actor() {
     let fixture = Fixture::new().await;
     let admin = key_of(&fixture, Role::RootAdmin, json!(["admin"])).await;
     let price = json!({ "input_nano_usd_per_1k": 1, "output_nano_usd_per_1k": 2 });
@@ -273,7 +274,7 @@ async fn every_change_is_noted_once_with_who_made_it() {
         let events = async || root(&fixture, "GET", "/audit", Value::Null).await.body["events"].take();
         let before = events().await.as_array().unwrap().len();
         let method = route.split(' ').next().unwrap().to_uppercase();
-        let done = ask(&fixture, &admin, &method, &format!("{}{path}", crate::admin::route::ROOT), &[], body).await;
+        let done = ask(&fixture, &admin, &method, &format!("{}{path}", crate::routes::route::ROOT), &[], body).await;
         assert!(done.status < 300, "{route}: {}", done.body);
         let events = events().await;
         assert_eq!(events.as_array().unwrap().len(), before + 1, "{route}");
@@ -281,9 +282,11 @@ async fn every_change_is_noted_once_with_who_made_it() {
         assert!(events[0]["actor"].as_str().unwrap().starts_with("root_admin-admin (tok_"), "{}", events[0]);
         tried.insert(route);
     }
-    // A change that notes itself is tried here; all others are noted by the table.
-    let own = table::routes().into_iter().filter(|route| route.noted == crate::admin::route::AuditRule::ByItself);
-    // Updates of prices need a catalogue, and are noted by the import of prices. A repair needs calls: `tests/it/decisions.rs` has it.
+    // Routes that write their own audit entry must be tested here. The route table audits all other routes.
+    let own =
+        route_table::routes().into_iter().filter(|route| route.noted == crate::routes::route::AuditRule::ByItself);
+    // Price updates need a catalog and are audited by the price import. A refund needs recorded requests, so
+    // `tests/it/decisions.rs` covers it.
     for route in own.filter(|route| !["/price-updates", "/damage"].contains(&route.path)) {
         let name = format!("{} {}", route.method, route.path);
         assert!(tried.contains(name.as_str()), "{name}");
@@ -335,23 +338,29 @@ async fn quotas_are_set_shown_and_adjusted_by_scope() {
 }
 
 #[tokio::test]
-async fn the_document_names_every_route_and_every_field() {
+async fn the_openapi_document_lists_every_route_and_field() {
     let fixture = Fixture::new().await;
     let document = ask(&fixture, KEY, "GET", "/api/v1/openapi.json", &[], Value::Null).await.body;
     assert_eq!(document, openapi::document());
     let mut operations = 0;
-    for route in table::routes() {
-        let shown = format!("{}{}", crate::admin::route::ROOT, route.path.replace("{*", "{"));
+    for route in route_table::routes() {
+        let shown = format!("{}{}", crate::routes::route::ROOT, route.path.replace("{*", "{"));
         let operation = &document["paths"][&shown][route.method];
         assert_eq!(operation["summary"], route.summary);
         operations += 1;
-        // Nobody without a key learns whether the route is there.
+        // A client without a key cannot learn whether the route exists.
         let path = filled(route.path);
         let method = route.method.to_uppercase();
         assert_eq!(ask(&fixture, "none", &method, &path, &[], Value::Null).await.status, 401, "{method} {path}");
         let there = ask(&fixture, KEY, &method, &path, &[], json!({})).await;
-        assert!(there.status != 405 && there.body["error"]["message"] != "route not found", "{method} {path}");
-        // A documented field is known: of a wrong kind, it is named, and not as one that is unknown.
+        assert!(
+            there.status != 405
+                && there.body["error"]["message"]
+                    != "This admin API endpoint does not exist. See `GET /api/v1/openapi.json` for all endpoints.",
+            "{method} {path}"
+        );
+        // Every documented field is recognized. A value of the wrong type causes an error that names the field and does
+        // not call it unknown.
         for (field, kind) in &route.body {
             for (name, id) in [("key", "keys"), ("user", "users"), ("team", "teams")] {
                 root(&fixture, "POST", &format!("/{id}"), json!({ "name": name })).await;
@@ -360,7 +369,7 @@ async fn the_document_names_every_route_and_every_field() {
             if !route.body.iter().any(|(name, _)| *name == "name") {
                 body = json!({});
             }
-            body[*field] = if *kind == crate::admin::route::Kind::Table { json!([]) } else { json!({}) };
+            body[*field] = if *kind == crate::routes::route::Kind::Table { json!([]) } else { json!({}) };
             let answer = ask(&fixture, KEY, &method, &path, &[], body).await;
             assert_eq!((answer.status, answer.field()), (400, *field), "{method} {path}: {}", answer.body);
             assert!(
@@ -379,7 +388,7 @@ async fn the_document_names_every_route_and_every_field() {
 }
 
 #[tokio::test]
-async fn users_and_teams_are_made_changed_and_removed_with_their_keys() {
+async fn users_and_teams_are_created_updated_and_deleted_with_their_keys() {
     let fixture = Fixture::new().await;
     root(&fixture, "POST", "/teams", json!({ "name": "core", "tokens_per_day": 9 })).await;
     let user = json!({ "name": "ann", "email": "Ann@Example.com", "team": "core", "concurrency": 3 });
@@ -425,7 +434,7 @@ async fn a_rotated_key_has_two_secrets_until_the_overlap_ends() {
 }
 
 #[tokio::test]
-async fn a_post_with_an_idempotency_key_is_done_once_and_its_secret_is_shown_once() {
+async fn an_idempotent_post_runs_once_and_shows_its_secret_once() {
     let fixture = Fixture::new().await;
     let post = async |key: &str, body: Value| {
         ask(&fixture, KEY, "POST", "/api/v1/admin/keys", &[("idempotency-key", key)], body).await
@@ -441,7 +450,7 @@ async fn a_post_with_an_idempotency_key_is_done_once_and_its_secret_is_shown_onc
 }
 
 #[tokio::test]
-async fn a_stale_or_bad_change_names_its_field() {
+async fn a_stale_or_invalid_change_identifies_its_field() {
     let fixture = Fixture::new().await;
     root(&fixture, "POST", "/users", json!({ "name": "ann", "email": "a@b.c" })).await;
     root(&fixture, "POST", "/users", json!({ "name": "bob", "email": "b@b.c" })).await;

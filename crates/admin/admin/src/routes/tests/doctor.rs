@@ -1,9 +1,9 @@
-//! What is wrong, and who was refused, where names stand in for ids.
+//! Tests that findings and rejections show names instead of IDs.
 
 use super::*;
 
 #[tokio::test]
-async fn findings_and_refusals_are_told_by_names_and_found_by_key_reason_and_id() {
+async fn findings_and_rejections_show_names_and_filter_by_key_reason_and_id() {
     let fixture = Fixture::new().await;
     let get = async |path: &str| fixture.call("GET", path, Value::Null).await.1;
     fixture.call("POST", "/teams", json!({ "name": "core", "tokens_per_day": 1 })).await;
@@ -16,7 +16,7 @@ async fn findings_and_refusals_are_told_by_names_and_found_by_key_reason_and_id(
     let id = refused.headers()["x-request-id"].to_str().unwrap().to_owned();
     let found = get("/doctor").await;
     let what = found["findings"][0]["what"].as_str().unwrap();
-    assert!(what.starts_with("team:core is at its limit: "), "{found}");
+    assert!(what.starts_with("Team \"core\" has reached a quota or budget"), "{found}");
     for (query, count) in
         [("", 1), ("?key=app", 1), ("?key=other", 0), ("?reason=x", 0), (&*format!("?id={id}"), 1), ("?limit=0", 0)]
     {

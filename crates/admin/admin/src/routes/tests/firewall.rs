@@ -1,4 +1,4 @@
-//! The routes of the firewall's rules: how a change is merged, what is shown and what is noted.
+//! Tests for the guardrail routes: how changes are merged, displayed and audited.
 
 use super::*;
 fn rule(answer: &Value) -> &Value {
@@ -7,7 +7,7 @@ fn rule(answer: &Value) -> &Value {
 }
 
 #[tokio::test]
-async fn a_new_rule_counts_and_what_is_not_named_stays() {
+async fn a_new_rule_only_counts_and_unspecified_settings_are_kept() {
     let fixture = Fixture::new().await;
     let (_, before) = fixture.get("/firewall").await;
     let email = before["rules"].as_array().unwrap().iter().find(|rule| rule["name"] == "email").unwrap();
@@ -38,7 +38,7 @@ async fn a_new_rule_counts_and_what_is_not_named_stays() {
 }
 
 #[tokio::test]
-async fn what_a_rule_looks_for_is_merged_within_its_kind() {
+async fn a_rules_match_settings_are_merged_within_its_kind() {
     let fixture = Fixture::new().await;
     let set = async |body: Value| {
         let (status, set) = fixture.call("PUT", "/firewall/rules/x", body).await;
@@ -63,7 +63,7 @@ async fn what_a_rule_looks_for_is_merged_within_its_kind() {
 }
 
 #[tokio::test]
-async fn all_rules_get_a_mode_and_before_one_refuses_the_unreadable_is_decided() {
+async fn all_rules_get_a_mode_and_blocking_needs_a_policy_for_unreadable_input() {
     let fixture = Fixture::new().await;
     let (status, refused) = fixture.call("PUT", "/firewall/rules/all", json!({ "mode": "enforce" })).await;
     assert_eq!((status, &refused["error"]["field"]), (400, &json!("unreadable")), "{refused}");
@@ -83,21 +83,25 @@ async fn all_rules_get_a_mode_and_before_one_refuses_the_unreadable_is_decided()
 }
 
 #[tokio::test]
-async fn what_cannot_be_is_told_with_its_field() {
+async fn an_invalid_change_is_reported_with_its_field() {
     let fixture = Fixture::new().await;
     for (name, body, problem) in [
-        ("nothing", json!({}), "nothing: there is no built-in rule of this name"),
-        ("x", json!({ "pattern": "(" }), "x: "),
-        ("x", json!({ "pattern": "a*" }), "x: its pattern matches an empty text"),
-        ("x", json!({ "pattern": "a", "words": ["b"] }), "words: cannot stand beside `pattern`"),
-        ("x", json!({ "words": ["b"], "longest": 5 }), "longest: is said of a pattern only"),
-        ("x", json!({ "words": [" "] }), "x: each of its words"),
-        ("email", json!({ "words": ["b"] }), "email: is the name of a built-in rule"),
-        ("email", json!({ "mode": "on" }), "mode: must be one of disabled, monitor, redact, enforce"),
-        ("email", json!({ "for": "user:ann", "mode": "monitor" }), "for: must be cluster, team:NAME"),
-        ("email", json!({ "service_key": "env:K" }), "guardrail: is needed"),
-        ("all", json!({ "mode": "monitor", "near": ["x"] }), "mode: is what can be set of all rules"),
-        ("email", json!({ "moed": "monitor" }), "moed: is not a known field"),
+        ("nothing", json!({}), "Guardrail \"nothing\" is invalid: no built-in rule has this name"),
+        ("x", json!({ "pattern": "(" }), "Guardrail \"x\" is invalid: "),
+        ("x", json!({ "pattern": "a*" }), "Guardrail \"x\" is invalid: the pattern matches the empty string"),
+        ("x", json!({ "pattern": "a", "words": ["b"] }), "A guardrail cannot use both `pattern` and `words`."),
+        ("x", json!({ "words": ["b"], "longest": 5 }), "`longest` applies only to guardrails that have a `pattern`."),
+        ("x", json!({ "words": [" "] }), "Guardrail \"x\" is invalid: each word must be"),
+        ("email", json!({ "words": ["b"] }), "Guardrail \"email\" is invalid: this name belongs to a built-in rule"),
+        ("email", json!({ "mode": "on" }), "`mode` must be one of disabled, monitor, redact, enforce."),
+        ("email", json!({ "for": "user:ann", "mode": "monitor" }), "`for` must be `cluster`, `team:NAME`"),
+        ("email", json!({ "service_key": "env:K" }), "These settings apply only to an external guardrail."),
+        (
+            "all",
+            json!({ "mode": "monitor", "near": ["x"] }),
+            "You can only set the mode when you change all guardrails together.",
+        ),
+        ("email", json!({ "moed": "monitor" }), "`moed` is not a known field."),
     ] {
         let (status, refused) = fixture.call("PUT", &format!("/firewall/rules/{name}"), body.clone()).await;
         let said = refused["error"]["message"].as_str().unwrap_or_default();
@@ -107,7 +111,7 @@ async fn what_cannot_be_is_told_with_its_field() {
 }
 
 #[tokio::test]
-async fn the_audit_counts_words_and_holds_none() {
+async fn the_audit_log_counts_words_without_storing_them() {
     let fixture = Fixture::new().await;
     let body = json!({ "words": ["Falcon", "Ostwind"], "near": ["project"], "allow": ["falconry"] });
     assert_eq!(fixture.call("PUT", "/firewall/rules/names", body).await.0, 200);
@@ -126,7 +130,7 @@ async fn the_audit_counts_words_and_holds_none() {
 }
 
 #[tokio::test]
-async fn a_text_is_tried_on_rules_that_hold_and_on_others() {
+async fn a_text_can_be_tested_against_active_and_other_rules() {
     let fixture = Fixture::new().await;
     let body = json!({ "text": "größer: ann@example.com, ACME-1234" });
     let (status, tried) = fixture.call("POST", "/firewall/test", body.clone()).await;

@@ -1,4 +1,4 @@
-//! Prices: set in all their parts, and imported beside those that people set.
+//! Tests for setting every part of a price, and for importing prices alongside manually set prices.
 
 use super::*;
 
@@ -6,14 +6,14 @@ fn price(model: &str, input: u64) -> Value {
     json!({ "model": model, "input_nano_usd_per_1k": input, "output_nano_usd_per_1k": 5 })
 }
 
-/// The models that an import names, and what becomes of each.
+/// Returns the models in an import response, each with its outcome.
 fn changes(answer: &Value) -> Vec<(&str, &str)> {
     let changes = answer["changes"].as_array().unwrap().iter();
     changes.map(|row| (row["model"].as_str().unwrap(), row["change"].as_str().unwrap())).collect()
 }
 
 #[tokio::test]
-async fn a_price_is_shown_with_all_that_was_set_of_it() {
+async fn a_price_is_shown_with_all_its_configured_fields() {
     let fixture = Fixture::new().await;
     let set = json!({
         "input_nano_usd_per_1k": 10, "output_nano_usd_per_1k": 50, "cached_input_nano_usd_per_1k": 1,
@@ -42,7 +42,7 @@ async fn a_price_is_shown_with_all_that_was_set_of_it() {
 }
 
 #[tokio::test]
-async fn an_import_sets_what_is_new_and_keeps_what_people_set() {
+async fn an_import_adds_new_prices_and_keeps_manual_ones() {
     let fixture = Fixture::new().await;
     fixture.call("PUT", "/prices/own", price("own", 7).as_object().map(without_model).unwrap()).await;
     let import = async |prices: &[(&str, u64)], more: Value| {
@@ -61,7 +61,7 @@ async fn an_import_sets_what_is_new_and_keeps_what_people_set() {
     assert_eq!((events().await, fixture.get("/prices").await.1["prices"].as_array().unwrap().len()), (before, 1));
     assert_eq!(changes(&import(&all, Value::Null).await), expected);
     assert_eq!(events().await, before + 1);
-    // Once more it changes nothing, and writes nothing.
+    // Repeating the import changes nothing and writes nothing.
     let again = import(&all, Value::Null).await;
     assert_eq!(changes(&again), [("a", "unchanged"), ("b", "unchanged"), ("own", "kept")]);
     assert_eq!(events().await, before + 1);
@@ -69,7 +69,7 @@ async fn an_import_sets_what_is_new_and_keeps_what_people_set() {
     assert_eq!(changes(&later), [("a", "changed"), ("own", "changed")]);
     assert_eq!(later["changes"][0]["before"]["input_nano_usd_per_1k"], 1);
     assert_eq!(later["changes"][0]["catalogue"]["input_nano_usd_per_1k"], 3);
-    // What was set by hand since is kept again.
+    // A price that was set manually after the import is kept again.
     fixture.call("PUT", "/prices/a", price("a", 4).as_object().map(without_model).unwrap()).await;
     assert_eq!(changes(&import(&[("a", 3), ("own", 9)], Value::Null).await), [("a", "kept"), ("own", "unchanged")]);
     let (status, said) = fixture.call("PUT", "/prices", json!({ "prices": [price("a", 1), price("a", 2)] })).await;

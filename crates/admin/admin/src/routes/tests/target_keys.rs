@@ -1,4 +1,4 @@
-//! The routes of targets' keys: what reaches the change, and what of it is noted.
+//! Tests for the provider API key routes: which values reach the change, and which are audited.
 
 use super::*;
 
@@ -14,7 +14,7 @@ async fn a_new_key_reaches_its_target_and_nothing_else() {
         (&json!("east"), &json!("command"), &json!(true))
     );
     assert_eq!(fixture.get("/target-keys").await.1["target_keys"], set["target_keys"]);
-    // Nobody answers there.
+    // No server responds at this target's address.
     let (status, refused) = fixture.call("PUT", "/target-keys/east", json!({ "key": "sk-other" })).await;
     assert_eq!((status, &refused["error"]["field"]), (400, &json!("key")), "{refused}");
     let (status, unset) = fixture.call("DELETE", "/target-keys/east?untested=true", Value::Null).await;
@@ -24,9 +24,9 @@ async fn a_new_key_reaches_its_target_and_nothing_else() {
     assert!(audit.contains("target_key.set") && audit.contains("target_key.unset"), "{audit}");
     assert!(audit.contains("gpt-4@east") && !audit.contains("hunter2"), "{audit}");
     for (body, problem) in [
-        (json!({}), "key: must be set"),
-        (json!({ "key": 7 }), "key: must be text"),
-        (json!({ "key": "sk-hunter2", "ky": 1 }), "ky: is not a known field"),
+        (json!({}), "Specify the new provider API key in `key`."),
+        (json!({ "key": 7 }), "`key` must be a string."),
+        (json!({ "key": "sk-hunter2", "ky": 1 }), "`ky` is not a known field."),
     ] {
         let (status, refused) = fixture.call("PUT", "/target-keys/east", body).await;
         assert_eq!((status, refused["error"]["message"].as_str()), (400, Some(problem)));

@@ -1,9 +1,9 @@
-//! Rules by time over the admin routes; what they do is the ledger's.
+//! Tests for the schedule routes. The effects of schedules belong to the ledger.
 
 use super::*;
 
 #[tokio::test]
-async fn what_is_not_named_of_a_rule_stays() {
+async fn unspecified_rule_fields_are_kept() {
     let fixture = Fixture::new().await;
     let set = json!([{ "of": "m", "max_rpm": 5 }]);
     let rule = json!({ "from": "22:00", "to": "06:00", "days": ["mon"], "set": set });

@@ -1,7 +1,7 @@
-//! Documents of one kind on disk: the one that holds, and those that may come to hold.
+//! On-disk storage for documents of one type: the document in effect, and pending documents that may replace it.
 //!
-//! Shape: JSON, `{"version":1,"in_force":HASH,"documents":[{"number","node","body"}]}`, the body being a document as JSON text. A document
-//! is known by the SHA-256 of that text.
+//! The file is JSON: `{"version":1,"in_force":HASH,"documents":[{"number","node","body"}]}`. Each body is a document as
+//! JSON text. A document is identified by the SHA-256 hash of that text.
 
 use raft::Version;
 use serde::{Deserialize, Serialize};
@@ -14,13 +14,13 @@ use store::private_file;
 
 const VERSION: u32 = 1;
 
-/// Changes that wait for the ledger's word at the most. Only one of them can come to hold.
+/// The maximum number of pending changes that await the ledger's decision. Only one of them can take effect.
 const WAITING_MAX: usize = 16;
 
-/// What a document is known by.
+/// The SHA-256 hash that identifies a document.
 pub(super) type Hash = [u8; 32];
 
-/// A document as nodes send it each other. `Debug` does not show it.
+/// A versioned document in the form that nodes exchange. The `Debug` output omits the body.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Written {
     pub(crate) version: Version,
@@ -39,7 +39,7 @@ impl Written {
     }
 }
 
-/// What a document is known by, as its file has it.
+/// Returns a document's hash in the hexadecimal form that the file uses.
 pub(crate) fn hash(body: &str) -> String {
     hex::encode(Sha256::digest(body))
 }
@@ -58,14 +58,14 @@ struct Row {
     body: String,
 }
 
-/// The file, and what is in it.
+/// The document file and an in-memory copy of its contents.
 #[derive(Debug)]
 pub(super) struct Store {
     path: PathBuf,
     held: Held,
 }
 
-/// What a node has.
+/// The documents that a node has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Held {
     pub(super) in_force: Option<Hash>,
@@ -73,19 +73,19 @@ pub(super) struct Held {
 }
 
 impl Held {
-    /// The document that holds here.
+    /// Returns the document in effect on this node.
     pub(super) fn present(&self) -> Option<&Written> {
         self.documents.get(&self.in_force?)
     }
 
-    /// Drops what cannot come to hold any more: what the ledger names next has a higher number.
+    /// Drops the documents that can no longer take effect. The next document in the ledger always has a higher number.
     fn drop_earlier(&mut self) {
         let number = self.present().map_or(0, |present| present.version.number);
         let in_force = self.in_force;
         self.documents.retain(|hash, written| Some(*hash) == in_force || written.version.number > number);
     }
 
-    /// Drops the oldest changes beyond those that may wait.
+    /// Drops the oldest pending changes in excess of `WAITING_MAX`.
     fn drop_surplus(&mut self) {
         let in_force = self.in_force;
         while self.documents.len() > WAITING_MAX + 1 {
@@ -99,10 +99,12 @@ impl Held {
 }
 
 impl Store {
-    /// Reads the file. One that cannot be read is logged and holds nothing: other nodes have the same.
+    /// Reads the file. If the file is unreadable, logs the error and starts empty, because other nodes have the same
+    /// documents.
     pub(super) fn open(path: PathBuf, what: &str, without: &str) -> Self {
         let held = read(&path).unwrap_or_else(|cause| {
-            tracing::error!(file = %path.display(), %cause, "{what} cannot be read; until another node tells them, {without}");
+            tracing::error!(file = %path.display(), %cause, "failed to read the {what}; until this node receives them \
+                from another node, {without}");
             Held::default()
         });
         Self { path, held }
@@ -112,7 +114,7 @@ impl Store {
         &self.held
     }
 
-    /// Keeps a document, on disk first.
+    /// Adds a document, writing to disk first.
     pub(super) fn add(&mut self, written: Written) -> io::Result<()> {
         self.change(|held| {
             held.documents.insert(written.hash(), written);
@@ -120,7 +122,7 @@ impl Store {
         })
     }
 
-    /// Drops a document that came to nothing.
+    /// Removes the document of a failed change.
     pub(super) fn forget(&mut self, hash: &Hash) -> io::Result<()> {
         if self.held.in_force == Some(*hash) {
             return Ok(());
@@ -128,7 +130,7 @@ impl Store {
         self.change(|held| _ = held.documents.remove(hash))
     }
 
-    /// Notes which document holds, and drops those before it.
+    /// Records the document in effect and drops earlier documents.
     pub(super) fn put_in_force(&mut self, hash: Hash) -> io::Result<()> {
         self.change(|held| {
             held.in_force = Some(hash);
@@ -150,7 +152,10 @@ impl Store {
 fn read(path: &Path) -> Result<Held, String> {
     let Some(stored) = private_file::read::<DocumentFile>(path)? else { return Ok(Held::default()) };
     if stored.version != VERSION {
-        return Err(format!("it has version {}, this build reads {VERSION}", stored.version));
+        return Err(format!(
+            "the file has format version {}, but this release only supports version {VERSION}",
+            stored.version
+        ));
     }
     let documents = stored.documents.into_iter().map(|Row { number, node, body }| {
         let written = Written { version: Version { number, node }, body };
@@ -184,11 +189,12 @@ mod tests {
     }
 
     #[test]
-    fn what_holds_is_read_again_and_by_nobody_else() {
+    fn the_active_document_is_reloaded_and_private_to_its_owner() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("firewall.json");
         let mut store = open(path.clone());
-        let (first, second) = (written(1, 1), written(2, 1));
+        let first = written(1, 1);
+        let second = written(2, 1);
         store.add(first.clone()).unwrap();
         store.put_in_force(first.hash()).unwrap();
         store.add(second.clone()).unwrap();
@@ -199,14 +205,14 @@ mod tests {
         assert_eq!(again.held().documents.len(), 2);
         assert!(!format!("{store:?}").contains("secret"), "{store:?}");
 
-        // A document that was changed on disk is not the one that the ledger names.
+        // A document that was modified on disk no longer matches the ledger's hash.
         let text = std::fs::read_to_string(&path).unwrap();
         std::fs::write(&path, text.replacen("secret\\\":1", "secret\\\":2", 1)).unwrap();
         assert_eq!(open(path).held().present(), None);
     }
 
     #[test]
-    fn what_can_no_longer_come_to_hold_is_dropped() {
+    fn documents_that_can_no_longer_become_active_are_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let mut store = open(dir.path().join("firewall.json"));
         let all = [written(1, 1), written(2, 1), written(2, 2), written(3, 3)];
@@ -222,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_that_came_to_nothing_do_not_pile_up() {
+    fn abandoned_changes_do_not_accumulate() {
         let dir = tempfile::tempdir().unwrap();
         let mut store = open(dir.path().join("firewall.json"));
         let first = written(1, 1);

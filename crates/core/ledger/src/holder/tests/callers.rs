@@ -1,4 +1,4 @@
-//! Callers with limits of every kind: admitted from memory, exactly.
+//! Tests that callers with every type of limit are admitted in memory, and that their limits stay exact.
 
 use crate::entry::Op;
 use crate::holder::{Decision, Request, Ticket};
@@ -26,7 +26,8 @@ fn limits(kind: ScopeKind, concurrent: u64) -> TenantLimits {
         .with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(1_000_000_000)))
         .with(QuotaWindow::Month.money(), Some(QuotaLimit::hard(10_000_000_000)));
     let scope = Scope { kind, id: [7; 16] };
-    let (requests, tokens) = (Some(plenty(2_000)), Some(plenty(1_000_000)));
+    let requests = Some(plenty(2_000));
+    let tokens = Some(plenty(1_000_000));
     TenantLimits { requests, tokens, concurrent: Some(concurrent), quotas, ..TenantLimits::unlimited(scope, 1) }
 }
 
@@ -39,7 +40,7 @@ fn used() -> Spend {
     Spend { cost_nano_usd: COST * PRICE, ..Spend::tokens(COST) }
 }
 
-/// One request at a node: its ticket, and whether it was admitted from memory.
+/// Starts a request on a node. Returns its ticket and whether it was admitted in memory.
 fn begin(rig: &mut Rig, node: usize, request: &Request) -> (Option<Ticket>, bool) {
     rig.run(1_000);
     if let Decision::Go(ticket) = rig.admit(node, request) {
@@ -78,11 +79,14 @@ fn a_key_with_every_kind_of_limit_and_its_user_and_team_are_admitted_from_memory
     }
 }
 
-/// Of 100 requests at one node with such pauses, so many are admitted from memory, and so many slices are lent. None is refused.
+/// Sends 100 requests to one node, `pause_us` apart, and expects no rejections. Returns the number of requests admitted
+/// in memory and the number of slices granted.
 fn paced(limits: TenantLimits, pause_us: u64) -> (usize, usize) {
-    let (mut rig, request, mut local) = (nodes(3), request(&[limits]), 0);
+    let mut rig = nodes(3);
+    let request = request(&[limits]);
+    let mut local = 0;
     for _ in 0..100 {
-        // Others keep the pool in use.
+        // Other callers keep the pool in use.
         for _ in 0..pause_us / 50_000 {
             let (ticket, _) = begin(&mut rig, 1, &self::request(&[]));
             rig.holder(1).settle(ticket.unwrap(), used());
@@ -96,7 +100,7 @@ fn paced(limits: TenantLimits, pause_us: u64) -> (usize, usize) {
 }
 
 #[test]
-fn a_caller_that_asks_twice_a_second_is_admitted_from_memory_and_a_slower_one_gets_no_slice() {
+fn a_caller_at_two_requests_per_second_gets_a_slice_and_a_slower_one_does_not() {
     let wide = limits(ScopeKind::Key, 100);
     for pause_us in [250_000, 350_000, 450_000] {
         let (local, slices) = paced(TenantLimits { concurrent: None, ..wide }, pause_us);
@@ -107,10 +111,11 @@ fn a_caller_that_asks_twice_a_second_is_admitted_from_memory_and_a_slower_one_ge
 }
 
 #[test]
-fn many_requests_at_once_are_admitted_from_memory_within_the_permits() {
+fn many_concurrent_requests_are_admitted_from_memory_within_the_permits() {
     let mut rig = nodes(3);
     let request = request(&[limits(ScopeKind::Key, 100)]);
-    let (mut running, mut local) = (Vec::new(), 0);
+    let mut running = Vec::new();
+    let mut local = 0;
     for item in 0..3_000 {
         let (ticket, is_local) = begin(&mut rig, 1, &request);
         running.push(ticket.expect("64 of 100 run"));
@@ -123,7 +128,7 @@ fn many_requests_at_once_are_admitted_from_memory_within_the_permits() {
 }
 
 #[test]
-fn a_small_number_at_once_is_exact_wherever_requests_come() {
+fn a_small_concurrency_limit_is_exact_across_nodes() {
     for most in [1, 2, 5] {
         let mut rig = nodes(3);
         let request = request(&[limits(ScopeKind::Key, most)]);
@@ -142,7 +147,7 @@ fn a_small_number_at_once_is_exact_wherever_requests_come() {
 }
 
 #[test]
-fn permits_of_a_silent_node_come_back_after_the_longest_request() {
+fn permits_of_an_unresponsive_node_are_released_after_the_longest_request() {
     let mut rig = nodes(3);
     rig.lead(2);
     let request = request(&[limits(ScopeKind::Key, 8)]);
@@ -164,7 +169,7 @@ fn permits_of_a_silent_node_come_back_after_the_longest_request() {
 }
 
 #[test]
-fn in_groups_of_earlier_levels_slices_are_of_tokens_and_reported_as_earlier_builds_do() {
+fn at_older_cluster_levels_slices_hold_tokens_and_use_the_old_report_format() {
     let limits = TenantLimits { requests: None, tokens: None, concurrent: None, ..limits(ScopeKind::Key, 1) };
     let tokens_only = limits.quotas.with(QuotaWindow::Month.money(), None);
     let mut rig = Rig::of_earlier_level(3, PoolLimits { requests: Some(plenty(10_000)), ..PoolLimits::default() });

@@ -1,4 +1,5 @@
-//! Whether the leader's backlog counts the request that asks for an estimate, and which limit binds.
+//! Tests of wait estimates: whether the leader's backlog includes the request being estimated, and which limit causes
+//! the wait.
 
 use crate::holder::{Decision, Estimate, Request, Ticket, WaitId};
 use crate::model::{BucketLimit, Dimension, PoolLimits, Rate, Spend};
@@ -9,7 +10,7 @@ use crate::time::{LEASE_US, RENEW_US};
 const SECOND: u64 = 1_000_000;
 const LIMIT: BucketLimit = BucketLimit { rate: Rate { units: 100, per_us: SECOND }, burst: 1_000 };
 
-/// A rig whose tokens are all taken at this very moment.
+/// Creates a rig whose token bucket has just been emptied.
 fn empty(nodes: usize) -> Rig {
     let mut rig = Rig::new(nodes, Rules::ALL, tokens(LIMIT));
     assert_eq!(rig.admit_all(0, 1, 1_000).len(), 1);
@@ -28,7 +29,8 @@ fn wait_us(rig: &mut Rig, request: &Request, place: WaitId) -> u64 {
     rig.holder(0).estimate(now, request, Some(place)).wait_us
 }
 
-/// Ledger time goes a little slower than clocks, and tokens come whole.
+/// Asserts approximate equality, because ledger time runs slightly slower than boot clocks and tokens refill in whole
+/// units.
 fn assert_near(estimate_us: u64, right_us: u64) {
     assert!(estimate_us.abs_diff(right_us) <= 20_000, "estimated {estimate_us} us, {right_us} is right");
 }
@@ -54,7 +56,7 @@ fn a_waiting_request_counts_once_before_and_after_the_leader_knows_it() {
 }
 
 #[test]
-fn an_answer_that_was_lost_counts_with_the_next() {
+fn a_lost_reply_is_accounted_for_with_the_next_reply() {
     let mut rig = empty(1);
     let request = request(500);
     let place = waits(&mut rig, &request);
@@ -68,9 +70,10 @@ fn an_answer_that_was_lost_counts_with_the_next() {
 }
 
 #[test]
-fn who_comes_while_an_answer_is_on_its_way_is_not_in_it() {
+fn a_request_that_arrives_while_a_reply_is_in_flight_is_not_counted_in_it() {
     let mut rig = empty(1);
-    let (first, second) = (request(300), request(200));
+    let first = request(300);
+    let second = request(200);
     let first_place = waits(&mut rig, &first);
     let contact = rig.next_contact(0).unwrap();
     let second_place = waits(&mut rig, &second);
@@ -82,13 +85,13 @@ fn who_comes_while_an_answer_is_on_its_way_is_not_in_it() {
 }
 
 #[test]
-fn a_new_leader_counts_whom_messages_named() {
+fn a_new_leader_counts_the_requests_listed_in_messages() {
     let mut rig = empty(2);
     let request = request(500);
     let place = waits(&mut rig, &request);
     rig.exchange_all();
     rig.lead(1);
-    // It first answers a node whose message names another request only.
+    // The new leader first replies to a node whose message contains only a different request.
     let own = rig.next_contact(1);
     rig.round(own.into_iter().collect());
     assert_eq!(wait_us(&mut rig, &request, place), 5 * SECOND);
@@ -97,7 +100,7 @@ fn a_new_leader_counts_whom_messages_named() {
 }
 
 #[test]
-fn who_has_left_counts_as_another() {
+fn a_request_that_left_the_queue_counts_as_another_request() {
     let mut rig = empty(1);
     let request = request(500);
     let place = waits(&mut rig, &request);
@@ -108,7 +111,7 @@ fn who_has_left_counts_as_another() {
 }
 
 #[test]
-fn the_limit_that_takes_longest_is_named() {
+fn the_limit_with_the_longest_wait_is_reported() {
     let binds = |limits: PoolLimits, tokens: u64| {
         let mut rig = Rig::new(1, Rules::ALL, limits);
         let request = request(tokens);
@@ -127,7 +130,7 @@ fn the_limit_that_takes_longest_is_named() {
     assert_eq!(binds(permits, 60), (SECOND, Dimension::Concurrent), "no request has ended, so that nobody knows");
 }
 
-/// A pool with places for so many, each taken, whose requests last a second.
+/// Creates a pool with `places` permits that are all in use, and whose requests take one second.
 fn busy(places: u64) -> (Rig, Vec<Ticket>) {
     let mut rig = Rig::new(1, Rules::ALL, PoolLimits { concurrent: Some(places), ..PoolLimits::default() });
     for _ in 0..3 {
@@ -142,7 +145,7 @@ fn busy(places: u64) -> (Rig, Vec<Ticket>) {
 }
 
 #[test]
-fn where_places_are_short_requests_that_ended_show_how_long_a_new_one_waits() {
+fn when_slots_are_scarce_completed_requests_determine_the_wait_estimate() {
     let (mut rig, _running) = busy(2);
     (0..9).for_each(|_| _ = waits(&mut rig, &request(1)));
     rig.exchange_all();
@@ -153,10 +156,10 @@ fn where_places_are_short_requests_that_ended_show_how_long_a_new_one_waits() {
 }
 
 #[test]
-fn who_comes_back_after_the_estimate_finds_a_place() {
+fn a_retry_after_the_estimated_wait_finds_a_slot() {
     let (mut rig, mut running) = busy(2);
     (0..20).for_each(|_| _ = waits(&mut rig, &request(1)));
-    // They become slower than they were.
+    // Requests now take longer than before.
     let serve = |rig: &mut Rig, running: &mut Vec<Ticket>| {
         rig.run(3 * SECOND);
         running.drain(..).for_each(|ticket| rig.holder(0).settle(ticket, Spend::tokens(1)));

@@ -1,4 +1,4 @@
-//! Admission from memory: only within a valid lease, never past somebody who waits, and quiet about it.
+//! Tests of local admission, which requires a valid lease, never overtakes a queued request, and needs few messages.
 
 use crate::holder::Decision;
 use crate::model::{BucketLimit, PoolLimits, Rate};
@@ -32,7 +32,7 @@ fn a_node_admits_from_its_slice_until_the_lease_ends_by_its_own_clock() {
 }
 
 #[test]
-fn without_a_lease_a_pool_without_limits_is_closed_too_and_use_alone_keeps_the_lease() {
+fn an_unlimited_pool_also_needs_a_lease_and_usage_alone_renews_it() {
     let mut rig = Rig::new(3, Rules::ALL, PoolLimits::default());
     rig.lead(1);
     assert_eq!(rig.spend(0, 1, 100), 1, "the leader gives the first lease");
@@ -51,7 +51,7 @@ fn without_a_lease_a_pool_without_limits_is_closed_too_and_use_alone_keeps_the_l
     rig.join(0);
     rig.run(LEASE_US);
     assert_eq!(rig.granted(0).len(), 1);
-    // Nobody comes any more: the lease lapses, and the log stops growing.
+    // Without further requests, the lease expires and the log stops growing.
     rig.run(2 * LEASE_US);
     let entries = rig.log.len();
     rig.run(10 * LEASE_US);
@@ -59,11 +59,12 @@ fn without_a_lease_a_pool_without_limits_is_closed_too_and_use_alone_keeps_the_l
 }
 
 #[test]
-fn a_node_that_gets_replies_and_not_the_log_has_no_lease_until_the_log_has_come() {
+fn a_node_that_gets_replies_has_no_lease_until_the_log_arrives() {
     let mut rig = Rig::new(2, Rules::ALL, PoolLimits::default());
     rig.lead(1);
     let log_comes = |rig: &mut Rig| {
-        let (now, index) = (rig.boot(0), rig.log.len() as u64);
+        let now = rig.boot(0);
+        let index = rig.log.len() as u64;
         rig.holder(0).set_applied(now, index);
     };
     log_comes(&mut rig);
@@ -79,7 +80,7 @@ fn a_node_that_gets_replies_and_not_the_log_has_no_lease_until_the_log_has_come(
     log_comes(&mut rig);
     rig.run(RENEW_US);
     assert!(is_admitted(&mut rig, 100));
-    // Who was cut off does not go on before it has what was logged meanwhile.
+    // A node that was cut off does not resume until it has applied the entries that it missed.
     rig.cut_off(0);
     for _ in 0..20 {
         rig.run(RENEW_US);
@@ -94,7 +95,7 @@ fn a_node_that_gets_replies_and_not_the_log_has_no_lease_until_the_log_has_come(
 }
 
 #[test]
-fn a_new_process_holds_nothing_until_the_ledger_says_so() {
+fn a_new_process_holds_nothing_until_the_ledger_grants_it() {
     let mut rig = with_slice();
     rig.bring_up(0, "boot", 2);
     assert!(!is_admitted(&mut rig, 1));
@@ -102,7 +103,7 @@ fn a_new_process_holds_nothing_until_the_ledger_says_so() {
 }
 
 #[test]
-fn what_does_not_fit_the_slice_waits_and_is_overtaken_until_the_leader_says_so() {
+fn a_request_exceeding_the_slice_waits_and_is_overtaken_until_the_leader_replies() {
     let mut rig = with_slice();
     assert!(!is_admitted(&mut rig, BURST - 1_000));
     assert!(is_admitted(&mut rig, 1), "there may be plenty");
@@ -114,7 +115,7 @@ fn what_does_not_fit_the_slice_waits_and_is_overtaken_until_the_leader_says_so()
 }
 
 #[test]
-fn a_miss_while_there_is_plenty_costs_one_answer_and_disturbs_nobody() {
+fn a_miss_with_ample_capacity_costs_one_reply_and_affects_no_other_request() {
     let limit = BucketLimit { rate: Rate::per_sec(100_000), burst: 400_000 };
     let limits = PoolLimits { requests: Some(limit), concurrent: Some(500), ..tokens(limit) };
     let mut rig = Rig::new(2, Rules::ALL, limits);
@@ -122,7 +123,8 @@ fn a_miss_while_there_is_plenty_costs_one_answer_and_disturbs_nobody() {
         let tickets = rig.admit_all(node, 1, 1_000);
         tickets.into_iter().for_each(|ticket| rig.holder(node).settle(ticket, crate::model::Spend::tokens(1_000)));
     }
-    let (before, other) = (rig.holder(0).holds(POOL), rig.holder(1).holds(POOL));
+    let before = rig.holder(0).holds(POOL);
+    let other = rig.holder(1).holds(POOL);
     let large = 2 * before.1;
     assert!(matches!(rig.admit(0, &request(large)), Decision::Wait(_)));
     assert!(is_admitted(&mut rig, 100), "the slice still serves what fits");
@@ -134,7 +136,7 @@ fn a_miss_while_there_is_plenty_costs_one_answer_and_disturbs_nobody() {
 }
 
 #[test]
-fn who_waits_at_another_node_is_not_overtaken_from_memory() {
+fn a_request_queued_on_another_node_is_not_overtaken_by_local_admission() {
     let mut rig = with_slice();
     assert!(matches!(rig.admit(1, &request(BURST)), Decision::Wait(_)));
     rig.exchange_all();
@@ -160,7 +162,7 @@ fn a_ticket_is_sent_within_delta_and_within_the_lease() {
 }
 
 #[test]
-fn an_idle_node_returns_its_slice_and_falls_silent() {
+fn an_idle_node_returns_its_slice_and_stops_sending_messages() {
     let limits = PoolLimits { requests: Some(LIMIT), concurrent: Some(50), ..tokens(LIMIT) };
     let mut rig = Rig::new(1, Rules::ALL, limits);
     for _ in 0..100 {
@@ -171,7 +173,8 @@ fn an_idle_node_returns_its_slice_and_falls_silent() {
     }
     rig.run(10_000_000);
     assert_eq!(rig.state.outstanding(), 0);
-    let (entries, contacts) = (rig.log.len(), rig.contacts);
+    let entries = rig.log.len();
+    let contacts = rig.contacts;
     rig.run(50_000_000);
     assert_eq!((rig.log.len(), rig.contacts), (entries, contacts), "the log grows while nothing happens");
     assert!(rig.holder(0).lease_until() < rig.boot(0), "the lease has lapsed");
@@ -195,11 +198,12 @@ fn ten_thousand_uncontended_requests_take_less_than_two_hundred_entries() {
         .into_iter()
         .for_each(|ticket| rig.holder(0).settle(ticket, crate::model::Spend::tokens(100)));
     rig.run(2_000_000);
-    let (entries, contacts) = (rig.log.len(), rig.contacts);
+    let entries = rig.log.len();
+    let contacts = rig.contacts;
     let mut waited = 0;
     let mut running = std::collections::VecDeque::new();
     for _ in 0..10_000 {
-        // A thousand each second, each of 20 ms.
+        // Send 1,000 requests per second, each of which takes 20 ms.
         rig.run(1_000);
         match rig.admit(0, &request(100)) {
             Decision::Go(ticket) => running.push_back(ticket),
@@ -215,13 +219,14 @@ fn ten_thousand_uncontended_requests_take_less_than_two_hundred_entries() {
             rig.holder(0).settle(ticket, crate::model::Spend::tokens(50));
         }
     }
-    let (entries, contacts) = (rig.log.len() - entries, rig.contacts - contacts);
+    let entries = rig.log.len() - entries;
+    let contacts = rig.contacts - contacts;
     assert!(entries < 200 && contacts < 200, "{entries} entries, {contacts} contacts, {waited} waited");
     assert!(waited < 50, "{waited} waited");
 }
 
 #[test]
-fn a_node_in_use_renews_its_lease_in_good_time() {
+fn an_active_node_renews_its_lease_before_it_expires() {
     let mut rig = with_slice();
     let tickets = rig.admit_all(0, 1, 10);
     for _ in 0..50 {

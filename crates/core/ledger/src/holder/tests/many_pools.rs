@@ -1,5 +1,5 @@
-//! What a request costs where many pools are configured and used in turn: for node, leader and ledger together, as time of this thread
-//! on a processor.
+//! Tests of the cost per request when many pools are configured and used in turn. The cost is this thread's CPU time
+//! for the node, the leader and the ledger combined.
 
 use crate::entry::{Entry, LogPos, Op, Outcome};
 use crate::holder::{Decision, LeaseHolder, Request, WaitOutcome};
@@ -10,10 +10,10 @@ use crate::schedules::rig::request;
 use crate::state::State;
 use crate::time::{Boot, LedgerClock, Stamp};
 
-/// Time between two requests of a pool: longer than anything of the first is kept.
+/// The time between two requests to the same pool. It is long enough that no state from the first request remains.
 const TURN_US: u64 = 10_000_000;
 
-/// Entries after which every node takes a digest.
+/// The number of entries after which every node computes a digest.
 const MARK_EVERY: u64 = 64;
 
 fn cpu_ns() -> u64 {
@@ -21,7 +21,7 @@ fn cpu_ns() -> u64 {
     times.split(' ').next().unwrap().parse().unwrap()
 }
 
-/// One node, which leads itself.
+/// A single node that is its own leader.
 struct Node {
     state: State,
     holder: LeaseHolder,
@@ -34,7 +34,8 @@ struct Node {
 impl Node {
     fn new(pools: u32) -> Self {
         let config = Config { discipline: Discipline::Strict, levels: 10, aging_us: 5_000_000 };
-        let (rules, now) = (Rules::ALL, Boot(1_000_000));
+        let rules = Rules::ALL;
+        let now = Boot(1_000_000);
         let mut node = Self {
             state: State::new(rules),
             holder: LeaseHolder::new(rules),
@@ -66,18 +67,21 @@ impl Node {
         self.state.apply(LogPos { term: 1, index: self.index }, &entry).outcomes
     }
 
-    /// The node sends its message and the leader answers at this moment; gives how many requests were granted, which end at once.
+    /// Exchanges messages with the leader without advancing time. Granted requests are settled immediately, and their
+    /// number is returned.
     fn exchange_all(&mut self) -> usize {
         let mut granted = 0;
         loop {
             let contact = self.holder.contact(self.now);
-            let (is_silent, stamp) = (contact.is_none(), self.clock.stamp(self.now));
+            let is_silent = contact.is_none();
+            let stamp = self.clock.stamp(self.now);
             let mut plan = self.policy.plan(self.now, stamp, &self.state, contact.into_iter().collect());
             if is_silent && plan.ops.is_empty() {
                 return granted;
             }
             self.index += 1;
-            let (at, ops) = (LogPos { term: 1, index: self.index }, std::mem::take(&mut plan.ops));
+            let at = LogPos { term: 1, index: self.index };
+            let ops = std::mem::take(&mut plan.ops);
             let applied = self.state.apply(at, &Entry { proposer_term: 1, stamp, ops });
             if self.index.is_multiple_of(MARK_EVERY) {
                 self.state.settle();
@@ -104,7 +108,7 @@ impl Node {
     }
 }
 
-/// Nanoseconds for each request of `pools`, of which each is asked for every [`TURN_US`].
+/// Returns the CPU time per request in nanoseconds, when each of `pools` pools gets a request every [`TURN_US`].
 fn cost(pools: u32, turns: u32) -> u64 {
     let mut node = Node::new(pools);
     node.state.settle();
@@ -122,7 +126,8 @@ fn cost(pools: u32, turns: u32) -> u64 {
 fn modes_for_ten_times_as_many_pools_cost_ten_times_as_much() {
     let cost = |pools: u32| {
         let mut node = Node::new(pools);
-        let (mode, owners) = (DegradedMode::FairShare, vec![NodeId(1)]);
+        let mode = DegradedMode::FairShare;
+        let owners = vec![NodeId(1)];
         let set = |number: u32| Op::SetMode {
             pool: format!("{number}").into(),
             mode,
@@ -134,12 +139,14 @@ fn modes_for_ten_times_as_many_pools_cost_ten_times_as_much() {
         assert!(node.apply(ops).iter().all(|outcome| *outcome == Outcome::Done));
         cpu_ns() - began
     };
-    let (few, many) = ((0..10).map(|_| cost(1_000)).sum::<u64>(), cost(10_000));
+    let few = (0..10).map(|_| cost(1_000)).sum::<u64>();
+    let many = cost(10_000);
     assert!(many < 5 * few, "timing bound missed: {few} ns for ten times 1,000 pools, {many} ns for 10,000");
 }
 
 #[test]
 fn a_request_costs_the_same_whether_50_pools_are_used_in_turn_or_10_000() {
-    let (few, many) = (cost(50, 200), cost(10_000, 1));
+    let few = cost(50, 200);
+    let many = cost(10_000, 1);
     assert!(many < 5 * few, "timing bound missed: {few} ns each with 50 pools, {many} ns with 10,000");
 }

@@ -1,4 +1,5 @@
-//! Messages that are lost, repeated, reordered or late; epochs that end; grants that come when nobody wants them.
+//! Tests of lost, duplicated, reordered and delayed messages, of expired epochs, and of grants that are no longer
+//! needed.
 
 use crate::entry::{Contact, LeaderDecision};
 use crate::holder::{Decision, Ticket, WaitOutcome};
@@ -20,7 +21,7 @@ fn waits(rig: &mut Rig, node: usize, tokens: u64) -> crate::holder::WaitId {
     }
 }
 
-/// After quiet, nothing is out, and nobody waits.
+/// Asserts that after an idle period no capacity is outstanding, and that replaying the log gives the same state.
 fn assert_quiet(rig: &mut Rig) {
     rig.run(REQUEST_US_MAX + 3 * LEASE_US);
     assert_eq!(rig.state.outstanding(), 0, "units were left out");
@@ -32,7 +33,7 @@ fn settle(rig: &mut Rig, node: usize, tickets: Vec<Ticket>, used: u64) {
 }
 
 #[test]
-fn a_lost_contact_is_repeated_in_whole() {
+fn a_lost_contact_is_resent_in_full() {
     let mut rig = Rig::new(2, Rules::ALL, tokens(LIMIT));
     waits(&mut rig, 0, 100);
     let lost = rig.next_contact(0).unwrap();
@@ -49,7 +50,7 @@ fn a_lost_contact_is_repeated_in_whole() {
 }
 
 #[test]
-fn thousands_who_wait_are_named_in_several_messages() {
+fn thousands_of_waiting_requests_are_split_across_several_messages() {
     let mut rig = Rig::new(1, Rules::ALL, permits(1));
     let running = rig.admit_all(0, 1, 1);
     (0..5_000).for_each(|_| _ = waits(&mut rig, 0, 1));
@@ -64,7 +65,7 @@ fn thousands_who_wait_are_named_in_several_messages() {
 }
 
 #[test]
-fn a_lost_grant_is_repeated_and_taken_once() {
+fn a_lost_grant_is_resent_and_applied_once() {
     let mut rig = Rig::new(2, Rules::ALL, permits(3));
     waits(&mut rig, 0, 1);
     let contact = rig.next_contact(0).unwrap();
@@ -79,7 +80,7 @@ fn a_lost_grant_is_repeated_and_taken_once() {
 }
 
 #[test]
-fn an_old_contact_behind_a_newer_one_brings_nobody_back_into_the_queue() {
+fn a_stale_contact_after_a_newer_one_requeues_no_request() {
     let mut rig = Rig::new(2, Rules::ALL, permits(1));
     let running = rig.admit_all(1, 1, 1);
     let gone = waits(&mut rig, 0, 1);
@@ -95,7 +96,7 @@ fn an_old_contact_behind_a_newer_one_brings_nobody_back_into_the_queue() {
 }
 
 #[test]
-fn a_grant_for_a_request_that_left_goes_back() {
+fn a_grant_for_a_canceled_request_is_released() {
     let mut rig = Rig::new(2, Rules::ALL, tokens(LIMIT));
     let impatient = waits(&mut rig, 0, 5_000);
     let contact = rig.next_contact(0).unwrap();
@@ -111,7 +112,7 @@ fn a_grant_for_a_request_that_left_goes_back() {
 }
 
 #[test]
-fn a_grant_that_comes_after_the_lease_is_given_back_and_asked_for_anew() {
+fn a_grant_that_arrives_after_the_lease_is_released_and_requested_again() {
     let mut rig = Rig::new(2, Rules::ALL, tokens(LIMIT));
     rig.lead(1);
     let wait = waits(&mut rig, 0, 1_000);
@@ -132,7 +133,7 @@ fn a_grant_that_comes_after_the_lease_is_given_back_and_asked_for_anew() {
 }
 
 #[test]
-fn replies_of_an_earlier_epoch_or_life_are_ignored() {
+fn replies_for_an_earlier_epoch_or_incarnation_are_ignored() {
     let mut rig = Rig::new(2, Rules::ALL, tokens(LIMIT));
     rig.lead(1);
     rig.take_slice(0, 8_000);
@@ -144,7 +145,8 @@ fn replies_of_an_earlier_epoch_or_life_are_ignored() {
     rig.round(Vec::new());
     rig.join(0);
     rig.exchange_all();
-    let (holds, lease) = (rig.holder(0).holds(POOL), rig.holder(0).lease_until());
+    let holds = rig.holder(0).holds(POOL);
+    let lease = rig.holder(0).lease_until();
     of_before.iter().for_each(|reply| rig.deliver(reply));
     assert_eq!((rig.holder(0).holds(POOL), rig.holder(0).lease_until()), (holds, lease));
     rig.bring_up(0, "boot", 2);
@@ -154,7 +156,7 @@ fn replies_of_an_earlier_epoch_or_life_are_ignored() {
 }
 
 #[test]
-fn permits_in_use_are_kept_over_an_epoch_and_idle_ones_are_free() {
+fn permits_in_use_survive_an_epoch_change_and_idle_permits_are_freed() {
     let mut rig = Rig::new(2, Rules::ALL, permits(4));
     rig.lead(1);
     let tickets = rig.admit_all(0, 2, 1);
@@ -177,7 +179,7 @@ fn permits_in_use_are_kept_over_an_epoch_and_idle_ones_are_free() {
 }
 
 #[test]
-fn a_new_leader_learns_who_waits_from_the_nodes() {
+fn a_new_leader_learns_the_waiting_requests_from_the_nodes() {
     let mut rig = Rig::new(3, Rules::ALL, permits(1));
     let running = rig.admit_all(2, 1, 1);
     waits(&mut rig, 0, 1);
@@ -199,7 +201,7 @@ fn a_new_leader_learns_who_waits_from_the_nodes() {
 
 #[test]
 fn any_order_of_messages_ends_in_the_same_counters() {
-    // Four messages of one node, in every order, each a second time behind all.
+    // Deliver four messages from one node in every possible order, followed by a duplicate of each.
     let mut orders = vec![vec![]];
     for next in 0..4 {
         let longer = orders.iter().flat_map(|order: &Vec<usize>| {
@@ -243,9 +245,10 @@ fn any_order_of_messages_ends_in_the_same_counters() {
 }
 
 #[test]
-fn a_node_that_was_cut_off_while_idle_learns_that_it_no_longer_is() {
+fn a_node_partitioned_while_idle_learns_that_it_is_reconnected() {
     let mut rig = Rig::new(3, Rules::ALL, PoolLimits::default());
-    // The first request brings the lease, by which the second one is served; as long as that is fresh, the node renews it.
+    // The first request obtains the lease, which serves the second request. The node renews the lease while it was
+    // recently used.
     (0..2).for_each(|_| assert_eq!(rig.spend(1, 1, 10), 1));
     rig.cut_off(1);
     (0..40).for_each(|_| rig.run(DEGRADED_AFTER_US / 20));
@@ -255,7 +258,7 @@ fn a_node_that_was_cut_off_while_idle_learns_that_it_no_longer_is() {
     rig.run(1_000_000);
     let now = rig.boot(1);
     assert!(!rig.holder(1).is_cut_off(now), "the next request would be refused");
-    // Then it is silent, as an idle node is.
+    // The node then stops sending messages, like any idle node.
     assert_eq!(rig.holder(1).due(Boot(now.0 + 10_000_000)), None);
 }
 

@@ -1,4 +1,5 @@
-//! What becomes of requests at a node without a majority: refused, served from its share, or all served.
+//! Tests of a node that cannot reach a majority, which rejects requests, serves them from its share, or serves them
+//! without limits.
 
 use crate::holder::{Decision, LeaseHolder, WaitOutcome};
 use crate::model::{BucketLimit, DegradedMode, PoolLimits, Rate, Spend};
@@ -20,7 +21,7 @@ fn cut_off(mode: DegradedMode) -> Rig {
 }
 
 #[test]
-fn a_mode_begins_once_the_lease_has_ended_and_requests_have_queued_for_a_while() {
+fn degraded_mode_starts_after_the_lease_expires_and_requests_have_queued_a_while() {
     let mut rig = cut_off(DegradedMode::FailOpen);
     rig.spend(0, 1, 250);
     assert!(matches!(rig.admit(0, &request(400)), Decision::Wait(_)));
@@ -35,10 +36,10 @@ fn a_mode_begins_once_the_lease_has_ended_and_requests_have_queued_for_a_while()
     assert!(rig.holder(0).is_cut_off(now));
     let outcomes = rig.holder(0).serve(now);
     assert!(matches!(outcomes[..], [(_, WaitOutcome::Granted { .. })]), "{outcomes:?}");
-    // From now on nothing queues, whatever the limit is.
+    // From now on, no request is queued, regardless of the limit.
     (0..50).for_each(|_| assert!(matches!(rig.admit(0, &request(400)), Decision::Go(_))));
     assert_eq!(rig.holder(0).served_without_lease().1, 51);
-    // The leader is back, and so are the limits.
+    // Once the leader is reachable again, the limits apply again.
     rig.join(0);
     rig.run(LEASE_US);
     let now = rig.boot(0);
@@ -46,7 +47,7 @@ fn a_mode_begins_once_the_lease_has_ended_and_requests_have_queued_for_a_while()
 }
 
 #[test]
-fn in_fail_closed_waiting_is_hopeless_and_ends() {
+fn fail_closed_mode_ends_waits_that_cannot_succeed() {
     let mut rig = cut_off(DegradedMode::FailClosed);
     assert!(matches!(rig.admit(0, &request(400)), Decision::Wait(_)));
     rig.exchange(0);
@@ -58,7 +59,7 @@ fn in_fail_closed_waiting_is_hopeless_and_ends() {
 }
 
 #[test]
-fn a_share_serves_the_most_urgent_first_and_what_is_too_large_for_it_is_hopeless() {
+fn a_share_serves_by_priority_and_cannot_serve_oversized_requests() {
     let mut rig = cut_off(DegradedMode::FairShare);
     rig.pass(LEASE_US + DEGRADED_AFTER_US + 1);
     assert_eq!(rig.spend(0, 3, 100), 2, "the share holds a quarter of the burst");
@@ -66,7 +67,8 @@ fn a_share_serves_the_most_urgent_first_and_what_is_too_large_for_it_is_hopeless
         Decision::Wait(id) => id,
         other => panic!("{other:?}"),
     };
-    let (low, high) = (wait(&mut rig, 7), wait(&mut rig, 1));
+    let low = wait(&mut rig, 7);
+    let high = wait(&mut rig, 1);
     rig.exchange(0);
     rig.pass(LEASE_US + DEGRADED_AFTER_US + 1);
     let now = rig.boot(0);
@@ -78,7 +80,7 @@ fn a_share_serves_the_most_urgent_first_and_what_is_too_large_for_it_is_hopeless
 }
 
 #[test]
-fn a_share_takes_back_what_was_not_used_and_counts_what_was_overrun() {
+fn a_share_refunds_unused_units_and_charges_overruns() {
     let mut holder = LeaseHolder::new(Rules::ALL);
     let limits = PoolLimits { tokens: Some(LIMIT), requests: None, concurrent: Some(1), ..PoolLimits::default() };
     holder.set_pool(POOL, limits);
@@ -96,7 +98,7 @@ fn a_share_takes_back_what_was_not_used_and_counts_what_was_overrun() {
 }
 
 #[test]
-fn permits_of_a_share_that_shrinks_are_counted_down_before_that_is_written() {
+fn a_shrinking_share_reduces_its_permits_before_the_change_is_persisted() {
     let mut holder = LeaseHolder::new(Rules::ALL);
     let with = |concurrent| PoolLimits { concurrent: Some(concurrent), ..PoolLimits::default() };
     holder.set_pool(POOL, with(4));
@@ -106,7 +108,8 @@ fn permits_of_a_share_that_shrinks_are_counted_down_before_that_is_written() {
         Decision::Go(ticket) => ticket,
         other => panic!("{other:?}"),
     };
-    let (first, _second) = (go(&mut holder), go(&mut holder));
+    let first = go(&mut holder);
+    let _second = go(&mut holder);
     assert!(!holder.prepare_share(Boot(1), POOL, Some(with(1))));
     holder.settle(first, Spend::default());
     assert!(matches!(holder.admit(Boot(1), &request(1)), Decision::Wait(_)), "one is all there is now");
@@ -114,7 +117,7 @@ fn permits_of_a_share_that_shrinks_are_counted_down_before_that_is_written() {
 }
 
 #[test]
-fn a_share_keeps_its_permits_while_requests_of_an_earlier_life_may_run() {
+fn a_share_keeps_its_permits_while_requests_of_an_earlier_process_may_run() {
     let mut holder = LeaseHolder::new(Rules::ALL);
     let with = |concurrent| PoolLimits { concurrent: Some(concurrent), ..PoolLimits::default() };
     holder.set_pool(POOL, with(4));

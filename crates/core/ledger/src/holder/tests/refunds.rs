@@ -1,4 +1,4 @@
-//! What requests did not use, or used beyond their reservation, reaches the ledger whole.
+//! Tests that refunds and overruns reach the ledger in full.
 
 use crate::entry::{Amounts, Op};
 use crate::holder::{Decision, Request};
@@ -16,12 +16,12 @@ fn pool(rig: &Rig) -> PoolView {
     rig.state.pools(rig.state.stamp())[0].clone()
 }
 
-/// What the ledger counts as spent so far; refunds are taken off.
+/// Returns the tokens that the ledger counts as spent, net of refunds.
 fn spent(rig: &Rig) -> u128 {
     rig.state.pools[&POOL].tokens.as_ref().unwrap().books.spent
 }
 
-/// A pool of which half is spent, a while ago, and which hardly fills: refunds have room.
+/// Creates a pool that was half drained a while ago and barely refills, so that there is headroom for refunds.
 fn half_empty() -> Rig {
     let mut rig = Rig::new(1, Rules::ALL, tokens(LIMIT));
     rig.admit_copies(0, 1, &guest(5_000))
@@ -31,7 +31,8 @@ fn half_empty() -> Rig {
     rig
 }
 
-/// A request with a tenant: it goes by the leader and is given no slice, and its end is reported at once.
+/// Creates a request with a tenant limit. It goes through the leader without a slice, and its completion is reported
+/// immediately.
 fn guest(tokens: u64) -> Request {
     let scope = Scope { kind: ScopeKind::Key, id: [1; 16] };
     let limits = TenantLimits {
@@ -46,7 +47,7 @@ fn guest(tokens: u64) -> Request {
 fn short_requests_of_one_slot_are_all_refunded() {
     let mut rig = half_empty();
     let before = spent(&rig);
-    // Each is over, reported and acknowledged before the next one comes, all within a tenth of a second.
+    // Each request is completed, reported and acknowledged before the next arrives, all within 100 ms.
     for _ in 0..4 {
         let tickets = rig.admit_copies(0, 1, &guest(1_000));
         assert_eq!(tickets.len(), 1);
@@ -105,7 +106,7 @@ fn an_overrun_is_counted_once_however_often_it_is_reported() {
     assert_eq!(spent(&rig) - before, 100 + 500);
 }
 
-/// Lets the lease end, by taking a reservation that the node never learns of.
+/// Forces the lease to expire by committing a grant that the node never receives.
 fn expire(rig: &mut Rig) {
     let who = rig.state.who(NodeId(0)).unwrap();
     rig.propose(vec![Op::Grant { who, pool: POOL, amounts: Amounts { tokens: 1, ..Amounts::default() } }]);
@@ -115,7 +116,7 @@ fn expire(rig: &mut Rig) {
 }
 
 #[test]
-fn a_request_that_was_not_sent_gives_everything_back() {
+fn an_unsent_request_is_refunded_in_full() {
     let limits = PoolLimits { requests: Some(LIMIT), concurrent: Some(3), ..tokens(LIMIT) };
     let mut rig = Rig::new(1, Rules::ALL, limits);
     rig.admit_copies(0, 1, &guest(5_000))
@@ -132,7 +133,7 @@ fn a_request_that_was_not_sent_gives_everything_back() {
 }
 
 #[test]
-fn an_end_is_reported_at_once_where_it_frees_something() {
+fn a_completion_that_frees_capacity_is_reported_immediately() {
     let unlimited = TenantLimits { concurrent: None, ..guest(1).tenants[0] };
     let of_a_day = |most| {
         let quotas = unlimited.quotas.with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(most)));

@@ -1,4 +1,5 @@
-//! Callers whose only limits are quotas: admitted from memory while much is left, exactly up to the end.
+//! Tests of callers that have only quotas. Their requests are admitted in memory while plenty of quota remains, and the
+//! quota is enforced exactly.
 
 use crate::holder::{Decision, Request, WaitOutcome};
 use crate::model::{
@@ -22,7 +23,8 @@ fn nodes(count: usize) -> Rig {
     Rig::new(count, Rules::ALL, limits)
 }
 
-/// One request at a node, which uses all of what it reserved: whether it was admitted, and whether from memory.
+/// Runs one request that uses its whole reservation. Returns whether it was admitted, and whether that happened in
+/// memory.
 fn ask(rig: &mut Rig, node: usize, request: &Request) -> (bool, bool) {
     rig.run(1_000);
     let (ticket, is_local) = match rig.admit(node, request) {
@@ -43,7 +45,7 @@ fn used(rig: &Rig, limits: &TenantLimits) -> (u64, u64) {
 }
 
 #[test]
-fn while_much_of_a_quota_is_left_its_caller_is_admitted_from_memory_and_adds_few_entries() {
+fn a_caller_with_ample_quota_is_admitted_from_memory_and_adds_few_entries() {
     let mut rig = nodes(3);
     let limits = limits(100_000_000);
     let request = request_of(5, COST, None, &[limits]);
@@ -58,7 +60,7 @@ fn while_much_of_a_quota_is_left_its_caller_is_admitted_from_memory_and_adds_few
 }
 
 #[test]
-fn a_caller_that_begins_is_admitted_from_memory_after_a_few_requests() {
+fn a_new_caller_is_admitted_from_memory_after_a_few_requests() {
     let mut rig = nodes(3);
     let request = request_of(5, COST, None, &[limits(100_000_000)]);
     let local = (0..20).filter(|_| ask(&mut rig, 1, &request).1).count();
@@ -66,11 +68,13 @@ fn a_caller_that_begins_is_admitted_from_memory_after_a_few_requests() {
 }
 
 #[test]
-fn a_quota_is_used_to_the_end_and_refuses_only_once_nodes_have_given_back() {
+fn a_quota_is_fully_used_and_rejects_only_after_nodes_return_their_slices() {
     let mut rig = nodes(3);
     let limits = limits(2_000 * COST);
     let request = request_of(5, COST, None, &[limits]);
-    let (mut admitted, mut local, mut refused) = (0, 0, 0);
+    let mut admitted = 0;
+    let mut local = 0;
+    let mut refused = 0;
     for item in 0..3_000 {
         let (is_admitted, is_local) = ask(&mut rig, item % 3, &request);
         assert!(!is_admitted || refused == 0, "one was refused before, and yet there was more");
@@ -85,7 +89,7 @@ fn a_quota_is_used_to_the_end_and_refuses_only_once_nodes_have_given_back() {
 }
 
 #[test]
-fn a_slice_of_yesterday_admits_nothing() {
+fn a_slice_from_the_previous_day_admits_nothing() {
     let mut rig = nodes(3);
     let limits = limits(100_000_000);
     let request = request_of(5, COST, None, &[limits]);
@@ -97,7 +101,7 @@ fn a_slice_of_yesterday_admits_nothing() {
 }
 
 #[test]
-fn newer_limits_bind_at_once() {
+fn newer_limits_apply_immediately() {
     let mut rig = nodes(3);
     let old = limits(100_000_000);
     let request = request_of(5, COST, None, &[old]);
@@ -108,7 +112,7 @@ fn newer_limits_bind_at_once() {
 }
 
 #[test]
-fn what_is_left_is_known_to_the_token_while_slices_come_and_go() {
+fn the_remaining_quota_is_exact_while_slices_are_granted_and_returned() {
     let mut rig = nodes(1);
     let most = 1_000 * COST;
     let limits = limits(most);
@@ -128,7 +132,7 @@ fn what_is_left_is_known_to_the_token_while_slices_come_and_go() {
 }
 
 #[test]
-fn what_is_left_counts_a_request_that_waited_while_a_slice_was_on_its_way() {
+fn the_remaining_quota_counts_a_request_that_waited_for_a_slice_in_flight() {
     let mut rig = nodes(1);
     let most = 1_000 * COST;
     let limits = limits(most);
@@ -149,7 +153,7 @@ fn what_is_left_counts_a_request_that_waited_while_a_slice_was_on_its_way() {
 }
 
 #[test]
-fn all_of_many_busy_callers_have_slices_though_a_message_asks_for_few() {
+fn all_busy_callers_get_slices_although_each_message_requests_few() {
     let mut rig = nodes(1);
     let callers = (0..100).map(|id| {
         let scope = Scope { kind: ScopeKind::Key, id: [id; 16] };

@@ -1,4 +1,4 @@
-//! A load that begins: clients that all call at once, over a network that takes its time.
+//! Tests of a sudden load, where all clients start at the same time and the network has latency.
 
 use crate::entry::{Contact, Reply};
 use crate::holder::{Decision, Request, Ticket};
@@ -10,13 +10,13 @@ use crate::schedules::rig::{Rig, request_of, tokens};
 
 const COST: u64 = 100;
 const NODES: usize = 3;
-/// Of each node.
+/// The number of clients per node.
 const CLIENTS: usize = 20;
 const ANSWER_US: u64 = 5_000;
-/// One way between a node and the leader.
+/// The one-way latency between a node and the leader.
 const WAY_US: u64 = 1_500;
 
-/// Takes what has arrived off the way.
+/// Removes and returns the items in transit that have arrived by `now`.
 fn arrived<T>(on_its_way: &mut Vec<(u64, T)>, now: u64) -> Vec<T> {
     let (here, later) = std::mem::take(on_its_way).into_iter().partition(|&(at, _)| at <= now);
     *on_its_way = later;
@@ -24,15 +24,17 @@ fn arrived<T>(on_its_way: &mut Vec<(u64, T)>, now: u64) -> Vec<T> {
     here.into_iter().map(|(_, item)| item).collect()
 }
 
-/// Every client calls again as soon as it has its answer: how many of a second's requests the leader decided on.
+/// Runs closed-loop clients for one second, and returns the number of requests that the leader had to decide.
 fn decided_by_the_leader(request: &Request) -> usize {
     let plenty = |burst| BucketLimit { rate: Rate::per_sec(burst), burst };
     let limits =
         PoolLimits { requests: Some(plenty(1_000_000)), concurrent: Some(10_000), ..tokens(plenty(100_000_000)) };
     let mut rig = Rig::new(NODES, Rules::ALL, limits);
-    let (mut contacts, mut replies) = (Vec::<(u64, Contact)>::new(), Vec::<(u64, Reply)>::new());
+    let mut contacts = Vec::<(u64, Contact)>::new();
+    let mut replies = Vec::<(u64, Reply)>::new();
     let mut decisions: Vec<(u64, (usize, Ticket))> = Vec::new();
-    let (mut idle, mut decided) = ([CLIENTS; NODES], 0);
+    let mut idle = [CLIENTS; NODES];
+    let mut decided = 0;
     while rig.elapsed_us() < 1_000_000 {
         let now = rig.elapsed_us();
         for (node, ticket) in arrived(&mut decisions, now) {
@@ -61,7 +63,7 @@ fn decided_by_the_leader(request: &Request) -> usize {
 }
 
 #[test]
-fn of_clients_that_begin_at_once_hardly_any_asks_the_leader_twice() {
+fn clients_that_start_together_rarely_query_the_leader_twice() {
     let quotas = Quotas::default().with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(1_000_000_000_000)));
     let scope = Scope { kind: ScopeKind::Key, id: [7; 16] };
     let limits = TenantLimits { quotas, ..TenantLimits::unlimited(scope, 1) };

@@ -1,4 +1,4 @@
-//! Requests that fill gaps: behind everybody, and yet up to the whole limit.
+//! Tests that batch requests are served after all other requests, but can still use the whole limit.
 
 use super::labelled_rig::{LabelledRig, ONE_AT_A_TIME, STRICT};
 use crate::model::{BucketLimit, PoolLimits, Priority, Rate};
@@ -8,7 +8,7 @@ use crate::schedules::rig::request_of;
 const SECOND: u64 = 1_000_000;
 
 #[test]
-fn they_go_behind_the_last_priority_in_every_discipline_however_long_they_wait() {
+fn batch_requests_go_last_in_every_discipline_however_long_they_wait() {
     for (discipline, levels) in [(Discipline::Strict, 10), (Discipline::WeightedFair, 10), (Discipline::Hybrid, 1)] {
         let mut labelled = LabelledRig::new(2, ONE_AT_A_TIME, Config { discipline, levels, aging_us: SECOND / 10 });
         labelled.ask(0, 'x', &request_of(0, 1, None, &[]));
@@ -21,23 +21,27 @@ fn they_go_behind_the_last_priority_in_every_discipline_however_long_they_wait()
 }
 
 #[test]
-fn they_use_the_whole_rate_and_leave_half_of_the_burst() {
+fn batch_requests_use_the_whole_rate_and_leave_half_of_the_burst() {
     let limit = BucketLimit { rate: Rate::per_sec(100), burst: 400 };
     let mut labelled = LabelledRig::new(2, PoolLimits { tokens: Some(limit), ..PoolLimits::default() }, STRICT);
     labelled.run(5 * SECOND);
     (0..150).for_each(|_| labelled.ask(1, 'g', &request_of(Priority::GAPS.0, 10, None, &[])));
     (0..100).for_each(|_| labelled.run(SECOND / 10));
-    // Half of the burst, and what came in within ten seconds.
+    // Expect half of the burst plus ten seconds of refill.
     assert!((118..=122).contains(&labelled.count('g')), "{}", labelled.count('g'));
     labelled.ask(0, 'p', &request_of(9, 200, None, &[]));
     assert_eq!(labelled.count('p'), 1, "it has not waited");
 }
 
-/// Lines wait all the time at two of three nodes; people ask at each in turn, 40 times a second. Gives how many of these needed the leader in
-/// the last ten seconds, and how many requests went in them.
+/// Keeps batch requests queued on two of three nodes, while 40 interactive requests per second go to all nodes in turn.
+///
+/// Returns the number of interactive requests that needed the leader in the last ten seconds, and the total number of
+/// requests served in that time.
 fn beside_lines(limits: PoolLimits, line_tokens: u64) -> (usize, usize) {
     let mut labelled = LabelledRig::new(3, limits, STRICT);
-    let (mut lines, mut missed, mut before) = (0, 0, 0);
+    let mut lines = 0;
+    let mut missed = 0;
+    let mut before = 0;
     for step in 0..600 {
         while lines < labelled.count('g') + 16 {
             labelled.ask_at_once(lines % 2, 'g', &request_of(Priority::GAPS.0, line_tokens, None, &[]));
@@ -55,7 +59,7 @@ fn beside_lines(limits: PoolLimits, line_tokens: u64) -> (usize, usize) {
 }
 
 #[test]
-fn others_go_from_their_slices_meanwhile_and_the_whole_rate_is_used() {
+fn other_requests_use_their_slices_during_a_batch_and_the_whole_rate_is_used() {
     let tokens = Some(BucketLimit { rate: Rate::per_sec(1_000), burst: 3_000 });
     for concurrent in [None, Some(40)] {
         let (missed, served) = beside_lines(PoolLimits { tokens, concurrent, ..PoolLimits::default() }, 10);
@@ -64,9 +68,9 @@ fn others_go_from_their_slices_meanwhile_and_the_whole_rate_is_used() {
 }
 
 #[test]
-fn slices_come_back_for_one_that_does_not_fit_beside_them() {
+fn slices_are_recalled_for_a_batch_request_that_does_not_otherwise_fit() {
     let tokens = Some(BucketLimit { rate: Rate::per_sec(2_400), burst: 3_000 });
     let (_, served) = beside_lines(PoolLimits { tokens, ..PoolLimits::default() }, 2_000);
-    // 400 tokens a second are those of people.
+    // Interactive requests use 400 tokens per second.
     assert!((408..=411).contains(&served), "{served}");
 }

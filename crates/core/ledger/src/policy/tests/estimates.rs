@@ -1,4 +1,4 @@
-//! Refusals cost nothing, and the times that are named with them hold.
+//! Tests that rejections consume no capacity and that their retry times are accurate.
 
 use super::labelled_rig::{LabelledRig, STRICT};
 use crate::model::{BucketLimit, PoolLimits, Rate, Scope, ScopeKind, TenantLimits};
@@ -11,7 +11,7 @@ fn limited(requests: BucketLimit) -> TenantLimits {
     TenantLimits { requests: Some(requests), ..TenantLimits::unlimited(Scope { kind: ScopeKind::Key, id: [9; 16] }, 1) }
 }
 
-/// Requests `tokens`, and gives what was estimated before and what it took, in microseconds.
+/// Sends a request for `tokens`, and returns the estimated wait and the actual wait in microseconds.
 fn estimate_and_wait(labelled: &mut LabelledRig, priority: u8, tokens: u64) -> (u64, u64) {
     let request = request_of(priority, tokens, None, &[]);
     let now = labelled.rig.boot(0);
@@ -31,7 +31,7 @@ fn assert_true((estimate, took): (u64, u64)) {
 }
 
 #[test]
-fn an_estimate_is_when_the_backlog_and_the_request_have_been_paid_for() {
+fn an_estimate_is_the_time_to_refill_for_the_backlog_and_the_request() {
     let mut labelled = LabelledRig::new(2, tokens(LIMIT), STRICT);
     labelled.ask(1, 'x', &request(1_000));
     labelled.end_all();
@@ -41,7 +41,7 @@ fn an_estimate_is_when_the_backlog_and_the_request_have_been_paid_for() {
 }
 
 #[test]
-fn an_estimate_leaves_out_what_is_less_urgent() {
+fn an_estimate_excludes_lower_priority_requests() {
     let mut labelled = LabelledRig::new(2, tokens(LIMIT), STRICT);
     labelled.ask(1, 'x', &request(1_000));
     labelled.end_all();
@@ -61,7 +61,7 @@ fn an_estimate_counts_the_debt_that_must_be_paid_first() {
 }
 
 #[test]
-fn an_estimate_counts_requests_where_they_are_scarce() {
+fn an_estimate_uses_the_request_limit_when_it_is_the_bottleneck() {
     let requests = BucketLimit { rate: Rate::per_sec(2), burst: 2 };
     let mut labelled = LabelledRig::new(1, PoolLimits { requests: Some(requests), ..PoolLimits::default() }, STRICT);
     (0..6).for_each(|_| labelled.ask(0, 'a', &request(1)));
@@ -69,7 +69,7 @@ fn an_estimate_counts_requests_where_they_are_scarce() {
 }
 
 #[test]
-fn a_tenants_limit_refuses_at_once_and_says_when_it_will_not() {
+fn a_tenant_limit_rejects_immediately_and_reports_the_retry_time() {
     let mut labelled = LabelledRig::new(1, tokens(LIMIT), STRICT);
     let request = request_of(5, 10, None, &[limited(BucketLimit { rate: Rate::per_sec(2), burst: 2 })]);
     (0..2).for_each(|_| labelled.ask(0, 'a', &request));
@@ -84,7 +84,7 @@ fn a_tenants_limit_refuses_at_once_and_says_when_it_will_not() {
 }
 
 #[test]
-fn a_tenant_is_refused_at_once_even_where_others_wait_and_its_own_waiting_ones_count() {
+fn a_tenant_is_rejected_immediately_despite_a_queue_and_its_queued_requests_count() {
     let mut labelled = LabelledRig::new(2, tokens(LIMIT), STRICT);
     labelled.ask(1, 'x', &request(1_000));
     labelled.end_all();
@@ -100,7 +100,7 @@ fn a_tenant_is_refused_at_once_even_where_others_wait_and_its_own_waiting_ones_c
 }
 
 #[test]
-fn a_refusal_changes_no_balance() {
+fn a_rejection_changes_no_balance() {
     let mut labelled = LabelledRig::new(1, tokens(LIMIT), STRICT);
     let poor = limited(BucketLimit { rate: Rate::per_sec(1), burst: 1 });
     let rich = TenantLimits {
@@ -115,10 +115,12 @@ fn a_refusal_changes_no_balance() {
     let request = request_of(5, 10, None, &[rich, poor]);
     labelled.ask(0, 'a', &request);
     labelled.rig.run(SECOND / 2);
-    // One refusal brings the rows to the present; another at the same instant must leave them as they are.
+    // The first rejection advances the rows to the current time. A second rejection at the same instant must not change
+    // them.
     labelled.ask_at_once(0, 'q', &request);
     labelled.rig.exchange_all();
-    let (pools, tenants) = (labelled.rig.state.pools.clone(), labelled.rig.state.tenants.clone());
+    let pools = labelled.rig.state.pools.clone();
+    let tenants = labelled.rig.state.tenants.clone();
     let stamp = labelled.rig.state.stamp();
     labelled.ask_at_once(0, 'r', &request);
     labelled.rig.exchange_all();

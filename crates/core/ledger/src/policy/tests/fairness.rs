@@ -1,4 +1,4 @@
-//! Shares: between priorities when they are weighted, and between tenants of one priority.
+//! Tests of fair sharing between weighted priorities, and between tenants with the same priority.
 
 use super::labelled_rig::{LabelledRig, ONE_AT_A_TIME, STRICT};
 use crate::holder::Request;
@@ -17,7 +17,7 @@ fn of_priority(priority: u8) -> Request {
     request_of(priority, 100, None, &[])
 }
 
-/// A rig in which one request runs, and so many wait of each label.
+/// Creates a rig with one running request and the given number of queued requests for each label.
 fn crowded(config: Config, crowd: &[(char, Request, usize)]) -> LabelledRig {
     let mut labelled = LabelledRig::new(2, ONE_AT_A_TIME, config);
     labelled.ask(0, 'x', &of_priority(0));
@@ -34,7 +34,7 @@ fn assert_near(count: usize, wanted: usize) {
 
 #[test]
 fn weighted_priorities_share_in_proportion_to_their_weights() {
-    // Priority p of ten levels weighs 10 - p.
+    // With ten levels, priority p has the weight 10 - p.
     let crowd = [('1', of_priority(1), 150), ('5', of_priority(5), 150), ('9', of_priority(9), 150)];
     let mut labelled = crowded(WEIGHTED, &crowd);
     labelled.end_times(150);
@@ -44,17 +44,17 @@ fn weighted_priorities_share_in_proportion_to_their_weights() {
 }
 
 #[test]
-fn weights_are_of_work_not_of_requests() {
+fn weights_apply_to_work_rather_than_request_count() {
     let large = request_of(5, 400, None, &[]);
     let mut labelled = crowded(WEIGHTED, &[('0', of_priority(0), 150), ('L', large, 150)]);
     labelled.end_times(90);
-    // 10 shares to 5, the large ones of four times the work each.
+    // The shares are 10 to 5, and each large request is four times as much work.
     assert_near(labelled.count('0'), 80);
     assert_near(labelled.count('L'), 10);
 }
 
 #[test]
-fn a_priority_that_was_idle_saves_up_no_share() {
+fn an_idle_priority_accumulates_no_credit() {
     let mut labelled = crowded(WEIGHTED, &[('1', of_priority(1), 100)]);
     labelled.end_times(50);
     (0..100).for_each(|_| labelled.ask_at_once(1, '9', &of_priority(9)));
@@ -102,7 +102,7 @@ fn two_tenants_of_one_priority_take_turns() {
 }
 
 #[test]
-fn a_tenant_of_small_requests_is_served_as_much_as_one_of_large_ones() {
+fn tenants_with_small_and_large_requests_get_equal_service() {
     let of = |name, weight| Request { weight, ..request_of(5, 100, tenant(name), &[]) };
     let mut labelled = crowded(STRICT, &[('a', of(1, 100), 200), ('b', of(2, 1_000), 200)]);
     labelled.served.clear();
@@ -112,7 +112,7 @@ fn a_tenant_of_small_requests_is_served_as_much_as_one_of_large_ones() {
 }
 
 #[test]
-fn a_tenant_that_comes_late_is_not_behind_the_others_queue() {
+fn a_late_tenant_does_not_wait_behind_the_backlog_of_others() {
     let of = |name| request_of(5, 100, tenant(name), &[]);
     let mut labelled = crowded(STRICT, &[('a', of(1), 100)]);
     labelled.end_times(30);
@@ -123,9 +123,10 @@ fn a_tenant_that_comes_late_is_not_behind_the_others_queue() {
 }
 
 #[test]
-fn callers_of_one_priority_take_turns_though_the_requests_of_one_have_waited_long_for_each_other() {
+fn callers_of_one_priority_take_turns_even_if_one_has_an_old_backlog() {
     let aging = Config { aging_us: 2_000_000, ..STRICT };
-    let (crowd, single) = (request_of(5, 100, tenant(1), &[]), request_of(5, 100, tenant(2), &[]));
+    let crowd = request_of(5, 100, tenant(1), &[]);
+    let single = request_of(5, 100, tenant(2), &[]);
     let mut labelled = crowded(aging, &[('c', crowd, 100)]);
     for turn in 1..=10 {
         labelled.run(1_000_000);

@@ -1,4 +1,4 @@
-//! A rig whose requests have labels: it notes in which order they are served, and ends them when a test says so.
+//! A test rig with labeled requests. It records the order in which requests are served, and completes them on demand.
 
 use crate::holder::{Decision, Request, Ticket, WaitId, WaitOutcome};
 use crate::model::PoolLimits;
@@ -7,12 +7,12 @@ use crate::rules::Rules;
 use crate::schedules::rig::Rig;
 use std::collections::BTreeMap;
 
-/// A rig with labels on its requests.
+/// A rig whose requests have labels.
 pub(super) struct LabelledRig {
     pub(super) rig: Rig,
-    /// Labels in the order of service.
+    /// The labels of the served requests, in order of service.
     pub(super) served: Vec<char>,
-    /// Labels that a tenant's limit refused, and for how long.
+    /// The labels of the requests that a tenant's limit rejected, with their retry delays.
     pub(super) refused: Vec<(char, u64)>,
     waits: BTreeMap<(usize, WaitId), (char, u64)>,
     running: Vec<(usize, Ticket, u64)>,
@@ -21,7 +21,7 @@ pub(super) struct LabelledRig {
 /// Strict priorities without aging.
 pub(super) const STRICT: Config = Config { discipline: Discipline::Strict, levels: 10, aging_us: 0 };
 
-/// One request in flight at a time, whatever its size.
+/// Limits that allow one request in flight at a time, regardless of its size.
 pub(super) const ONE_AT_A_TIME: PoolLimits =
     PoolLimits { tokens: None, requests: None, concurrent: Some(1), input_tokens: None, output_tokens: None };
 
@@ -31,14 +31,14 @@ impl LabelledRig {
         Self { rig, served: Vec::new(), refused: Vec::new(), waits: BTreeMap::new(), running: Vec::new() }
     }
 
-    /// A request comes in at a node, a millisecond after whatever was before.
+    /// Advances time by one millisecond, submits a request to a node, and exchanges messages.
     pub(super) fn ask(&mut self, node: usize, label: char, request: &Request) {
         self.rig.pass(1_000);
         self.ask_at_once(node, label, request);
         self.take_outcomes();
     }
 
-    /// As `ask`, without time or messages.
+    /// Submits a request like `ask`, but without advancing time or exchanging messages.
     pub(super) fn ask_at_once(&mut self, node: usize, label: char, request: &Request) {
         match self.rig.admit(node, request) {
             Decision::Go(ticket) => self.serve(node, label, ticket, request.spend.tokens),
@@ -47,7 +47,7 @@ impl LabelledRig {
         }
     }
 
-    /// What runs ends, having used what it reserved. Whoever is next is served.
+    /// Completes all running requests with their full reservation as usage, and serves the next requests.
     pub(super) fn end_all(&mut self) {
         for (node, ticket, tokens) in std::mem::take(&mut self.running) {
             self.rig.holder(node).settle(ticket, crate::model::Spend::tokens(tokens));
@@ -55,7 +55,7 @@ impl LabelledRig {
         self.take_outcomes();
     }
 
-    /// Ends what runs, again and again.
+    /// Calls `end_all` the given number of times.
     pub(super) fn end_times(&mut self, times: usize) {
         (0..times).for_each(|_| self.end_all());
     }
@@ -65,7 +65,7 @@ impl LabelledRig {
         self.take_outcomes();
     }
 
-    /// How often a label was served.
+    /// Returns the number of served requests with this label.
     pub(super) fn count(&self, label: char) -> usize {
         self.served.iter().filter(|&&served| served == label).count()
     }

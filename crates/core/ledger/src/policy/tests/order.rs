@@ -1,4 +1,4 @@
-//! Priorities: strict order over nodes, aging, and large requests that save up.
+//! Tests of priorities: strict ordering across nodes, aging, and large requests that wait for capacity to accumulate.
 
 use super::labelled_rig::{LabelledRig, ONE_AT_A_TIME, STRICT};
 use crate::holder::Decision;
@@ -23,7 +23,8 @@ fn waiting_requests_of_all_nodes_are_served_by_priority_then_arrival() {
     assert_eq!(labelled.rig.state.outstanding(), 0);
 }
 
-/// A request of `priority` waits beside an endless stream of another, each of 100 ms. Says when it was served.
+/// Queues a request with `priority` against an endless stream of 100 ms requests with the priority `stream`. Returns
+/// the time until the request is served.
 fn beside_a_stream(priority: u8, stream: u8, aging_us: u64, for_us: u64) -> Option<u64> {
     let mut labelled = LabelledRig::new(2, ONE_AT_A_TIME, Config { aging_us, ..STRICT });
     labelled.ask(0, 's', &request_of(stream, 1, None, &[]));
@@ -53,7 +54,7 @@ fn aging_serves_the_least_urgent_within_its_bound() {
 }
 
 #[test]
-fn an_inversion_lasts_from_when_the_leader_knew_of_the_more_urgent() {
+fn an_inversion_starts_when_the_leader_learns_of_the_more_urgent_request() {
     let mut labelled = LabelledRig::new(1, ONE_AT_A_TIME, Config { discipline: Discipline::WeightedFair, ..STRICT });
     labelled.ask(0, 'x', &request_of(0, 1, None, &[]));
     labelled.run(300_000);
@@ -75,7 +76,7 @@ fn an_inversion_lasts_from_when_the_leader_knew_of_the_more_urgent() {
 }
 
 #[test]
-fn without_aging_a_stream_of_more_urgent_requests_goes_first_for_ever() {
+fn without_aging_a_stream_of_more_urgent_requests_always_goes_first() {
     assert_eq!(beside_a_stream(9, 1, 0, 30 * SECOND), None);
 }
 
@@ -91,7 +92,7 @@ fn a_request_ages_behind_a_less_urgent_one_of_its_tenant() {
     labelled.ask(0, 'a', &request_of(9, 1, None, &[]));
     labelled.run(7 * SECOND);
     labelled.ask(0, 'b', &request_of(5, 1, None, &[]));
-    // From 8 s on both are of priority 5, from 9 s on the second is of 4, the first only from 10 s on.
+    // At 8 s, both requests have priority 5. The second reaches priority 4 at 9 s, but the first only at 10 s.
     labelled.run(2 * SECOND + 100_000);
     labelled.ask(0, 'c', &request_of(4, 1, None, &[]));
     labelled.end_times(4);
@@ -99,7 +100,7 @@ fn a_request_ages_behind_a_less_urgent_one_of_its_tenant() {
 }
 
 #[test]
-fn a_large_head_is_not_overtaken_while_it_saves_up() {
+fn a_large_head_request_is_not_overtaken_while_capacity_accumulates() {
     let limit = BucketLimit { rate: Rate::per_sec(1_000), burst: 1_000 };
     let mut labelled = LabelledRig::new(2, tokens(limit), STRICT);
     labelled.ask(0, 'x', &request(1_000));
@@ -116,7 +117,7 @@ fn a_large_head_is_not_overtaken_while_it_saves_up() {
 }
 
 #[test]
-fn a_more_urgent_request_passes_a_large_head() {
+fn a_more_urgent_request_overtakes_a_large_head_request() {
     let limit = BucketLimit { rate: Rate::per_sec(1_000), burst: 1_000 };
     let mut labelled = LabelledRig::new(2, tokens(limit), STRICT);
     labelled.ask(0, 'x', &request(1_000));
@@ -128,7 +129,7 @@ fn a_more_urgent_request_passes_a_large_head() {
 }
 
 #[test]
-fn what_the_limit_never_holds_is_refused_at_once() {
+fn a_request_that_can_never_fit_the_limit_is_rejected_immediately() {
     let limit = BucketLimit { rate: Rate::per_sec(1_000), burst: 1_000 };
     let mut labelled = LabelledRig::new(1, tokens(limit), STRICT);
     let never = labelled.rig.admit(0, &request(1_001));
@@ -138,7 +139,7 @@ fn what_the_limit_never_holds_is_refused_at_once() {
 }
 
 #[test]
-fn nothing_is_granted_to_a_node_that_is_silent_and_its_requests_keep_their_places() {
+fn an_unresponsive_node_gets_no_grants_and_its_requests_stay_queued() {
     let mut labelled = LabelledRig::new(2, ONE_AT_A_TIME, STRICT);
     for (node, label) in [(0, 'x'), (1, 'a'), (1, 'b'), (0, 'c'), (0, 'd')] {
         labelled.ask(node, label, &request(1));

@@ -1,11 +1,11 @@
-//! What nodes request twice, since a reply is on its way: it counts once.
+//! Tests that a request counts only once if a node resends it while the reply is in transit.
 
 use crate::entry::Op;
 use crate::model::{NodeId, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, TenantLimits};
 use crate::rules::Rules;
 use crate::schedules::rig::{Rig, request_of};
 
-/// A key that may use one request's tokens a day.
+/// Returns a key whose daily quota covers the tokens of one request.
 fn key() -> TenantLimits {
     let quota = QuotaLimit { most: 100, soft: false };
     TenantLimits {
@@ -14,16 +14,17 @@ fn key() -> TenantLimits {
     }
 }
 
-/// Else the quota would be taken from others for as long as the refusal is on its way to the node.
+/// Otherwise, the quota would be unavailable to other requests while the rejection is in transit to the node.
 #[test]
-fn what_was_refused_takes_nothing_when_a_node_names_it_again() {
+fn a_rejected_request_consumes_nothing_when_it_is_resent() {
     let mut rig = Rig::new(2, Rules::ALL, PoolLimits::default());
-    let (request, limits) = (request_of(5, 100, None, &[key()]), key());
+    let request = request_of(5, 100, None, &[key()]);
+    let limits = key();
     let adjust = |delta| Op::AdjustQuota { limits, kind: QuotaWindow::Day.tokens(), delta, by: "test".into() };
     rig.propose(vec![adjust(100)]);
     rig.admit(1, &request);
     let first = rig.next_contact(1).expect("it requests");
-    // The refusal is on its way for longer than the node waits before its next message.
+    // The rejection is delayed for longer than the node waits before its next message.
     let late = rig.replies_to(vec![first]);
     rig.pass(500_000);
     let second = rig.next_contact(1).expect("it requests again");

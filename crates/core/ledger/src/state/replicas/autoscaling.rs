@@ -1,34 +1,37 @@
-//! How many replicas a model needs, for whoever starts and stops them.
+//! Calculation of the number of replicas that a model needs, for use by an autoscaler.
 
 use super::ReplicaSet;
 use crate::time::Stamp;
 
-/// How full replicas are to be, in thousandths: the rest takes what comes while another one starts.
+/// The target utilization of replicas, in thousandths. The spare capacity absorbs new load while another replica
+/// starts.
 const FULL: u64 = 800;
 
-/// A request that was placed so lately counts, though it has ended. A window in ledger time, not a timeout.
+/// The period after a placement during which the model counts as in use, even if the request has completed. This is a
+/// window of ledger time and not a timeout.
 const LATELY_US: u64 = 2_000_000;
 
-/// A replica is wanted so many quarters of an hour before a booking begins.
+/// The number of quarter hours before a booking starts at which a replica is requested.
 const AHEAD_QUARTERS: u64 = 1;
 
 impl ReplicaSet {
-    /// How many requests those that are ready take at once.
+    /// Returns the total number of concurrent requests that the ready replicas accept.
     pub fn slots(&self) -> u64 {
         self.ready().map(|(_, row)| row.room(&self.terms).slots).sum()
     }
 
-    /// The replicas that hold what runs, and that serve so many waiting requests within the aim for waiting time.
+    /// Returns the number of replicas needed to run the current requests and to serve `waiting` queued requests within
+    /// the target queue time.
     pub fn needed(&self, waiting: u64, now: Stamp, quarter: u64) -> u32 {
         let rooms = || self.rows.values().map(|row| row.room(&self.terms)).filter(|room| room.placed > 0);
         let load: u64 = rooms().map(|room| room.per_mille()).sum();
         let running: u64 = rooms().map(|room| room.running).sum();
-        // Those who wait are taken to be like those who run.
+        // Queued requests are assumed to cause the same load as running requests.
         let queued = match running {
             0 => waiting.saturating_mul(1_000).checked_div(self.last_slots).unwrap_or(0),
             _ => waiting.saturating_mul(load) / running,
         };
-        // Where requests are shorter than the aim, one place serves several of them in time.
+        // If requests are shorter than the target queue time, one slot can serve several of them in time.
         let aim_us = self.terms.wait_aim_us.max(1);
         let queued =
             queued.saturating_mul(self.usual.request_us().map_or(aim_us, |took_us| took_us.min(aim_us))) / aim_us;

@@ -1,17 +1,18 @@
-//! Parts of a model that belong to teams (decision 0046). Nothing is kept free for them: a team that uses less than its part goes first.
+//! Teams' guaranteed parts of a model's capacity (decision 0046). No capacity is kept idle for a guarantee. Instead, a
+//! team that uses less than its part is served first.
 //!
-//! Invariant L12: the guarantees of a model are together never more than all of it, at any time.
+//! Invariant L12: the guarantees of a model never add up to more than its total capacity at any time.
 
 use super::ReplicaSet;
 use crate::entry::{Guarantee, Outcome};
 use crate::model::Scope;
 use std::collections::BTreeMap;
 
-/// Most shares and bookings of one model.
+/// The maximum number of shares and bookings per model.
 pub const GUARANTEES_MAX: usize = 256;
 
 impl ReplicaSet {
-    /// What belongs to each team in a quarter of an hour, in percent.
+    /// Returns each team's guaranteed percentage during the given quarter hour.
     pub fn guaranteed(&self, quarter: u64) -> BTreeMap<Scope, u64> {
         let mut parts = BTreeMap::new();
         for guarantee in self.guarantees.iter().filter(|guarantee| guarantee.holds_in(quarter)) {
@@ -20,11 +21,12 @@ impl ReplicaSet {
         parts
     }
 
-    /// The percent that a guarantee can have for all its time from the quarter `now` on, and the quarter in which no more is free.
+    /// Returns the highest percentage available to `wanted` for its entire duration from quarter hour `now` on, and the
+    /// quarter hour that imposes this limit.
     pub fn free_for(&self, wanted: &Guarantee, now: u64) -> (u64, u64) {
         let others = || self.guarantees.iter().filter(|other| !is_same(other, wanted));
         let first = wanted.from_quarter.max(now);
-        // What is taken grows only where a guarantee begins.
+        // The guaranteed total increases only when another guarantee starts.
         let beginnings = others().map(|other| other.from_quarter).filter(|&at| at > first && wanted.holds_in(at));
         let free_in = |quarter| {
             let taken = others().filter(|other| other.holds_in(quarter)).map(|other| u64::from(other.percent));
@@ -33,12 +35,13 @@ impl ReplicaSet {
         beginnings.map(free_in).fold(free_in(first), Ord::min)
     }
 
-    /// Requests of a team that run.
+    /// Returns the number of a team's running requests.
     pub fn running_of(&self, team: Scope) -> u64 {
         self.rows.values().flat_map(|row| row.placements.values()).filter(|one| one.team == Some(team)).count() as u64
     }
 
-    /// Takes a guarantee that can be kept (L12).
+    /// Adds or replaces a guarantee if enough capacity is available (L12). A guarantee of 0 percent removes the
+    /// existing guarantee.
     pub(super) fn guarantee(&mut self, wanted: Guarantee, now: u64) -> Outcome {
         self.guarantees.retain(|known| known.until_quarter > now);
         let known = self.guarantees.iter().position(|known| is_same(known, &wanted));

@@ -1,34 +1,36 @@
-//! Which beginnings of prompts a replica has read lately. No engine says what its cache holds; one that has written as many new tokens as
-//! its memory has is taken to have forgotten what was not asked for meanwhile.
+//! Tracking of the prompt prefixes that a replica has processed recently.
+//!
+//! Engines do not report the contents of their caches. A prefix is assumed to be evicted once the replica has processed
+//! enough new tokens to fill its KV cache since the prefix was last used.
 
 use crate::entry::Prefix;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Beginnings that are kept of one replica. When there are more, the older half goes.
+/// The maximum number of prefixes tracked per replica. When this limit is exceeded, the older half is removed.
 const PREFIXES_MAX: usize = 4_096;
 
-/// Beginnings of one prompt that are looked at.
+/// The maximum number of prefixes considered per prompt.
 const OF_PROMPT_MAX: usize = 32;
 
-/// What a replica has read.
+/// The prompt prefixes that a replica has processed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Prefixes {
-    /// New tokens that the replica got, in all.
+    /// The total number of new tokens that the replica has received.
     written: u64,
-    /// By hash, what `written` was when it was last asked for.
+    /// The value of `written` when each prefix was last used, by prefix hash.
     asked: BTreeMap<u64, u64>,
 }
 
 impl Prefixes {
-    /// The tokens of the longest of these beginnings that a memory of this size still has.
+    /// Returns the length in tokens of the longest of `prefixes` that a KV cache of size `kv_tokens` still contains.
     pub(super) fn longest(&self, prefixes: &[Prefix], kv_tokens: Option<u32>) -> u64 {
         let is_kept = |asked: &u64| kv_tokens.is_none_or(|most| self.written - asked < u64::from(most));
         let mut known = prefixes.iter().take(OF_PROMPT_MAX).rev();
         known.find(|prefix| self.asked.get(&prefix.hash).is_some_and(is_kept)).map_or(0, |prefix| prefix.tokens)
     }
 
-    /// A request with these beginnings brings so many new tokens.
+    /// Records a request that has these prefixes and adds `new_tokens` tokens to the cache.
     pub(super) fn note(&mut self, prefixes: &[Prefix], new_tokens: u64) {
         self.written += new_tokens.max(1);
         self.asked.extend(prefixes.iter().take(OF_PROMPT_MAX).map(|prefix| (prefix.hash, self.written)));

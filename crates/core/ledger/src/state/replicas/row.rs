@@ -1,4 +1,5 @@
-//! One replica: what runs there, what that holds of its memory, and how its engine's own figures correct both.
+//! The ledger row of a replica, which tracks its running requests and their KV cache memory. The engine's metrics
+//! correct both estimates.
 
 use super::prefixes::Prefixes;
 use super::{RequestKey, Usual};
@@ -9,37 +10,41 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Requests that an engine gets at first which does not say how many it takes.
+/// The initial slot count for an engine that does not report its concurrency limit.
 const FIRST_SLOTS: u64 = 32;
 
-/// So many requests may stand in an engine's own queue before it gets fewer.
+/// The number of requests that can wait in an engine's internal queue before its slot count is reduced.
 const OWN_QUEUE: u64 = 2;
 
-/// Nobody knows which request ends next. However many run, together they write one usual answer between two ends on average, and so many before one
-/// end in e^5, about 150. Room for these is kept free; most such times find more, since no prompt fitted into the rest.
+/// The KV cache memory to keep free for output until the next request completes, as a number of typical responses.
+///
+/// It is unknown which request will complete next. Regardless of their number, the running requests together generate
+/// one typical response between two completions on average. They generate this many responses before one in e^5
+/// (about 150) completions. More memory is usually free in those cases, because no prompt fit into the remainder.
 const LATE_ANSWERS: u64 = 5;
 
-/// The assumed time from a grant until the engine has its request. It only refines the estimate of KV memory; nothing times out by it.
+/// The assumed time from a grant until the engine receives the request. This value only refines the estimate of KV
+/// cache memory, and is not a timeout.
 const ARRIVAL_US: u64 = 20_000;
 
-/// No replica is further ahead of the others, so that one which is slower for good does not draw every new conversation.
+/// The cap on a replica's `lead`, which prevents a permanently slower replica from attracting every new conversation.
 const LEAD_TOKENS_MAX: u64 = 262_144;
 
-/// Whether a replica gets requests.
+/// The status of a replica, which determines whether it receives requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaStatus {
-    /// It was found, and has passed no check yet.
+    /// The replica was discovered, but has not passed a health check yet.
     Starting,
-    /// It gets requests.
+    /// The replica receives requests.
     Ready,
-    /// It has served, and did not pass its last check.
+    /// The replica was ready before, but failed its last health check.
     Failing,
-    /// It is not found any more, and finishes what it has.
+    /// The replica is no longer discovered, and is finishing its running requests.
     Leaving,
 }
 
 impl ReplicaStatus {
-    /// As people and metrics have it.
+    /// Returns the name of the status for display and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Starting => "starting",
@@ -50,61 +55,66 @@ impl ReplicaStatus {
     }
 }
 
-/// One replica.
+/// The recorded state of one replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaRow {
-    /// Where it is, as `HOST:PORT`.
+    /// The replica's address, as `HOST:PORT`.
     pub address: Arc<str>,
-    /// Whether it gets requests.
+    /// The status, which determines whether the replica receives requests.
     pub status: ReplicaStatus,
-    /// Why it did not pass its last check.
+    /// The reason why the replica failed its last health check, if it did.
     pub problem: Option<Arc<str>>,
-    /// What its engine said last.
+    /// The latest metrics from the replica's engine.
     pub reading: Reading,
-    /// Requests that it gets at once: its engine's slots, or fewer where these would stand in the engine's queue.
+    /// The maximum number of concurrent requests. This is the engine's slot count, or less if requests would otherwise
+    /// wait in the engine's queue.
     pub slots: u64,
-    /// Requests that have ended there.
+    /// The number of requests that have completed on the replica.
     pub ended: u64,
     pub(crate) placements: BTreeMap<RequestKey, Placement>,
-    /// New tokens that it got more than the replica with the fewest.
+    /// The number of new tokens that this replica has received in excess of the replica with the fewest.
     pub(crate) lead: u64,
     pub(crate) prefixes: Prefixes,
-    /// Of all placements together.
+    /// The total KV cache memory of all placements, in tokens.
     held_tokens: u64,
-    /// What its engine reports beyond the placements: of other clients, and of nodes that are gone.
+    /// The requests that the engine reports in addition to the placements, which come from other clients and from dead
+    /// nodes. `other_tokens` is the corresponding KV cache memory.
     other_requests: u64,
     other_tokens: u64,
-    /// Every slot was taken at some time since the last reading.
+    /// Whether all slots were occupied at some point since the last reading.
     was_full: bool,
 }
 
-/// One request on a replica.
+/// The capacity that one request occupies on a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Placement {
     pub(crate) since: Stamp,
     pub(crate) team: Option<Scope>,
-    /// KV memory that is kept for it: its reservation, until its engine has said what is used.
+    /// The KV cache memory held for the request, in tokens. This is the reserved amount until the engine reports its
+    /// usage.
     pub(crate) held_tokens: u64,
     prompt_tokens: u64,
-    /// Of these, what the replica had to read.
+    /// The part of `prompt_tokens` that was not cached, which the replica had to process.
     new_tokens: u64,
     output_tokens: u64,
 }
 
-/// What a replica takes, and what is taken of it.
+/// A replica's capacity and current load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Room {
     pub(crate) slots: u64,
     pub(crate) kv_tokens: Option<u64>,
     pub(crate) placed: u64,
-    /// With the requests of others.
+    /// The number of running requests, including requests from other clients.
     pub(crate) running: u64,
     pub(crate) held_tokens: u64,
 }
 
 impl Room {
-    /// Whether one more request fits. A replica that holds nothing of ours takes any: whether that is too long its engine knows best, and
-    /// the figures of some engines stand still until they have work again.
+    /// Returns whether the replica has capacity for one more request of `tokens` tokens.
+    ///
+    /// A replica without placements accepts any request. Its engine is the best judge of whether a request is too long,
+    /// and some engines do not update their metrics until they receive more work.
     pub(crate) fn takes(&self, tokens: u64) -> bool {
         self.placed == 0
             || self.running < self.slots && self.kv_tokens.is_none_or(|most| self.held_tokens + tokens <= most)
@@ -118,7 +128,7 @@ impl Room {
         (self.placed, self.running, self.held_tokens) = (self.placed - 1, self.running - 1, self.held_tokens - tokens);
     }
 
-    /// How full it is, in thousandths, by whichever is scarcer.
+    /// Returns the utilization in thousandths of the slots or the KV cache memory, whichever is higher.
     pub(crate) fn per_mille(&self) -> u64 {
         let of_memory = self.kv_tokens.map_or(0, |most| (self.held_tokens * 1_000).div_ceil(most.max(1)));
         (self.running * 1_000).div_ceil(self.slots.max(1)).max(of_memory)
@@ -144,17 +154,18 @@ impl ReplicaRow {
         }
     }
 
-    /// Requests that the ledger has placed there.
+    /// Returns the number of requests that the ledger has placed on the replica.
     pub fn placed(&self) -> u64 {
         self.placements.len() as u64
     }
 
-    /// KV memory that is taken or kept for running requests, in tokens.
+    /// Returns the KV cache memory that is used or reserved for running requests, in tokens.
     pub fn kv_held(&self) -> u64 {
         self.held_tokens + self.other_tokens
     }
 
-    /// Whether a check would tell the ledger anything. Those of idle replicas stay out of the log.
+    /// Returns whether a health check result would give the ledger new information. Unchanged results from idle
+    /// replicas are not written to the log.
     pub fn learns_from(&self, found: &Result<Reading, Arc<str>>) -> bool {
         !self.placements.is_empty()
             || match found {
@@ -173,7 +184,7 @@ impl ReplicaRow {
         }
     }
 
-    /// Tokens of a prompt that it probably has in its cache.
+    /// Returns the number of a request's input tokens that the replica has probably cached.
     pub(crate) fn cached(&self, need: &ReplicaNeed) -> u64 {
         self.prefixes.longest(&need.prefixes, self.reading.kv_tokens).min(need.prompt_tokens)
     }
@@ -181,8 +192,8 @@ impl ReplicaRow {
     pub(super) fn place(&mut self, key: RequestKey, need: &ReplicaNeed, now: Stamp) {
         let held_tokens = need.tokens();
         let prompt_tokens = need.prompt_tokens.min(held_tokens);
-        let (new_tokens, output_tokens) =
-            (prompt_tokens.saturating_sub(self.cached(need)), held_tokens - prompt_tokens);
+        let new_tokens = prompt_tokens.saturating_sub(self.cached(need));
+        let output_tokens = held_tokens - prompt_tokens;
         let placement =
             Placement { since: now, team: need.team, held_tokens, prompt_tokens, new_tokens, output_tokens };
         self.placements.insert(key, placement);
@@ -199,7 +210,8 @@ impl ReplicaRow {
         Some(placement)
     }
 
-    /// It cannot serve. What comes up at its address later has an empty cache, for all that is known.
+    /// Records a failed health check. An engine that later starts at the same address is assumed to have an empty
+    /// cache.
     pub(super) fn fail(&mut self, problem: Arc<str>) {
         if self.status == ReplicaStatus::Ready {
             self.status = ReplicaStatus::Failing;
@@ -208,7 +220,8 @@ impl ReplicaRow {
         (self.other_requests, self.other_tokens) = (0, 0);
     }
 
-    /// Takes in what its engine said in a look that `began` before so many requests ended there.
+    /// Applies the engine's metrics from a health check that started at `began`. `ended_since` is the number of
+    /// requests that have completed on the replica since then.
     pub(super) fn hear(
         &mut self,
         reading: Reading,
@@ -228,7 +241,8 @@ impl ReplicaRow {
         let Some(running) = reading.running.map(u64::from) else { return };
         let waiting = u64::from(reading.waiting);
         self.other_requests = (running + waiting).saturating_sub(self.placed() + ended_since);
-        // What stands in an engine's queue cannot be passed by anything urgent: it gets what it runs, and more when nothing waits.
+        // Urgent requests cannot overtake requests in the engine's queue. The slot count therefore follows the number
+        // of requests that the engine runs, and grows only while its queue is empty.
         if waiting > OWN_QUEUE {
             self.slots = running + OWN_QUEUE;
         } else if waiting == 0 && self.was_full {
@@ -241,12 +255,12 @@ impl ReplicaRow {
         }
     }
 
-    /// Has the requests that the engine was running hold what it says they use, and what they will grow by. The others keep their
-    /// reservations.
+    /// Adjusts the holds of the requests that the engine was running to their reported memory usage plus their expected
+    /// growth. Other requests keep their reservations.
     fn correct(&mut self, used: u64, (running, began): (u64, Stamp), terms: &ReplicaTerms, usual: Usual) {
         let mut seen: Vec<&mut Placement> = self.placements.values_mut().collect();
         seen.sort_by_key(|placement| placement.since);
-        // Engines take requests in the order in which they come, and memory for a prompt as they read it.
+        // Engines start requests in arrival order, and allocate memory for a prompt as they process it.
         seen.truncate(usize::try_from(running).unwrap_or(usize::MAX));
         seen.retain(|one| one.since.0.saturating_add(ARRIVAL_US) <= began.0);
         let unread = |one: &Placement| {
@@ -272,14 +286,18 @@ impl ReplicaRow {
     }
 }
 
-/// By how much running requests will use more than now, at the peak: all grow alike, and each frees its memory when it ends. Each is given as
-/// the tokens that it has yet to write, and its size by our count; together they have `used`.
+/// Returns the amount by which the peak memory usage of the running requests will exceed their current usage.
 ///
-/// Source: the peak of Gong et al., "Past-Future Scheduler for LLM Serving under SLA Guarantees", ASPLOS 2025.
+/// All requests are assumed to grow at the same rate and to free their memory when they complete. Each item in `lives`
+/// contains a request's remaining output tokens and its size according to the ledger's estimate. `used` is their
+/// combined actual usage.
+///
+/// Source: the peak estimate in Gong et al., "Past-Future Scheduler for LLM Serving under SLA Guarantees", ASPLOS 2025.
 fn growth(lives: &mut [(u64, u64)], used: u64) -> u64 {
     lives.sort_unstable();
     let all: u64 = lives.iter().map(|(_, size)| size).sum();
-    let (mut freed, mut peak) = (0, 0);
+    let mut freed = 0;
+    let mut peak = 0;
     for (ended, &(left, size)) in lives.iter().enumerate() {
         peak = peak.max((left * (lives.len() - ended) as u64).saturating_sub(freed));
         freed += part(size, used.min(all), all);
@@ -287,7 +305,7 @@ fn growth(lives: &mut [(u64, u64)], used: u64) -> u64 {
     peak
 }
 
-/// So much of `units` as `some` is of `all`.
+/// Returns `units` scaled by the fraction `some / all`.
 fn part(units: u64, some: u64, all: u64) -> u64 {
     u64::try_from(u128::from(units) * u128::from(some) / u128::from(all.max(1))).unwrap_or(u64::MAX)
 }

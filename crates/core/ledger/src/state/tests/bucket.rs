@@ -1,4 +1,4 @@
-//! A bucket alone, against a model that computes its level anew from everything that ever happened.
+//! Tests of a single bucket against a reference model that recalculates the level from the complete history.
 
 use crate::model::{BucketLimit, Rate};
 use crate::rules::Rules;
@@ -6,7 +6,7 @@ use crate::state::bucket::Bucket;
 use crate::time::{SLOT_US, Stamp};
 use proptest::prelude::*;
 
-/// What happens to a bucket. Amounts are in thousandths of what is possible at the time.
+/// An operation on a bucket. Amounts are in thousandths of the maximum that is possible at the time.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Lease(u64),
@@ -14,7 +14,7 @@ enum Event {
     GiveBack(u64),
     Burn(u64),
     Overrun(u64),
-    /// Slots ago, units.
+    /// A refund, given as the age of its reservation in slots and the number of units.
     Refund(u64, u64),
     Limit(BucketLimit),
 }
@@ -37,29 +37,30 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// One thing that happened, in whole units.
+/// An event in the reference model's history, in whole units.
 #[derive(Clone, Copy)]
 enum Fact {
-    /// Units leave for nodes.
+    /// Units are leased to nodes.
     Out(u64),
-    /// Units that were out are no more.
+    /// Leased units are spent or burned.
     Gone(u64),
-    /// Units that were out are back.
+    /// Leased units are returned.
     Back(u64),
-    /// Units are used that were never out.
+    /// Units are used without having been leased.
     Over(u64),
-    /// Units were not used after all, beginning with a slot.
+    /// Units that were reserved in a given slot turn out to be unused.
     Unused(u64, u64),
     Limit(BucketLimit),
 }
 
-/// The naive model: all facts, and a limit to begin with.
+/// The reference model, which consists of the initial limit and all events.
 struct History {
     limit: BucketLimit,
     facts: Vec<(Stamp, Fact)>,
 }
 
-/// What the model computes: level less debt as an exact fraction, what is out, and the room there was, by slot.
+/// The state that the reference model calculates: the level minus the debt as an exact fraction, the leased units, and
+/// the headroom by slot.
 struct Now {
     limit: BucketLimit,
     scaled: i128,
@@ -68,7 +69,8 @@ struct Now {
 }
 
 impl History {
-    /// Computes everything anew. A fraction is kept in parts of `per_us`, of which a limit change drops what is left.
+    /// Recalculates the state at `end` from the complete history. Fractions are kept in parts of `per_us`, and a limit
+    /// change discards the remaining fraction.
     fn at(&self, end: Stamp) -> Now {
         let mut now = Now { limit: self.limit, scaled: whole(self.limit.burst, self.limit), out: 0, room: Vec::new() };
         let mut at = Stamp(0);
@@ -134,7 +136,7 @@ impl Now {
         since.chain([self.free()]).min().unwrap().max(0)
     }
 
-    /// Whole units of room, beside what is out.
+    /// Returns the headroom in whole units, taking leased units into account.
     fn free(&self) -> i128 {
         let most = (i128::from(self.limit.burst) - self.out) * i128::from(self.limit.rate.per_us);
         (most - self.scaled).div_euclid(i128::from(self.limit.rate.per_us)).max(0)
@@ -144,7 +146,7 @@ impl Now {
         (i128::from(self.limit.burst) - self.out).max(0) * i128::from(self.limit.rate.per_us)
     }
 
-    /// Level less debt.
+    /// Returns the level minus the debt.
     fn balance(&self) -> i128 {
         self.scaled.div_euclid(i128::from(self.limit.rate.per_us))
     }
@@ -157,7 +159,7 @@ fn whole(units: u64, limit: BucketLimit) -> i128 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
     #[test]
-    fn a_bucket_is_what_its_whole_history_says(
+    fn a_bucket_matches_a_replay_of_its_full_history(
         first in limit(), steps in prop::collection::vec((0u64..400_000, event()), 1..60),
     ) {
         let mut bucket = Bucket::new(first, Stamp(0), 1_000);
@@ -199,7 +201,8 @@ proptest! {
                     Fact::Over(units)
                 }
                 Event::Refund(slots, units) => {
-                    let (slot, units) = (now.slot().saturating_sub(slots), units.min(spent));
+                    let slot = now.slot().saturating_sub(slots);
+                    let units = units.min(spent);
                     spent -= bucket.refund(slot, units, Rules::ALL);
                     Fact::Unused(slot, units)
                 }
@@ -219,7 +222,8 @@ proptest! {
         }
     }
 
-    /// What rule (f) is for: with every refund counted back to when its request was admitted, no interval exceeds.
+    /// Checks the purpose of rule (f). No interval exceeds the limit when each refund is attributed to the time at
+    /// which its request was admitted.
     #[test]
     fn with_refunds_counted_no_interval_of_admissions_exceeds_burst_and_rate(
         limit in limit(), slots in 2usize..6,
@@ -247,7 +251,8 @@ proptest! {
         }
     }
 
-    /// Rule (t): whatever the sizes, no interval holds more than the largest request, or the burst, and what fills up.
+    /// Checks rule (t). For any request sizes, no interval admits more than the refill plus the largest request or the
+    /// burst size, whichever is larger.
     #[test]
     fn with_requests_larger_than_the_burst_no_interval_exceeds_the_largest_and_the_rate(
         limit in limit(), steps in prop::collection::vec((0u64..900_000, 1u64..200), 1..80),
@@ -275,7 +280,7 @@ proptest! {
     }
 
     #[test]
-    fn the_time_a_level_is_promised_for_is_the_first_at_which_it_is_there(
+    fn the_predicted_time_for_a_level_is_the_earliest_at_which_it_is_reached(
         limit in limit(), spend in 0u64..=1_000, over in 0u64..50, gap in 0u64..3_000_000, wanted in 1u64..70,
     ) {
         let mut bucket = Bucket::new(limit, Stamp(0), 10);
@@ -293,13 +298,13 @@ proptest! {
     }
 }
 
-/// As a pool does it: headroom is noted by slots of ledger time.
+/// Advances a bucket as a pool does, recording headroom by slot of ledger time.
 fn advance(bucket: &mut Bucket, now: Stamp) {
     bucket.mark = now.slot();
     bucket.advance(now, Rules::ALL);
 }
 
-/// Units by which the worst interval exceeds.
+/// Returns the amount by which the worst interval exceeds the limit.
 fn excess(admitted: &[(Stamp, u64, bool)], limit: BucketLimit) -> i128 {
     let mut worst = 0;
     for (first, (from, ..)) in admitted.iter().enumerate() {
@@ -319,7 +324,7 @@ fn a_refund_that_fills_the_bucket_does_not_keep_a_fraction_on_top() {
     let mut bucket = Bucket::new(limit, Stamp(0), 10);
     bucket.lease(10);
     bucket.spend(10);
-    // 9.9 units are back; of one more, only a tenth would have found room.
+    // The bucket has refilled 9.9 units, so only a tenth of another unit would have fit.
     advance(&mut bucket, Stamp(9_900_000));
     bucket.refund(0, 1, Rules::ALL);
     let first = bucket.level;
@@ -330,7 +335,7 @@ fn a_refund_that_fills_the_bucket_does_not_keep_a_fraction_on_top() {
 }
 
 #[test]
-fn what_a_full_bucket_gains_in_vain_is_told_to_the_unit_however_often_it_is_asked() {
+fn the_overflow_of_a_full_bucket_is_exact_however_often_it_is_queried() {
     let limit = BucketLimit { rate: Rate { units: 5, per_us: 3_000_000 }, burst: 4 };
     let mut bucket = Bucket::new(limit, Stamp(7), 8);
     let mut told = 0;

@@ -1,4 +1,4 @@
-//! Circuits beside a naive model: failures in a row, counted one by one, and every probe that was ever granted.
+//! Tests of circuits against a reference model that counts consecutive failures one at a time and keeps every probe.
 
 use crate::entry::{Entry, LogPos, Op, Outcome, ProbeId};
 use crate::model::{CircuitLimits, NodeId};
@@ -31,13 +31,13 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The naive model: nothing is forgotten.
+/// The reference model, which keeps its complete history.
 #[derive(Debug, Default)]
 struct Model {
     in_a_row: u32,
-    /// Since when it is open; none by hand.
+    /// The time at which the circuit opened, if it is open. The inner value is `None` if it was opened manually.
     open: Option<Option<u64>>,
-    /// Every probe: its id, when it must have ended, whether it is known to have.
+    /// Every probe, as its ID, its deadline and whether it is known to have ended.
     probes: Vec<(ProbeId, u64, bool)>,
 }
 
@@ -49,7 +49,7 @@ impl Model {
         out.first().copied()
     }
 
-    /// Counts calls one by one.
+    /// Counts request results one at a time.
     fn calls(&mut self, now: u64, answered: bool, failures: u32) {
         if self.open.is_some() {
             return;
@@ -104,7 +104,7 @@ impl World {
     }
 }
 
-/// Takes one step in the ledger and in the model.
+/// Applies one step to both the ledger and the model.
 fn take(world: &mut World, model: &mut Model, step: Step) {
     let now = world.now;
     match step {
@@ -127,7 +127,7 @@ fn take(world: &mut World, model: &mut Model, step: Step) {
         Step::EndProbe(which, sent, failed) => {
             let Some(at) = model.probes.len().checked_sub(which + 1) else { return };
             let (id, _, ended) = model.probes[at];
-            // The last of them may end late: the ledger waits for no one, and still knows it until another is granted.
+            // The latest probe can end after its deadline, because the ledger keeps it until another probe is granted.
             let decides = !ended && at + 1 == model.probes.len();
             world.report(sent && !failed, u32::from(sent && failed), Some(id));
             if decides {
@@ -138,7 +138,7 @@ fn take(world: &mut World, model: &mut Model, step: Step) {
         Step::Restart(node, same_boot) => {
             world.up(node, same_boot);
             let of_it = |probe: &&mut (ProbeId, u64, bool)| same_boot && probe.0.node == NodeId(node);
-            // Of an earlier boot: what it left is out until it must have ended.
+            // A probe from an earlier boot stays outstanding until its deadline.
             let last = world.state.circuit("t").and_then(|circuit| circuit.probe()).map(|probe| probe.id);
             model
                 .probes

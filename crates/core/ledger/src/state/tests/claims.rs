@@ -1,5 +1,7 @@
-//! Claims beside a naive model that forgets nothing: at any time at most one request answers under a key, for the time
-//! that its claim gave, unless it frees the key itself.
+//! Tests of idempotency claims against a reference model that keeps every claim.
+//!
+//! At most one request owns a key at any time. The request owns the key for the duration of its claim, unless it
+//! releases the key earlier.
 
 use crate::entry::{Entry, LogPos, Op, Outcome};
 use crate::model::NodeId;
@@ -17,7 +19,8 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let (key, request) = (0u8..3, 0u8..6);
+    let key = 0u8..3;
+    let request = 0u8..6;
     prop_oneof![
         2 => (1u64..40).prop_map(Step::Pass),
         4 => (key.clone(), request.clone(), 1u64..100).prop_map(|(key, request, ttl_us)| Step::Claim { key, request, ttl_us }),
@@ -26,7 +29,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Every claim that ever was: its key, its request, and when it is over.
+/// Every claim that was ever made, as its key, its request and its expiration time.
 type Model = Vec<(u8, u8, u64)>;
 
 fn standing(model: &Model, key: u8, now: u64) -> Option<usize> {
@@ -35,8 +38,10 @@ fn standing(model: &Model, key: u8, now: u64) -> Option<usize> {
 
 proptest! {
     #[test]
-    fn a_key_has_one_request_at_a_time(steps in prop::collection::vec(step(), 1..80)) {
-        let (mut state, mut model, mut now) = (State::new(Rules::ALL), Model::new(), 1);
+    fn a_key_is_claimed_by_one_request_at_a_time(steps in prop::collection::vec(step(), 1..80)) {
+        let mut state = State::new(Rules::ALL);
+        let mut model = Model::new();
+        let mut now = 1;
         for (at, step) in steps.into_iter().enumerate() {
             let (op, expected) = match step {
                 Step::Pass(us) => {
@@ -59,7 +64,7 @@ proptest! {
                     if let Some(at) = standing(&model, key, now).filter(|&at| model[at].1 == request) {
                         model[at].2 = now;
                     }
-                    // A claim that is over may or may not be there still.
+                    // An expired claim might or might not have been removed yet.
                     (Op::Release { key: [key; 16], request: [request; 16] }, None)
                 }
                 Step::Checkpoint => (Op::Checkpoint, Some(Outcome::Done)),
@@ -74,7 +79,7 @@ proptest! {
                 let known = standing(&model, key, now).map(|at| (model[at].1, model[at].2));
                 prop_assert_eq!(told, known);
             }
-            // What is over goes with the next checkpoint.
+            // A checkpoint removes all expired claims.
             if matches!(step, Step::Checkpoint) {
                 prop_assert_eq!(state.claims().count(), (0..3).filter(|&key| standing(&model, key, now).is_some()).count());
             }

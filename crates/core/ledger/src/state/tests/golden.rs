@@ -1,5 +1,7 @@
-//! Golden scripts: `ledger/golden/*.txt`. A block of commands, `---`, and what they print. `UPDATE=1` writes the output
-//! anew; what changed is then for a person to read in the diff. The commands are in `script.rs`.
+//! Golden tests that run the scripts in `crates/core/ledger/golden/*.txt`.
+//!
+//! Each block of a script contains commands, a `---` line and the expected output. Set `UPDATE=1` to regenerate the
+//! output, and then review the diff. The commands are documented in `script.rs`.
 
 use super::script::Script;
 use std::fs;
@@ -87,7 +89,7 @@ fn reports_may_be_repeated_and_reordered() {
 }
 
 #[test]
-fn a_refund_counts_as_far_as_there_was_room() {
+fn a_refund_is_capped_by_the_past_headroom() {
     check("refunds");
 }
 
@@ -97,32 +99,32 @@ fn permits_outlive_epochs() {
 }
 
 #[test]
-fn what_a_provider_says_holds_for_all_nodes() {
+fn a_provider_report_applies_to_all_nodes() {
     check("providers");
 }
 
 #[test]
-fn a_restart_frees_permits_at_once_on_the_same_boot_and_later_on_another() {
+fn a_restart_frees_permits_immediately_on_the_same_boot_and_later_on_another() {
     check("restarts");
 }
 
 #[test]
-fn what_a_lost_life_held_is_told_until_the_next_speaks() {
+fn holdings_of_a_lost_process_are_reported_until_its_successor_reports() {
     check("losses");
 }
 
 #[test]
-fn a_reservation_is_made_once_whole_or_not_at_all() {
+fn a_reservation_is_atomic_and_made_only_once() {
     check("reservations");
 }
 
 #[test]
-fn a_share_is_given_when_there_is_room_and_taken_back_when_its_owner_knows() {
+fn a_share_is_granted_given_capacity_and_reclaimed_once_its_owner_acknowledges() {
     check("shares");
 }
 
 #[test]
-fn a_slice_of_quotas_holds_them_until_its_node_says_what_was_used() {
+fn a_quota_slice_stays_reserved_until_its_node_reports_usage() {
     check("slices");
 }
 
@@ -132,27 +134,27 @@ fn a_reservation_ends_once() {
 }
 
 #[test]
-fn tenants_are_refused_at_once_and_in_time_forgotten() {
+fn tenants_are_rejected_immediately_and_eventually_evicted() {
     check("tenants");
 }
 
 #[test]
-fn a_quota_is_of_one_day_and_an_expired_hold_is_corrected_once() {
+fn a_quota_covers_one_day_and_an_expired_reservation_is_corrected_once() {
     check("days");
 }
 
 #[test]
-fn quotas_of_other_hours_weeks_and_zones_and_of_requests_are_exact_in_their_windows() {
+fn hourly_weekly_zoned_and_request_quotas_are_exact_in_their_windows() {
     check("hours");
 }
 
 #[test]
-fn a_revocation_is_remembered_and_set_limits_beat_older_copies() {
+fn a_revocation_is_remembered_and_set_limits_override_older_copies() {
     check("changes");
 }
 
 #[test]
-fn a_budget_is_exact_over_its_windows_and_tells_of_its_levels() {
+fn a_budget_is_exact_over_its_windows_and_reports_its_thresholds() {
     check("budgets");
 }
 
@@ -162,31 +164,31 @@ fn a_session_has_one_budget_for_all_its_agents_and_stays_ended() {
 }
 
 #[test]
-fn a_circuit_opens_after_failures_in_a_row_and_one_probe_tries_it() {
+fn a_circuit_opens_after_consecutive_failures_and_allows_one_probe() {
     check("circuits");
 }
 
 #[test]
-fn one_request_answers_under_a_key_until_its_time_is_over() {
+fn one_request_owns_an_idempotency_key_until_the_claim_expires() {
     check("claims");
 }
 
 #[test]
-fn a_drained_node_gives_back_what_it_holds_and_a_fenced_one_loses_it() {
+fn a_drained_node_releases_its_capacity_and_a_fenced_node_forfeits_it() {
     check("leaving");
 }
 
 #[test]
-fn rules_of_the_firewall_are_changed_one_after_the_other() {
+fn firewall_rule_changes_are_serialized() {
     check("firewall");
 }
 
 #[test]
-fn lists_of_models_are_changed_one_after_the_other() {
+fn model_list_changes_are_serialized() {
     check("models");
 }
 
 #[test]
-fn entries_are_void_or_in_order_and_time_never_runs_back() {
+fn entries_are_ignored_or_in_order_and_time_never_moves_backward() {
     check("entries");
 }

@@ -1,5 +1,7 @@
-//! Random histories of the whole ledger, beside nodes that keep naive books: what was sent upstream and when, what runs,
-//! what every quota was charged. Messages are lost, repeated and reordered. After every entry the invariants are checked.
+//! Random histories of the whole ledger, compared with a simple reference model.
+//!
+//! The model records what was sent upstream and when, which requests are running, and what each quota was charged.
+//! Messages are lost, duplicated and reordered. The invariants are checked after every entry.
 
 use super::nodes::{Node, Run};
 use crate::entry::{Amounts, Entry, LeaseId, LogPos, Op, Outcome, Report};
@@ -17,7 +19,7 @@ use std::sync::Arc;
 const POOL: PoolId = PoolId(0);
 const REQUEST_US_MAX: u64 = 1_500_000;
 const TOKENS: BucketLimit = BucketLimit { rate: Rate { units: 97, per_us: 1_000_000 }, burst: 100 };
-/// Of the tokens of each request a third is its answer.
+/// The output token limit. A third of each request's tokens are output tokens.
 const OUTPUT: BucketLimit = BucketLimit { rate: Rate { units: 25, per_us: 1_000_000 }, burst: 33 };
 const INPUT: BucketLimit = BucketLimit { rate: Rate { units: 60, per_us: 1_000_000 }, burst: 70 };
 const CALLS: BucketLimit = BucketLimit { rate: Rate { units: 30, per_us: 1_000_000 }, burst: 40 };
@@ -25,10 +27,10 @@ const PERMITS: u64 = 9;
 const QUOTA: u64 = 900;
 const BUDGET: u64 = 4_000;
 
-/// What a token costs.
+/// The cost of one token, in nano-USD.
 const PRICE: u64 = 3;
 
-/// What happens next. `usize` picks among what there is.
+/// One step of a history. Each `usize` selects one of the existing items.
 #[derive(Clone, Debug)]
 enum Step {
     Pass(u64),
@@ -54,7 +56,9 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let (node, which, part) = (0usize..3, 0usize..20, prop_oneof![3 => 0u64..300, 1 => 0u64..=1_200]);
+    let node = 0usize..3;
+    let which = 0usize..20;
+    let part = prop_oneof![3 => 0u64..300, 1 => 0u64..=1_200];
     prop_oneof![
         6 => (1u64..400_000).prop_map(Step::Pass),
         1 => (400_000u64..4_000_000).prop_map(Step::Pass),
@@ -92,18 +96,18 @@ fn tenant() -> TenantLimits {
     }
 }
 
-/// A hold on the tenant, as the naive books have it.
+/// A hold on the tenant in the reference model.
 #[derive(Clone, Copy)]
 struct Hold {
     spend: Spend,
     windows: Windows,
 }
 
-/// The quotas that the tenant has.
+/// The kinds of quota that the tenant has.
 const KINDS: [QuotaKind; 2] = [QuotaWindow::Day.tokens(), QuotaWindow::Month.money()];
 
 impl Hold {
-    /// The window and the units of a quota.
+    /// Returns the window and the units that the hold has in a quota.
     fn of(&self, kind: QuotaKind) -> ((QuotaKind, u64), u64) {
         ((kind, self.windows.of(kind)), kind.of(self.spend))
     }
@@ -119,16 +123,16 @@ struct History {
     now: Stamp,
     nodes: Vec<Node>,
     lives: u64,
-    /// Sent upstream: when, tokens; set to what was used once that is known.
+    /// The time and token count of each request sent upstream. The count is set to the actual usage once that is known.
     sent: Vec<(Stamp, u64)>,
-    /// In flight at the upstream of processes that are gone: until when.
+    /// The end times of requests from dead processes that are still running upstream.
     orphans: Vec<Stamp>,
     open: BTreeMap<(LeaseId, u64), Hold>,
     lost: Vec<((LeaseId, u64), Hold)>,
-    /// What each window was charged, and how much of it was beyond what had been reserved.
+    /// The total charge to each window, and the part of that charge that exceeded the reservations.
     used: BTreeMap<(QuotaKind, u64), (u64, u64)>,
     versions: u64,
-    /// Until which day each key is known to be revoked.
+    /// The last day on which each key is known to be revoked.
     revoked: BTreeMap<u8, u64>,
 }
 
@@ -208,7 +212,7 @@ impl History {
         self.nodes[node] = Node::new(self.state.who(NodeId(node as u64)).unwrap());
     }
 
-    /// Whether the node may use its lease, as a holder with a perfect clock would know.
+    /// Returns whether the node's lease is valid, as a lease holder with a perfect clock would determine.
     fn leased(&self, node: usize) -> bool {
         let who = self.nodes[node].who;
         self.state.who(who.node) == Some(who) && self.now.0 < self.state.node(who.node).unwrap().renewed().0 + LEASE_US
@@ -240,7 +244,8 @@ impl History {
                     return;
                 }
                 let Some((seq, hold)) = self.nodes[node].take_reserved(which) else { return };
-                let (slot, sent) = (self.now.slot(), self.sent.len());
+                let slot = self.now.slot();
+                let sent = self.sent.len();
                 let run = Run { seq: Some((seq, hold.tenants)), cost: hold.amounts, slot, since: self.now, sent };
                 self.sent.push((self.now, hold.amounts.tokens));
                 self.nodes[node].start(run);
@@ -270,7 +275,7 @@ impl History {
         }
     }
 
-    /// Reservations go on carrying the first version.
+    /// Sets a new version of the tenant's limits. Reservations continue to carry the first version.
     fn set_tenant(&mut self) {
         self.versions += 1;
         let limits = TenantLimits { version: self.versions, ..tenant() };
@@ -299,7 +304,7 @@ impl History {
 
     fn pass(&mut self, us: u64) {
         self.now.0 += us;
-        // No request outlives the pool's maximum.
+        // No request runs longer than the pool's maximum request duration.
         for node in 0..self.nodes.len() {
             while let Some(old) = self.nodes[node].outlived(self.now, REQUEST_US_MAX) {
                 self.finish(node, old, 1_000);
@@ -328,9 +333,9 @@ impl History {
 
     fn finish(&mut self, node: usize, which: usize, part: u64) {
         let Some(run) = self.nodes[node].take_run(which) else { return };
-        // Of a request that no rate of tokens holds it makes no difference.
+        // The usage makes no difference for a request that no token rate limit applies to.
         let used = run.cost.tokens * part / 1_000;
-        // Overruns are counted apart: at the upstream they are beyond what was admitted.
+        // Overruns are counted separately, because they are upstream usage in excess of what was admitted.
         self.sent[run.sent].1 = used.min(run.cost.tokens);
         self.nodes[node].finish(&run, used);
     }
@@ -343,7 +348,7 @@ impl History {
         assert_eq!(State { at: self.state.at, ..told_in_parts }, self.state, "in parts it says the same");
         if self.state.who(who.node).is_some_and(|now| life(now) == life(who)) {
             for end in &report.ends {
-                // L6: the first report of an end counts, and no later one.
+                // Only the first report of a reservation's end counts (L6).
                 let Some(hold) = self.open.remove(&(life(who), end.seq)) else { continue };
                 self.charge(hold, end.used.unwrap_or_default());
             }
@@ -358,7 +363,7 @@ impl History {
     fn restart(&mut self, node: usize, same_boot: bool) {
         let old = self.nodes[node].who;
         if !same_boot {
-            // What ran goes on at the upstream, as long as it could have: the maximum counts from its start.
+            // Running requests continue upstream for the maximum request duration, measured from their start.
             let ends = self.nodes[node].running.iter().map(|(_, run)| Stamp(run.since.0 + REQUEST_US_MAX));
             self.orphans.extend(ends);
         }
@@ -384,7 +389,7 @@ impl History {
         }
     }
 
-    /// Whether the window of any quota is the present one or the one before.
+    /// Returns whether any of the hold's quota windows is the current or the previous window.
     fn is_open(&self, hold: Hold) -> bool {
         KINDS.into_iter().any(|kind| hold.windows.of(kind) + 1 >= self.state.windows().of(kind))
     }
@@ -424,12 +429,12 @@ impl History {
         }
     }
 
-    /// What must be true after every entry.
+    /// Checks the invariants that must hold after every entry.
     fn check(&self) -> Result<(), TestCaseError> {
         prop_assert_eq!(self.state.breach(), None);
         let pool = &self.state.pools[&POOL];
         prop_assert_eq!(&pool.frozen, &None);
-        // The bucket's total is the sum of its rows.
+        // The bucket's outstanding total equals the sum over all leases and unstarted reservations.
         let attached = self.state.nodes().flat_map(|(_, row)| row.open.values()).filter(|open| open.attached);
         let attached = attached.map(|open| open.amounts).fold(Amounts::default(), |sum, amounts| Amounts {
             tokens: sum.tokens + amounts.tokens,
@@ -445,11 +450,11 @@ impl History {
         for (&key, &until_day) in self.revoked.iter().filter(|(_, until_day)| **until_day >= self.state.windows().day) {
             prop_assert!(self.state.is_revoked(&[key; 32]), "revoked until day {}", until_day);
         }
-        // L3: whatever runs has a permit, and a node runs no more than it holds.
+        // Every running request has a permit, and no node runs more requests than it has permits (L3).
         let running: usize = self.nodes.iter().map(|node| node.permits_in_use()).sum();
         prop_assert!((running + self.orphans.len()) as u64 <= pool.permits_out(), "L3: more runs than has permits");
         prop_assert!(pool.permits_out() <= PERMITS, "L3");
-        // L4 and the quota's conservation: used and pending are what the naive books say.
+        // The quota's used and pending amounts match the reference model (L4 and conservation of the quota).
         let windows = self.state.windows();
         for (kind, limit) in tenant().quotas.iter() {
             let row = self.state.tenants.get(&tenant().scope).and_then(|row| row.quota(kind).copied());
@@ -466,7 +471,7 @@ impl History {
         Ok(())
     }
 
-    /// L2: no interval of what was sent exceeds, by the largest limits that were ever set.
+    /// Returns the amount by which the worst interval of sent tokens exceeds the highest limit that was ever set (L2).
     fn excess(&self) -> i128 {
         let mut worst = 0;
         for (first, (from, _)) in self.sent.iter().enumerate() {
@@ -481,7 +486,7 @@ impl History {
     }
 }
 
-/// Applies a report item by item, each in an entry of its own; gives the last outcome.
+/// Applies a report one item at a time, each in a separate entry. Returns the last outcome.
 fn apply_in_parts(state: &mut State, now: Stamp, who: LeaseId, report: Report) -> Outcome {
     if let Some((first, second)) = report.clone().halves() {
         apply_in_parts(state, now, who, first);
@@ -492,7 +497,7 @@ fn apply_in_parts(state: &mut State, now: Stamp, who: LeaseId, report: Report) -
     state.apply(at, &entry).outcomes.remove(0)
 }
 
-/// A process, whatever its epoch.
+/// Returns the lease ID with its epoch cleared, so that it identifies only the process.
 fn life(who: LeaseId) -> LeaseId {
     LeaseId { epoch: crate::model::Epoch(0), ..who }
 }
@@ -500,14 +505,14 @@ fn life(who: LeaseId) -> LeaseId {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(600))]
     #[test]
-    fn every_invariant_stands_after_every_entry_of_any_history(steps in prop::collection::vec(step(), 1..250)) {
+    fn every_invariant_holds_after_every_entry_of_any_history(steps in prop::collection::vec(step(), 1..250)) {
         let mut history = History::new();
         for step in &steps {
             history.step(step);
             history.check()?;
         }
         prop_assert!(history.excess() <= 0, "L2: more was sent than burst and rate");
-        // L9: the same log gives the same ledger.
+        // Replaying the log produces the same ledger (L9).
         let mut again = State::new(Rules::ALL);
         history.log.iter().for_each(|(at, entry)| _ = again.apply(*at, entry));
         prop_assert_eq!(again.digest(), history.state.digest());
@@ -515,9 +520,9 @@ proptest! {
     }
 }
 
-/// The request began as the lease ended, and its machine was lost while it ran.
+/// The request starts just before the lease expires, and its machine is lost while the request is running.
 #[test]
-fn a_lost_machines_permits_come_back_once_its_last_request_must_have_ended() {
+fn permits_of_a_lost_machine_are_released_once_its_last_request_must_have_ended() {
     let mut history = History::new();
     let began_us = LEASE_US - 200_000;
     for step in [Step::Reserve(1, 1, true), Step::Pass(began_us), Step::Start(1, 0), Step::Pass(REQUEST_US_MAX / 3)] {
@@ -534,7 +539,7 @@ fn a_lost_machines_permits_come_back_once_its_last_request_must_have_ended() {
 }
 
 #[test]
-fn a_digest_differs_wherever_a_ledger_does() {
+fn different_ledgers_have_different_digests() {
     let mut history = History::new();
     let mut seen = vec![history.state.digest().0];
     for step in [
@@ -549,7 +554,7 @@ fn a_digest_differs_wherever_a_ledger_does() {
         history.step(&step);
         seen.push(State { at: LogPos::default(), ..history.state.clone() }.digest().0);
     }
-    // Neither passing time nor a checkpoint of rows in use is an entry that changes anything.
+    // Advancing time creates no entry, so that step repeats the previous digest.
     let mut distinct = seen.clone();
     distinct.sort_unstable();
     distinct.dedup();

@@ -1,4 +1,4 @@
-//! The group's level: raised by an operation, never lowered.
+//! Tests of the cluster level, which an operation can raise but never lower.
 
 use crate::entry::{Entry, LogPos, Op, Outcome};
 use crate::model::FirewallRules;
@@ -7,7 +7,7 @@ use crate::state::{State, form};
 use crate::time::Stamp;
 
 #[test]
-fn a_level_is_raised_for_ever() {
+fn raising_the_level_is_permanent() {
     let mut state = State::new(Rules::ALL);
     let mut finalize = |index, level| {
         let entry = Entry { proposer_term: 1, stamp: Stamp(index), ops: vec![Op::Finalize { level }] };
@@ -20,11 +20,12 @@ fn a_level_is_raised_for_ever() {
     assert_eq!(finalize(4, 3), (Outcome::Nothing, 3));
 }
 
-/// Builds of earlier levels have no field for them.
+/// Builds of earlier levels have no field for the guardrail rules.
 #[test]
-fn rules_of_the_firewall_are_in_snapshots_of_their_level_and_in_digests_once_there_are_any() {
+fn firewall_rules_are_in_snapshots_of_their_level_and_in_digests_when_present() {
     let rules = FirewallRules { number: 1, hash: [7; 32], acts: true };
-    let (before, after) = (State::new(Rules::ALL), State { firewall: rules, ..State::new(Rules::ALL) });
+    let before = State::new(Rules::ALL);
+    let after = State { firewall: rules, ..State::new(Rules::ALL) };
     assert_ne!(before.digest(), after.digest());
     assert_ne!(after.digest(), State { firewall: FirewallRules { acts: false, ..rules }, ..before.clone() }.digest());
     let stored = |form, state: &State| {
@@ -39,7 +40,7 @@ fn rules_of_the_firewall_are_in_snapshots_of_their_level_and_in_digests_once_the
 }
 
 #[test]
-fn each_level_has_the_form_of_its_release() {
+fn each_level_uses_the_format_of_its_release() {
     assert_eq!([0, 1, 4, 5, 6, 7, 9].map(form::of_level), [1, 1, 1, 2, 3, 4, 4]);
     assert_eq!([9, 10, 12, 14, 15, 16, 17].map(form::of_mark), [None, Some(1), None, Some(2), Some(3), Some(4), None]);
 }

@@ -1,4 +1,5 @@
-//! A naive node for random histories: it keeps its counters as the protocol says, and messages to send at will.
+//! A simple model of a node for random histories. It maintains its counters according to the protocol, and keeps its
+//! messages so that a test can deliver them in any order.
 
 use super::histories::priced;
 use crate::entry::{Amounts, End, Hold, LeaseId, PoolReport, RateReport, Refund, Report};
@@ -6,24 +7,24 @@ use crate::model::{ByRate, Epoch, PoolId};
 use crate::time::Stamp;
 use std::collections::BTreeMap;
 
-/// A request at the upstream.
+/// A request that is running upstream.
 #[derive(Clone, Debug)]
 pub(super) struct Run {
-    /// The reservation it came by, and whether that must be ended.
+    /// The sequence number of the request's reservation, if any, and whether the node must report its end.
     pub(super) seq: Option<(u64, bool)>,
     pub(super) cost: Amounts,
     pub(super) slot: u64,
     pub(super) since: Stamp,
-    /// Its place among what was sent.
+    /// The index of the request in the list of sent requests.
     pub(super) sent: usize,
 }
 
-/// One life of a node's process.
+/// One incarnation of a node's process.
 #[derive(Debug, Default)]
 pub(super) struct Node {
     pub(super) who: LeaseId,
     pub(super) running: Vec<(Epoch, Run)>,
-    /// Reservations that were made and not started.
+    /// The reservations that were granted but not started.
     pub(super) reserved: BTreeMap<u64, Hold>,
     pub(super) ends: Vec<(u64, Option<u64>)>,
     granted: Amounts,
@@ -61,7 +62,7 @@ impl Node {
         self.running.iter().filter(|(_, run)| run.cost.permits > 0).count()
     }
 
-    /// Starts a request; a reservation's units are first added to the counters.
+    /// Starts a request. If the request has a reservation, its units are first added to the counters.
     pub(super) fn start(&mut self, run: Run) {
         if let Some((seq, _)) = run.seq {
             self.granted(run.cost);
@@ -82,7 +83,7 @@ impl Node {
         if run.cost.permits > 0 {
             self.returned.permits += 1;
         }
-        // What was spent in an earlier epoch has no slot to be refunded to.
+        // Units that were spent in an earlier epoch have no slot that can receive a refund.
         Some(if epoch == self.who.epoch { run } else { Run { slot: u64::MAX, ..run } })
     }
 
@@ -91,7 +92,8 @@ impl Node {
     }
 
     pub(super) fn finish(&mut self, run: &Run, used: u64) {
-        let (held, used_rates) = (run.cost.rates(), priced(used).rates(1));
+        let held = run.cost.rates();
+        let used_rates = priced(used).rates(1);
         for kind in [0, 2, 3].into_iter().filter(|&kind| held[kind] > 0) {
             self.overruns[kind] += used_rates[kind].saturating_sub(held[kind]);
             if run.slot != u64::MAX {
@@ -108,11 +110,12 @@ impl Node {
         self.returned = self.granted.with(in_use, |granted, used| granted - used);
     }
 
-    /// Writes a message with everything there is to say.
+    /// Creates a message that contains the node's complete report.
     pub(super) fn report(&mut self, pool: PoolId, now_slot: u64) {
         let oldest = self.running.iter().filter(|(epoch, _)| *epoch == self.who.epoch).map(|(_, run)| run.slot).min();
         let refund = |(&slot, &units): (&u64, &ByRate<u64>)| Refund { slot, units };
-        let (spent, returned) = (self.spent.rates(), self.returned.rates());
+        let spent = self.spent.rates();
+        let returned = self.returned.rates();
         let pools = vec![PoolReport {
             pool,
             rates: std::array::from_fn(|kind| RateReport {
@@ -129,12 +132,13 @@ impl Node {
         self.sent.push((self.who, Report { pools, absorbed: self.absorbed.clone(), ends, ..Report::default() }));
     }
 
-    /// A message that was sent, counted from the newest.
+    /// Returns an earlier message, where `back` counts from the newest message.
     pub(super) fn message(&self, back: usize) -> Option<(LeaseId, Report)> {
         self.sent.iter().rev().nth(back).cloned()
     }
 
-    /// The ledger ended the lease: counters begin anew, what runs goes on, what was not started is no more.
+    /// Starts a new epoch after the ledger has ended the lease. The counters reset, running requests continue, and
+    /// reservations that were not started are dropped.
     pub(super) fn begin_epoch(&mut self, epoch: Epoch) {
         if epoch <= self.who.epoch {
             return;

@@ -1,4 +1,4 @@
-//! The language of the golden scripts: one command is one operation, in an entry of its own unless joined by ` ; `.
+//! The language of the golden scripts. Each command is one operation in its own entry, unless joined by ` ; `.
 //!
 //! ```text
 //! at 1500ms ...                         sets the stamp first (us, ms, s); may run back, the ledger's time does not
@@ -51,7 +51,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::str::SplitWhitespace;
 
-/// A script at work.
+/// The state of a running script.
 pub(super) struct Script {
     state: State,
     log: Vec<(LogPos, Entry)>,
@@ -75,7 +75,7 @@ impl Script {
         }
     }
 
-    /// Runs the commands of a block and gives what they print.
+    /// Runs a block of commands and returns their output.
     pub(super) fn run(&mut self, commands: &str) -> String {
         let mut output = String::new();
         for line in commands.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
@@ -87,7 +87,7 @@ impl Script {
         output
     }
 
-    /// L9: whoever replays the same log has the same ledger.
+    /// Asserts that replaying the log produces the same ledger (L9).
     pub(super) fn assert_replays(&self) {
         let mut again = State::new(Rules::ALL);
         self.log.iter().for_each(|(at, entry)| _ = again.apply(*at, entry));
@@ -135,7 +135,8 @@ impl Script {
             writeln!(output, "{}: {}", short.join(" "), show_outcome(&outcome)).unwrap();
         }
         for Effect::QuotaReached { scope, kind, window, percent, used, most } in applied.effects {
-            let (scope, name) = (show_scope(scope), quota_name(kind));
+            let scope = show_scope(scope);
+            let name = quota_name(kind);
             writeln!(output, "  {scope} has reached {percent} % of {name} {window}: {used} of {most}").unwrap();
         }
     }
@@ -151,7 +152,8 @@ impl Script {
                 Op::SetPool { name, limits, request_us_max }
             }
             "change" => {
-                let (name, version) = (words.next().unwrap().into(), after(&mut words, "version").unwrap());
+                let name = words.next().unwrap().into();
+                let version = after(&mut words, "version").unwrap();
                 let (tenant, request_us_max) = limits(&mut words);
                 let limits =
                     PoolLimits { concurrent: tenant.concurrent, ..PoolLimits::default() }.with_rates(tenant.rates());
@@ -191,7 +193,8 @@ impl Script {
             }
             "lend" => {
                 let who = self.who(&mut words);
-                let (seq, spend) = (seq(&mut words), spend(&mut words));
+                let seq = seq(&mut words);
+                let spend = spend(&mut words);
                 let mut named = |name| after(&mut words, name).map_or(0, |number| number.parse().unwrap());
                 let amounts = CallerAmounts { spend, requests: named("calls"), permits: named("permits") };
                 Op::Lend { who, seq, amounts, tenants: self.tenants_of(&mut words) }
@@ -240,15 +243,18 @@ impl Script {
             }
             "probed" => {
                 let probe = Some(self.probe(&mut words));
-                let (target, how) = (words.next().unwrap().into(), words.next().unwrap());
-                let (answered, failures) = (how == "ok", u32::from(how == "failed"));
+                let target = words.next().unwrap().into();
+                let how = words.next().unwrap();
+                let answered = how == "ok";
+                let failures = u32::from(how == "failed");
                 Op::ReportCalls { target, answered, failures, probe, limits: CircuitLimits::default() }
             }
             word @ ("open" | "close") => {
                 Op::SetCircuit { target: words.next().unwrap().into(), open: word == "open", by: "admin".into() }
             }
             "claim" => {
-                let (key, request) = (sixteen(words.next().unwrap()), sixteen(words.next().unwrap()));
+                let key = sixteen(words.next().unwrap());
+                let request = sixteen(words.next().unwrap());
                 let node = NodeId(after(&mut words, "of").unwrap().parse().unwrap());
                 let asked = sixteen(after(&mut words, "asks").unwrap());
                 Op::Claim { key, node, request, asked, ttl_us: us(after(&mut words, "for").unwrap()) }
@@ -265,7 +271,8 @@ impl Script {
                 let name = words.next().unwrap();
                 let parent = after(&mut words, "in").map(scope);
                 let mut named = |name| after(&mut words, name).map(|number| number.parse().unwrap());
-                let (tokens, cost_nano_usd) = (named("asks"), named("asks-cost"));
+                let tokens = named("asks");
+                let cost_nano_usd = named("asks-cost");
                 let per_day = named("per-day").unwrap_or(100);
                 let start = SessionStart {
                     key: scope(name).id,
@@ -281,7 +288,8 @@ impl Script {
             word @ ("stop" | "extend") => {
                 let scope = scope(words.next().unwrap());
                 let mut named = |name| after(&mut words, name).map_or(0, |number| number.parse().unwrap());
-                let (tokens, cost_nano_usd) = (named("total"), named("total-cost"));
+                let tokens = named("total");
+                let cost_nano_usd = named("total-cost");
                 Op::ChangeSession { scope, stop: word == "stop", tokens, cost_nano_usd, by: "admin".into() }
             }
             "exhausted" => {
@@ -356,7 +364,7 @@ impl Script {
         names.map(|name| self.tenants[name]).collect()
     }
 
-    /// A node with its present incarnation and epoch, unless others are named.
+    /// Parses a lease ID. The incarnation and epoch default to the node's current values.
     fn who(&self, words: &mut Words<'_>) -> LeaseId {
         let node = NodeId(number(words));
         let mut who = self.state.who(node).unwrap_or(LeaseId { node, ..LeaseId::default() });
@@ -452,26 +460,31 @@ fn bucket_limit(words: &mut Words<'_>) -> BucketLimit {
 
 fn show_end(end: &str) -> End {
     let mut parts = end.split(':');
-    let (seq, tokens) = (parts.next().unwrap().parse().unwrap(), parts.next().unwrap());
+    let seq = parts.next().unwrap().parse().unwrap();
+    let tokens = parts.next().unwrap();
     let mut next = || parts.next().map_or(0, |part| part.parse().unwrap());
-    let (cost_nano_usd, requests) = (next(), next());
+    let cost_nano_usd = next();
+    let requests = next();
     let used = || Spend { cost_nano_usd, ..Spend::tokens(tokens.parse().unwrap()) };
     End { seq, used: (tokens != "void").then(used), requests }
 }
 
-/// What a slice holds at the most, and its overrun.
+/// Parses a slice's new maximum size and its overrun.
 fn lowered_amounts(amounts: &str) -> (CallerAmounts, u64) {
     if let Some(permits) = amounts.strip_prefix("permits:") {
         return (CallerAmounts { permits: permits.parse().unwrap(), ..CallerAmounts::default() }, 0);
     }
     let mut parts = amounts.split(':').map(|part| part.parse().unwrap());
     let mut next = || parts.next().unwrap_or(0);
-    let (tokens, cost_nano_usd, requests, overrun) = (next(), next(), next(), next());
+    let tokens = next();
+    let cost_nano_usd = next();
+    let requests = next();
+    let overrun = next();
     let spend = Spend { cost_nano_usd, ..Spend::tokens(tokens) };
     (CallerAmounts { spend, requests, permits: 0 }, overrun)
 }
 
-/// A scope, or a hash that begins with a byte in hex and is zero else.
+/// Parses a scope, or a hex byte that stands for a hash with that first byte and zeros after it.
 fn credential(name: &str) -> Credential {
     if name.contains(':') {
         return Credential::Scope(scope(name));
@@ -501,7 +514,7 @@ fn scope(name: &str) -> Scope {
     Scope { kind, id: sixteen(name) }
 }
 
-/// Tokens, and what they cost.
+/// Parses a token count and its optional cost, extra tokens and output tokens.
 fn spend(words: &mut Words<'_>) -> Spend {
     let tokens = number(words);
     let mut named = |name| after(words, name).map_or(0, |number| number.parse().unwrap());

@@ -1,5 +1,7 @@
-//! Random histories of shares, beside owners that keep what they have on disk: whatever is lost, late or repeated, what the
-//! owners believe to own and the common part never add up to more than the pool.
+//! Random histories of shares, with simulated owners that store their shares on disk.
+//!
+//! Even if messages are lost, delayed or duplicated, the shares that the owners use and the common part never add up to
+//! more than the pool's limits.
 
 use crate::entry::{Amounts, Entry, LogPos, Op, RateReport, Report};
 use crate::model::{BucketLimit, DegradedMode, NodeId, PoolId, PoolLimits, Rate};
@@ -10,7 +12,7 @@ use proptest::prelude::*;
 
 const POOL: PoolId = PoolId(0);
 const OWNERS: usize = 3;
-/// Parts of a token that owners count in, rounded down.
+/// The number of fractional parts per token that owners count in. Amounts are rounded down.
 const PARTS: u128 = 1_000_000_000_000;
 
 #[derive(Clone, Debug)]
@@ -19,12 +21,12 @@ enum Step {
     Limits(usize),
     Share(u8, u8),
     Close,
-    /// A node grants itself a slice.
+    /// A node is granted a slice.
     Grant(usize, u64),
     Spend(usize),
-    /// An owner reads what it is to own, and has it on its disk.
+    /// An owner reads its assigned share and writes it to disk.
     Write(usize),
-    /// An owner says what it has on its disk: the newest, or something older.
+    /// An owner acknowledges a share version from its disk, which can be the newest version or an older one.
     Say(usize, usize),
 }
 
@@ -52,7 +54,7 @@ fn limits(which: usize) -> PoolLimits {
     }
 }
 
-/// What a rate fills in `us`.
+/// Returns the refill of `rate` over `us` microseconds, in `PARTS`.
 fn parts(rate: Rate, us: u64) -> u128 {
     u128::from(us) * u128::from(rate.units) * PARTS / u128::from(rate.per_us)
 }
@@ -61,11 +63,11 @@ struct World {
     state: State,
     index: u64,
     now: Stamp,
-    /// What each owner has on its disk, and every version it ever had there.
+    /// The share on each owner's disk, and every version that the owner has ever written.
     disks: Vec<(Option<PoolLimits>, Vec<u64>)>,
-    /// What each owner has saved up of tokens and never spends, in parts.
+    /// The tokens that each owner has accumulated and never spends, in `PARTS`.
     levels: Vec<u128>,
-    /// The pool's limits are not the first any more: what was saved up may be more than they allow.
+    /// Whether the pool's limits have changed, in which case the accumulated tokens can exceed the new limits.
     changed: bool,
 }
 
@@ -99,7 +101,8 @@ impl World {
                 self.apply(Op::SetMode { pool: "gpt".into(), mode: DegradedMode::FairShare, share_percent, owners });
             }
             Step::Close => {
-                let (mode, owners) = (DegradedMode::FailClosed, Vec::new());
+                let mode = DegradedMode::FailClosed;
+                let owners = Vec::new();
                 self.apply(Op::SetMode { pool: "gpt".into(), mode, share_percent: 0, owners });
             }
             Step::Grant(node, tokens) => {
@@ -165,9 +168,10 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
     #[test]
-    fn owners_and_the_common_part_never_have_more_than_the_pool(steps in prop::collection::vec(step(), 1..60)) {
+    fn shares_plus_common_capacity_never_exceed_the_pool(steps in prop::collection::vec(step(), 1..60)) {
         let disks = vec![(None, Vec::new()); OWNERS];
-        let (state, levels) = (State::new(Rules::ALL), vec![0; OWNERS]);
+        let state = State::new(Rules::ALL);
+        let levels = vec![0; OWNERS];
         let mut world = World { state, index: 0, now: Stamp(1), disks, levels, changed: false };
         world.step(&Step::Limits(0));
         for node in 0..OWNERS {

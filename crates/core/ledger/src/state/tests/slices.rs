@@ -1,4 +1,5 @@
-//! Slices of quotas beside a model that only adds: used, held and free are the quota, whatever is lost or repeated.
+//! Tests of quota slices against a simple additive model. The used, reserved and free amounts add up to the quota, even
+//! if messages are lost or duplicated.
 
 use crate::entry::{End, Entry, LogPos, Op, Outcome, Report, SliceReduction};
 use crate::model::{CallerAmounts, NodeId, QuotaLimit, QuotaWindow, Quotas, Scope, ScopeKind, Spend, TenantLimits};
@@ -13,13 +14,13 @@ const MOST: u64 = 1_000;
 #[derive(Clone, Debug)]
 enum Step {
     Lend(u64, u64),
-    /// Gives back all but so many percent of a slice.
+    /// Reduces a slice to the given percentage of its size.
     Lower(usize, u64),
-    /// Ends a slice with so many percent of it used.
+    /// Ends a slice with the given percentage of it used.
     End(usize, u64),
-    /// The last message comes again.
+    /// Delivers the last message again.
     Repeat,
-    /// A node's process dies and begins anew.
+    /// Kills and restarts a node's process.
     Die(u64),
 }
 
@@ -39,7 +40,7 @@ struct Beside {
     seq: u64,
     lives: u64,
     limits: TenantLimits,
-    /// The model: units by node and number, and what was used.
+    /// The reference model's reserved units, by node and sequence number. `used` is the model's total usage.
     held: BTreeMap<(u64, u64), u64>,
     used: u64,
     last: Option<Op>,
@@ -50,7 +51,8 @@ impl Beside {
         let quotas = Quotas::default().with(QuotaWindow::Day.tokens(), Some(QuotaLimit::hard(MOST)));
         let scope = Scope { kind: ScopeKind::Key, id: [1; 16] };
         let limits = TenantLimits { quotas, ..TenantLimits::unlimited(scope, 1) };
-        let (held, last) = (BTreeMap::new(), None);
+        let held = BTreeMap::new();
+        let last = None;
         let mut beside =
             Self { state: State::new(Rules::ALL), index: 0, seq: 0, lives: 0, limits, held, used: 0, last };
         (1..3).for_each(|node| beside.begin(node));
@@ -131,7 +133,7 @@ impl Beside {
 
 proptest! {
     #[test]
-    fn used_and_held_units_are_what_a_model_that_only_adds_says(steps in prop::collection::vec(step(), 1..60)) {
+    fn used_and_reserved_units_match_an_additive_model(steps in prop::collection::vec(step(), 1..60)) {
         let mut beside = Beside::new();
         for step in &steps {
             beside.step(step);

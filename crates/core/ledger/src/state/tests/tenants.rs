@@ -1,4 +1,5 @@
-//! Tenants' limits where rows come and go: what a row has forgotten must not be paid back.
+//! Tests of tenant limits when rows are removed and created again. Usage that a row no longer records must not be
+//! refunded.
 
 use crate::entry::{End, Entry, LogPos, Op, Outcome, Report};
 use crate::model::{
@@ -54,7 +55,7 @@ impl Ledger {
 const LIMIT: BucketLimit = BucketLimit { rate: Rate { units: 100, per_us: 1_000_000 }, burst: 100 };
 
 #[test]
-fn a_refund_from_before_a_row_was_forgotten_does_not_count_in_its_successor() {
+fn a_refund_from_before_a_row_was_evicted_does_not_count_in_its_successor() {
     let mut ledger = Ledger::new();
     let limits = tenant(1, Some(LIMIT));
     assert!(ledger.reserve(0, 1, 100, limits));
@@ -65,7 +66,7 @@ fn a_refund_from_before_a_row_was_forgotten_does_not_count_in_its_successor() {
 }
 
 #[test]
-fn a_refund_from_before_a_limit_was_lifted_does_not_count_when_it_is_back() {
+fn a_refund_from_before_a_limit_was_removed_does_not_count_once_it_is_restored() {
     let mut ledger = Ledger::new();
     assert!(ledger.reserve(0, 1, 100, tenant(1, Some(LIMIT))));
     assert!(ledger.reserve(0, 2, 500, tenant(2, None)));
@@ -75,10 +76,10 @@ fn a_refund_from_before_a_limit_was_lifted_does_not_count_when_it_is_back() {
 }
 
 #[test]
-fn what_a_request_did_not_use_comes_back_to_its_tenant() {
+fn unused_units_of_a_request_are_refunded_to_its_tenant() {
     let mut ledger = Ledger::new();
     let limits = tenant(1, Some(LIMIT));
-    // However often: a tenant at rest, whose one request reserves all of its burst and uses next to nothing.
+    // In every round, the tenant is idle, and a single request reserves most of its burst but uses almost nothing.
     for round in 0..5 {
         let at_us = round * 10_000;
         assert!(ledger.reserve(at_us, round * 2 + 1, 90, limits), "round {round}");
@@ -87,7 +88,7 @@ fn what_a_request_did_not_use_comes_back_to_its_tenant() {
 }
 
 #[test]
-fn a_refusal_takes_nothing_from_anybody() {
+fn a_rejection_charges_no_tenant() {
     let mut ledger = Ledger::new();
     let other = Scope { kind: ScopeKind::Team, id: [8; 16] };
     let poor = tenant(1, Some(BucketLimit { burst: 10, ..LIMIT }));

@@ -1,4 +1,4 @@
-//! Rules by time: what an edge changes, what it gives back, and what was set by hand.
+//! Tests of schedules, covering the changes at a transition, the restoration of base values and manual overrides.
 
 use crate::entry::{Entry, LogPos, Op, Outcome, Retry};
 use crate::model::{
@@ -30,7 +30,7 @@ fn key(version: u64, requests: Option<BucketLimit>) -> TenantLimits {
 }
 
 impl Ledger {
-    /// A pool of 60 requests a minute and five at once.
+    /// Creates a ledger with a pool that allows 60 requests per minute and five concurrent requests.
     fn new() -> Self {
         let mut ledger = Self { state: State::new(Rules::ALL), log: Vec::new() };
         ledger.set_pool("pool", rate(60), Some(5));
@@ -63,7 +63,7 @@ impl Ledger {
         assert_eq!(self.change(TimeRuleChange::Set { rule, over, limits }), Outcome::Done);
     }
 
-    /// The only voter's clock shows these rules.
+    /// Reports these schedules as active on behalf of the only voter.
     fn show(&mut self, rules: &[&str]) -> Outcome {
         self.show_at(1, &[1], rules)
     }
@@ -79,13 +79,13 @@ impl Ledger {
         assert_eq!(self.change(change), Outcome::Done);
     }
 
-    /// Requests a minute, and those at once.
+    /// Returns the pool's requests per minute and its concurrency limit.
     fn pool(&self) -> (u64, Option<u64>) {
         let limits = self.state.pool("pool", Stamp(0)).unwrap().limits;
         (limits.requests.map_or(0, |limit| limit.rate.units), limits.concurrent)
     }
 
-    /// Requests a minute that bind the key, whatever its node knows of it.
+    /// Returns the key's effective requests per minute, regardless of the copy of the limits that its node has.
     fn key(&self) -> u64 {
         let limits = self.state.limits_of(KEY).unwrap();
         limits.requests.map_or(0, |limit| limit.rate.units)
@@ -100,7 +100,7 @@ impl Ledger {
         let mut again = State::new(Rules::ALL);
         self.log.iter().for_each(|(at, entry)| _ = again.apply(*at, entry));
         assert_eq!(again.digest(), self.state.digest());
-        // And in the middle of it a node may begin with a snapshot.
+        // A node can also start from a snapshot of this state.
         let bytes = bincode::serde::encode_to_vec(&self.state, bincode::config::standard()).unwrap();
         let read: State = bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).unwrap().0;
         assert_eq!(read, self.state);
@@ -108,7 +108,7 @@ impl Ledger {
 }
 
 #[test]
-fn an_edge_changes_all_that_its_rule_names_in_one_entry_and_the_next_one_gives_it_back() {
+fn a_transition_applies_a_whole_rule_in_one_entry_and_the_next_reverts_it() {
     let mut ledger = Ledger::new();
     let of_key = TimedSubject::Tenant(KEY);
     let sets = vec![
@@ -131,13 +131,13 @@ fn an_edge_changes_all_that_its_rule_names_in_one_entry_and_the_next_one_gives_i
 }
 
 #[test]
-fn a_majority_of_the_clocks_decides_and_one_that_was_right_late_is_no_vote() {
+fn a_majority_of_clocks_decides_and_a_late_clock_does_not_vote() {
     let mut ledger = Ledger::new();
     ledger.set("night", vec![(pool(), TimedValue::Requests(rate(600)))], Vec::new());
     let voters = [1, 2, 3];
     ledger.show_at(3, &voters, &["night"]);
     assert_eq!(ledger.pool().0, 60);
-    // It was set right again.
+    // The wrong clock has been corrected.
     ledger.show_at(3, &voters, &[]);
     ledger.show_at(1, &voters, &["night"]);
     assert_eq!(ledger.pool().0, 60);
@@ -152,7 +152,7 @@ fn a_majority_of_the_clocks_decides_and_one_that_was_right_late_is_no_vote() {
 }
 
 #[test]
-fn of_several_rules_the_last_one_counts_and_what_lies_below_comes_back() {
+fn the_last_of_several_rules_wins_and_underlying_values_are_restored() {
     let mut ledger = Ledger::new();
     ledger.set("night", vec![(pool(), TimedValue::Requests(rate(600)))], Vec::new());
     ledger.set("sunday", vec![(pool(), TimedValue::Requests(rate(900)))], Vec::new());
@@ -169,7 +169,7 @@ fn of_several_rules_the_last_one_counts_and_what_lies_below_comes_back() {
 }
 
 #[test]
-fn a_limit_of_a_pool_that_was_set_by_hand_holds_until_the_next_edge_or_is_kept() {
+fn a_manual_pool_limit_lasts_until_the_next_transition_or_is_kept() {
     let mut ledger = Ledger::new();
     ledger.set("night", vec![(pool(), TimedValue::Requests(rate(600)))], Vec::new());
     ledger.set("sunday", vec![(pool(), TimedValue::Concurrent(Some(9)))], Vec::new());
@@ -181,7 +181,7 @@ fn a_limit_of_a_pool_that_was_set_by_hand_holds_until_the_next_edge_or_is_kept()
     ledger.show(&[]);
     assert_eq!(ledger.pool(), (60, Some(5)));
 
-    // What is set while no rule does is the pool's own.
+    // A limit that is set while no schedule is active becomes the pool's base limit.
     ledger.set_pool("pool", rate(80), Some(5));
     ledger.show(&["night"]);
     assert_eq!(ledger.pool().0, 600);
@@ -198,7 +198,7 @@ fn a_limit_of_a_pool_that_was_set_by_hand_holds_until_the_next_edge_or_is_kept()
 }
 
 #[test]
-fn a_node_that_brings_old_limits_of_a_key_is_held_to_those_of_the_hour() {
+fn a_node_with_stale_key_limits_is_held_to_the_scheduled_limits() {
     let mut ledger = Ledger::new();
     let two = TimedValue::Requests(Some(BucketLimit { rate: Rate::per_min(1), burst: 2 }));
     ledger.set("night", vec![(TimedSubject::Tenant(KEY), two)], vec![key(3, None)]);
@@ -209,7 +209,7 @@ fn a_node_that_brings_old_limits_of_a_key_is_held_to_those_of_the_hour() {
     let refused = ledger.reserve(3, key(3, None));
     assert!(matches!(refused, Outcome::Refused { dimension: Dimension::Requests, retry: Retry::At(_), .. }));
     ledger.show(&[]);
-    // As the node knew them a moment ago.
+    // The node sends a slightly outdated copy of the limits.
     let late = ledger.log.len() as u64;
     let late = TenantLimits { requests: rate(1), ..key(3, None).of_change(late.min(2)) };
     assert!(matches!(ledger.reserve(4, late), Outcome::Reserved(_)));
@@ -221,7 +221,7 @@ fn a_node_that_brings_old_limits_of_a_key_is_held_to_those_of_the_hour() {
 }
 
 #[test]
-fn a_keys_own_limits_may_change_below_a_rule_and_hold_at_once_when_set_by_hand() {
+fn base_key_limits_may_change_under_a_rule_and_manual_ones_apply_immediately() {
     let mut ledger = Ledger::new();
     let of_key = TimedSubject::Tenant(KEY);
     let quota = TimedValue::Quota(QuotaWindow::Day.tokens(), Some(50));
@@ -245,7 +245,7 @@ fn a_keys_own_limits_may_change_below_a_rule_and_hold_at_once_when_set_by_hand()
 }
 
 #[test]
-fn a_pool_that_is_made_at_night_has_the_limit_of_the_night() {
+fn a_pool_created_at_night_gets_the_night_limit() {
     let mut ledger = Ledger::new();
     let new = TimedSubject::Pool("new".into());
     ledger.set("night", vec![(new, TimedValue::Requests(rate(600)))], Vec::new());
@@ -257,9 +257,9 @@ fn a_pool_that_is_made_at_night_has_the_limit_of_the_night() {
     assert_eq!(requests(&ledger), rate(60));
 }
 
-/// Builds of earlier levels have no field for them.
+/// Builds of earlier levels have no field for the schedules.
 #[test]
-fn rules_by_time_are_in_snapshots_of_their_level_and_in_digests_once_there_are_any() {
+fn schedules_are_in_snapshots_of_their_level_and_in_digests_when_present() {
     let mut ledger = Ledger::new();
     let before = ledger.state.clone();
     ledger.set("night", vec![(pool(), TimedValue::Requests(rate(600)))], Vec::new());

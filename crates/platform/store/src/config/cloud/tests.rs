@@ -1,4 +1,4 @@
-//! What is made of what a target says of its cloud. Nothing here is called: addresses are only compared.
+//! Tests the values derived from a target's cloud settings. These tests only compare URLs and make no requests.
 
 use crate::config::{AddedModel, AddedModels, AwsProfile, CloudVariables, Config, Pool, Target, TokenService};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ fn target(config: &Config, label: &str) -> Target {
 }
 
 #[test]
-fn a_cloud_and_a_name_say_address_and_dialect() {
+fn a_cloud_and_a_name_determine_the_url_and_dialect() {
     let environment = [("AWS_REGION", "eu-west-1")];
     let mantle = "https://bedrock-mantle.us-east-1.api.aws";
     for (label, table, expected) in [
@@ -60,7 +60,7 @@ fn a_cloud_and_a_name_say_address_and_dialect() {
 }
 
 #[test]
-fn what_is_missing_or_contradicts_is_named() {
+fn missing_or_contradictory_settings_are_reported() {
     for (table, key) in [
         (json!({"auth": "aws"}), "region"),
         (json!({"auth": "aws", "region": "s3"}), "region"),
@@ -80,7 +80,7 @@ fn what_is_missing_or_contradicts_is_named() {
 }
 
 #[test]
-fn an_added_model_shows_the_machines_identity_to_its_cloud_or_where_the_file_does() {
+fn an_added_model_sends_machine_identity_only_to_its_cloud_or_file_hosts() {
     let of_file = file("m", json!({"auth": "aws", "region": "eu-west-1", "base_url": "https://inside.example"}), &[]);
     let is_served = |label: &str, table: Value| {
         let model = AddedModel { over_file: label == "m", fields: table.as_object().unwrap().clone() };
@@ -108,7 +108,7 @@ fn an_added_model_shows_the_machines_identity_to_its_cloud_or_where_the_file_doe
 }
 
 #[test]
-fn each_address_of_tokens_gives_way_to_what_every_gateway_of_the_tests_gets() {
+fn every_token_url_is_overridden_by_the_test_gateway_environment() {
     let of_tests = support::clouds::at_loopback("127.0.0.1:1");
     let of_tests = variables(&of_tests.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>());
     use TokenService::{AwsMetadata, AwsSts, AzureEntra, AzureMetadata, GoogleIam, GoogleMetadata, GoogleOauth};
@@ -121,14 +121,14 @@ fn each_address_of_tokens_gives_way_to_what_every_gateway_of_the_tests_gets() {
 }
 
 #[test]
-fn no_value_of_a_variable_is_shown() {
+fn variable_values_are_never_shown() {
     let config = file("m", json!({}), &[("AWS_SECRET_ACCESS_KEY", "hunter2"), ("OTHER", "1")]);
     assert_eq!(format!("{:?}", config.cloud_variables), r#"{"AWS_SECRET_ACCESS_KEY"}"#);
     assert!(!serde_json::to_string(&config).unwrap().contains("hunter2"));
 }
 
 #[test]
-fn a_profile_is_what_both_files_say_of_it() {
+fn a_profile_merges_both_files() {
     let home = tempfile::tempdir().unwrap();
     std::fs::create_dir(home.path().join(".aws")).unwrap();
     let config =

@@ -63,8 +63,8 @@ pub(super) async fn check_key_leaves_user(
     let query = sql("SELECT admin_settings, suspended_at, disabled_at FROM users WHERE id = $1").bind(user);
     let Some(row) = change.first(query).await? else { return Ok(()) };
     if row.optional_whole("disabled_at")?.is_some() {
-        let problem = "the key's user was removed, so the key is permanently disabled. Create a new key";
-        return Err(StoreError::Conflict { field: "user", problem });
+        let problem = "This key is permanently disabled because its user was deleted. Create a new key.";
+        return Err(StoreError::Conflict { field: "user", problem: problem.to_owned() });
     }
     if actor.is_lead() && !read(&row, "suspended_at")?.is_empty() {
         let message = "An admin set limits or a suspension on this key's user. Ask an admin to reassign the key.";

@@ -1,4 +1,5 @@
-//! Who changed what: one row in the transaction of the change itself. No row holds a secret.
+//! The audit log. Each event is written in the same transaction as the change that it describes. No event contains a
+//! secret.
 
 use super::{PAGE, Store, StoreError, commit};
 use crate::db::Change;
@@ -21,12 +22,12 @@ pub struct Actor {
 }
 
 impl Actor {
-    /// The holder of the configured admin key.
+    /// Returns the actor for the holder of the configured admin key.
     pub fn root() -> Self {
         Self { name: "admin key".to_owned(), role: Some(Role::RootAdmin) }
     }
 
-    /// The node itself.
+    /// Returns the actor for the node itself.
     pub fn node() -> Self {
         Self { name: "node".to_owned(), role: None }
     }
@@ -66,42 +67,44 @@ impl fmt::Display for Actor {
     }
 }
 
-/// A change that was made.
+/// An entry in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
-    /// Its number, in the order of changes.
+    /// The event's sequence number.
     pub id: u64,
-    /// When, in microseconds of the wall clock.
+    /// The time of the change, in wall-clock microseconds.
     pub at: u64,
-    /// Who.
+    /// The name of the actor that made the change.
     pub actor: String,
-    /// What was done, as `key.create`.
+    /// The action, e.g. `key.create`.
     pub action: String,
-    /// `key`, `user`, `team`, `price`, `quota`, `pool`, `cluster` and so on.
+    /// The type of the changed object, e.g. `key`, `user`, `team`, `price`, `quota`, `pool` or `cluster`.
     pub target_kind: String,
-    /// Its id.
+    /// The ID of the changed object.
     pub target_id: String,
-    /// Its name.
+    /// The name of the changed object.
     pub target_name: String,
-    /// What was set, as JSON.
+    /// The values that were set, as JSON.
     pub detail: serde_json::Value,
 }
 
-/// What a change was made to.
+/// The object that a change affects.
 pub(super) struct Target<'a> {
     pub(super) kind: &'static str,
     pub(super) id: &'a str,
     pub(super) name: &'a str,
 }
 
-/// A change with its way back: what the same route takes to undo it, the fields that are another now.
+/// Adds the previous values of the changed fields to an event's details. The values have the form that the same route
+/// accepts to undo the change.
 pub(super) fn with_before(mut new: Value, old: &Value) -> Value {
     let other = |old: &Value, new: &Value| -> Map<String, Value> {
         let fields = old.as_object().into_iter().flatten().filter(|(name, was)| new[*name] != **was);
         fields.map(|(name, was)| (name.clone(), was.clone())).collect()
     };
     let mut before = other(old, &new);
-    // Days are typed as spans or dates, and are no more what they were.
+    // Expiration is entered as a duration or a date, so the previous value cannot be submitted again with the same
+    // meaning.
     before.remove("expires_at");
     if let Some(was) = before.remove("suspended_at") {
         before.insert("suspended".to_owned(), (!was.is_null()).into());
@@ -115,7 +118,7 @@ pub(super) fn with_before(mut new: Value, old: &Value) -> Value {
     new
 }
 
-/// Notes a change beside it.
+/// Writes an audit event in the transaction of the change.
 pub(super) async fn note(
     change: &mut Change,
     actor: &Actor,
@@ -124,7 +127,7 @@ pub(super) async fn note(
     detail: &serde_json::Value,
 ) -> Result<(), StoreError> {
     let id = target.id;
-    // People behind a key stand in no log by their names: nobody could take them out again.
+    // Never log the names of end users, because they could not be erased from logs later.
     let is_named = parse_id(id).is_some_and(|id| Scope { kind: ScopeKind::User, id }.is_named_person());
     let name = if is_named { "" } else { target.name };
     insert(change, actor, action, target, detail).await?;
@@ -152,29 +155,29 @@ async fn insert(
     Ok(())
 }
 
-/// A change that was made elsewhere than in the database: in the ledger, or in the group.
+/// A change that was made outside the database, in the ledger or the cluster.
 #[derive(Clone, Debug)]
 pub struct OutsideChange {
-    /// Who did it.
+    /// The actor that made the change.
     pub actor: Actor,
-    /// What was done: `quota.set`.
+    /// The action, e.g. `quota.set`.
     pub action: String,
-    /// What kind of thing it was done to.
+    /// The type of the changed object.
     pub target_kind: &'static str,
-    /// The name of that.
+    /// The name of the changed object.
     pub target_name: String,
-    /// What changed.
+    /// The details of the change.
     pub detail: serde_json::Value,
 }
 
 impl Store {
-    /// The number of the last change of a key, a user or a team, or of anything else that is noted here.
+    /// Returns the sequence number of the last audit event, whether it concerns a key, a user, a team or anything else.
     pub(in crate::identity) async fn last_change(&self) -> Result<u64, StoreError> {
         let last = self.database.first(sql("SELECT coalesce(max(id), 0) AS last FROM audit_events")).await?;
         last.map_or(Ok(0), |row| Ok(row.whole("last")?))
     }
 
-    /// Notes a change that was made elsewhere.
+    /// Writes an audit event for a change that was made outside the database.
     pub(in crate::identity) async fn note(&self, event: &OutsideChange) -> Result<(), StoreError> {
         let mut change = self.begin().await?;
         let target = Target { kind: event.target_kind, id: &event.target_name, name: &event.target_name };
@@ -182,7 +185,7 @@ impl Store {
         commit(change).await
     }
 
-    /// One page of changes, the latest first, those before `before` only.
+    /// Returns one page of audit events with IDs below `before`, newest first.
     pub(in crate::identity) async fn audit(&self, before: Option<u64>) -> Result<Vec<AuditEvent>, StoreError> {
         let query = sql("SELECT * FROM audit_events WHERE id < $1 ORDER BY id DESC LIMIT $2")
             .bind(before.unwrap_or(u64::MAX))

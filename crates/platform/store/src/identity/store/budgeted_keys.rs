@@ -41,7 +41,8 @@ impl Store {
             "id > $1 AND revoked_at IS NULL AND disabled_at IS NULL AND (expires_at IS NULL OR expires_at > $3) {of_owner} \
              AND ({has_budget}) ORDER BY id LIMIT $2"
         );
-        let (mut found, mut after) = (Vec::new(), [0_u8; 16]);
+        let mut found = Vec::new();
+        let mut after = [0_u8; 16];
         while found.len() < most {
             let query = keys_where(&condition).bind(after).bind(PAGE).bind(base::clock::wall_us());
             let page = self.all(query.bind_all(owner.map(|owner| owner.id.into()))).await?;

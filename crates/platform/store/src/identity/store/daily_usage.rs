@@ -1,23 +1,24 @@
-//! What keys have used of their tokens for the day, for whoever reads the database. The ledger counts; nothing here decides on a request.
+//! Copies each key's daily token usage to the database for external readers. The ledger does the counting, and these
+//! values never affect a request.
 
 use super::{Store, StoreError, commit};
 use crate::db::sql::{sql, sql_among};
 use std::collections::HashMap;
 
-/// What a key has used of its tokens for the day, as the ledger says.
+/// A key's token usage for the day, as reported by the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DayUse {
-    /// The key's id.
+    /// The key's ID.
     pub key: [u8; 16],
-    /// Tokens.
+    /// The number of tokens used.
     pub used: u64,
-    /// When the next day begins, in microseconds of the wall clock.
+    /// The time at which the daily usage resets, in wall-clock microseconds.
     pub resets_at: u64,
 }
 
 impl Store {
-    /// Writes what the database has otherwise, and gives how many keys that were. Of one that has used nothing it does not matter when its
-    /// day ends.
+    /// Writes the values that differ from the database, and returns the number of keys updated. The reset time of a key
+    /// without usage is ignored.
     pub(in crate::identity) async fn note_day_use(&self, all: &[DayUse]) -> Result<usize, StoreError> {
         if all.is_empty() {
             return Ok(0);

@@ -1,18 +1,19 @@
-//! Takes a person's names out of all that the database keeps. Ids stay, and so do all sums.
+//! Erases a user's names from the database. IDs and usage totals are preserved.
 
 use super::audit::{self, Actor, Target};
 use super::{Store, StoreError, commit};
 use crate::db::Change;
 use crate::db::sql::{sql, sql_of};
 use crate::identity::key::hashed_origin;
-use crate::identity::people::Owner;
+use crate::identity::owners::Owner;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 impl Store {
-    /// Forgets somebody who was removed.
+    /// Erases the personal data of a removed user.
     pub(in crate::identity) async fn forget(&self, person: &Owner, actor: &Actor) -> Result<(), StoreError> {
-        let (user, id) = (person.scope.id, hex::encode(person.scope.id));
+        let user = person.scope.id;
+        let id = hex::encode(person.scope.id);
         let left = format!("forgotten {}", &id[..12]);
         let mut change = self.begin().await?;
         audit::note(&mut change, actor, "user.forget", Target { kind: "user", id: &id, name: &left }, &json!({}))
@@ -27,7 +28,7 @@ impl Store {
         let clear =
             "UPDATE users SET name = $2, email = NULL, tag = NULL, origin = $3, origin_said = NULL WHERE id = $1";
         change.run(sql(clear).bind(user).bind(left.as_str()).bind(origin.as_deref())).await?;
-        // Keys are often called after who has them.
+        // Keys are often named after their owner.
         for row in change.all(sql("SELECT id, name FROM api_keys WHERE user_id = $1").bind(user)).await? {
             let key: [u8; 16] = row.bytes("id")?;
             let left = format!("{left} key {}", hex::encode(&key[..4]));
@@ -41,7 +42,8 @@ impl Store {
     }
 }
 
-/// Renames a user or a key in what was done to it and by it; gives all names and addresses that it ever had.
+/// Renames a user or a key in the audit events in which it is the target or the actor. Returns all names and email
+/// addresses that it has ever had.
 async fn rename_in_audit(
     change: &mut Change,
     kind: &str,
@@ -64,7 +66,7 @@ async fn rename_in_audit(
         change.run(update.bind(row.whole("id")?).bind(left).bind(detail.to_string().as_str())).await?;
     }
     names.retain(|name| !name.is_empty() && name != left && *name != scope);
-    // A name that another one has by now is that one's.
+    // Skip a name that now belongs to a different user or key.
     let table = if kind == "user" { "users" } else { "api_keys" };
     for name in &names {
         let holders = change.all(sql_of(format!("SELECT id FROM {table} WHERE name = $1")).bind(name.as_str())).await?;
@@ -75,7 +77,7 @@ async fn rename_in_audit(
         }
         let acted = sql("UPDATE audit_events SET actor = $2 WHERE substr(actor, 1, length($1)) = $1");
         change.run(acted.bind(format!("{name} (").as_str()).bind(left)).await?;
-        // Rules by time and of the firewall name whom they are for.
+        // Schedule and guardrail rules refer to their subjects by name.
         let [old, new] = [name, left].map(|name| Value::from(format!("{kind}:{name}")).to_string());
         let named =
             sql("UPDATE audit_events SET detail = replace(detail, $1, $2) WHERE detail <> replace(detail, $1, $2)");
@@ -84,7 +86,7 @@ async fn rename_in_audit(
     Ok(names)
 }
 
-/// Tags that are the person's address, on any call, or name, on the person's own.
+/// Replaces tags that equal the user's email address on any request, or the user's name on the user's own requests.
 async fn rename_tags(
     change: &mut Change,
     user: [u8; 16],
@@ -101,7 +103,7 @@ async fn rename_tags(
             if !done.insert(tag.clone()) {
                 continue;
             }
-            // Each spelling gets a tag of its own, since two sums must not become of the same.
+            // Each spelling gets a separate tag, because two aggregate rows must not end up with the same dimensions.
             let new = format!("{left} tag {}", row.whole("id")?);
             for table in ["usage_groups", "usage_entries"] {
                 let update =

@@ -1,19 +1,19 @@
-//! Those whom an issuer vouches for, in SQL: their person, their teams, and the key that stands for their tokens.
+//! SQL storage for the subjects of an issuer: their user, their teams and the key that represents their tokens.
 
 use super::audit::Actor;
 use super::keys::{insert_key, replace_hash, update_key};
 use super::linking::{KnownUser, bind_subject, find_or_link, linked_user, retire_key};
-use super::people::{in_the_way, insert, update};
+use super::owners::{in_the_way, insert, update};
 use super::{Store, StoreError, commit, new_id, outbox, rows};
 use crate::db::Change;
 use crate::db::sql::{Query, Row, sql};
 use crate::identity::caller::Tier;
 use crate::identity::delegation::Delegation;
+use crate::identity::federated::{SignInRejection, Vouched};
 use crate::identity::key::{KeyChange, KeyRef, NAME_CHARS_MAX, NewKey, fitting_name};
-use crate::identity::people::{MemberKeys, NewOwner, OwnerChange, OwnerRef};
+use crate::identity::owners::{MemberKeys, NewOwner, OwnerChange, OwnerRef};
 use crate::identity::scopes::{Role, RouteGroup, Scopes};
 use crate::identity::secret::KeyHash;
-use crate::identity::vouched::{SignInRejection, Vouched};
 use ledger::model::{Priority, Scope, ScopeKind};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ impl Store {
     /// Creates or updates the key that represents a subject's tokens. Returns whether the key or its user can have changed.
     pub(in crate::identity) async fn vouch(&self, of: &Vouched) -> Result<bool, StoreError> {
         match self.vouch_once(of).await {
-            // Another node was quicker.
+            // Another node made the change first, so retry.
             Err(StoreError::Conflict { .. } | StoreError::Stale { .. }) => self.vouch_once(of).await,
             done => done,
         }
@@ -64,8 +64,16 @@ impl Store {
                 }
             });
         } else {
-            // Without a team nothing would limit it, and nobody would pay.
-            let unknown = || StoreError::invalid("team", format!("none of {:?} is a team here", of.teams));
+            // Without a team, the program would have no limits and its usage could not be billed.
+            let unknown = || {
+                StoreError::invalid(
+                    "team",
+                    format!(
+                        "None of the teams {:?} exists on this gateway. Ask an admin to create one of them.",
+                        of.teams
+                    ),
+                )
+            };
             holder.team = Some(*teams.first().ok_or_else(unknown)?);
         }
         if known.is_none()
@@ -128,7 +136,7 @@ async fn store_token_key(
     let members = members_of(change, user, team).await?;
     let priority = of.priority().or(members.priority);
     let has_role = user.is_some() && of.role().is_some_and(|role| role != Role::GatewayUser);
-    // A token makes no keys: they would outlive it.
+    // A token cannot create keys, because they would outlive it.
     let scopes = scopes(|group| group != RouteGroup::Own && (has_role || group != RouteGroup::Admin))?;
     let id = match known {
         Some(row) if is_enabled(row)? && has_same_claims(row, of)? && row.optional_bytes("user_id")? == user => {
@@ -175,7 +183,7 @@ pub(super) fn scopes(has: impl Fn(RouteGroup) -> bool) -> Result<Scopes, StoreEr
     Scopes::parse(RouteGroup::ALL.into_iter().filter(|group| has(*group)).map(RouteGroup::as_str))
 }
 
-/// The teams here that an issuer names, in its order, each once.
+/// Returns the IDs of the teams that the claims list, in the same order and without duplicates.
 pub(super) async fn teams(change: &mut Change, of: &Vouched, actor: &Actor) -> Result<Vec<[u8; 16]>, StoreError> {
     let mut found = Vec::new();
     for name in &of.teams {
@@ -193,7 +201,7 @@ pub(super) async fn teams(change: &mut Change, of: &Vouched, actor: &Actor) -> R
                 insert(change, id, &new.checked()?, actor).await?;
                 id
             }
-            // One that was removed does not come back by itself.
+            // A removed team is never recreated automatically.
             _ => continue,
         };
         if !found.contains(&id) {
@@ -218,7 +226,7 @@ pub(super) async fn person(
     let had_role = known.as_ref().map_or(Role::GatewayUser, |user| user.role);
     let needs_team = matches!(of.role().unwrap_or(had_role), Role::GatewayUser | Role::TeamLead);
     if of.names_teams && teams.is_empty() && needs_team {
-        // An access token without the groups claim says nothing about the user's role.
+        // An access token without the groups claim provides no information about the user's role.
         let is_complete = of.is_interactive || !of.teams.is_empty();
         let user = known.filter(|user| is_complete && !user.is_newly_linked).ok_or(SignInRejection::NoTeam)?;
         if had_role != Role::GatewayUser {
@@ -252,7 +260,7 @@ async fn update_user(
     actor: &Actor,
 ) -> Result<(), StoreError> {
     let moves = !teams.is_empty() && user.team.is_none_or(|team| !teams.contains(&team));
-    // Whom an admin made the lead of one team does not lead the next.
+    // A user whom an admin appointed to lead one team does not become the lead of their next team.
     let role = of.role().or((moves && user.role == Role::TeamLead).then_some(Role::GatewayUser));
     // Claims that cannot be ordered against the last change can lower a role, but cannot raise it.
     let is_unordered = age == Ordering::Equal && !user.is_newly_linked;
@@ -310,7 +318,7 @@ async fn set_teams(change: &mut Change, user: [u8; 16], teams: &[[u8; 16]]) -> R
     Ok(())
 }
 
-/// What the team gives keys of its members.
+/// Returns the member key settings of the given team, or otherwise of the user's team.
 pub(super) async fn members_of(
     change: &mut Change,
     user: Option<[u8; 16]>,
@@ -324,7 +332,7 @@ pub(super) async fn members_of(
         .map_or_else(|| Ok(MemberKeys::default()), |row| rows::members(&row))
 }
 
-/// The name, or one with the id behind it where another key has it.
+/// Returns an unused key name. Appends part of the ID if another key already has the name.
 pub(super) async fn free_name(change: &mut Change, name: &str, id: [u8; 16]) -> Result<String, StoreError> {
     let short = fitting_name(name, NAME_CHARS_MAX);
     let taken = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(short.as_str());

@@ -1,6 +1,7 @@
-//! POST requests that carry an Idempotency-Key: done once, answered again.
+//! Idempotency for POST requests with an Idempotency-Key header. A request is executed once, and retries receive the
+//! stored result.
 //!
-//! What is kept of an answer holds no secret: a key in clear is in its maker's first answer only.
+//! Stored results contain no secrets. A plaintext key appears only in the first response to its creator.
 
 use super::{Store, StoreError, commit};
 use crate::db::Change;
@@ -8,10 +9,10 @@ use crate::db::sql::sql;
 use base::clock::wall_us;
 use sha2::{Digest, Sha256};
 
-/// How long an answer is kept.
+/// The time for which a result is kept.
 const KEPT_US: u64 = 24 * 3_600 * 1_000_000;
 
-/// A request that is to be done once.
+/// The identity of an idempotent request, as hashes of its idempotency key and its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Once {
     key: [u8; 32],
@@ -19,7 +20,7 @@ pub struct Once {
 }
 
 impl Once {
-    /// The request of a caller under a key of the caller's choice.
+    /// Identifies a caller's request under an idempotency key that the caller chose.
     pub fn new(caller: &str, key: &str, request: &[u8]) -> Self {
         let mut of_key = Sha256::new();
         of_key.update(caller.as_bytes());
@@ -30,36 +31,38 @@ impl Once {
 }
 
 impl Store {
-    /// The answer that was given already: the id of what was made.
+    /// Returns the stored result of the request, which is the ID of the created object.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] when the key was used for another request.
+    /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request.
     pub(in crate::identity) async fn done(&self, once: &Once) -> Result<Option<String>, StoreError> {
         let query = sql("SELECT request_hash, answer FROM idempotency WHERE key_hash = $1 AND created_at > $2")
             .bind(once.key)
             .bind(wall_us().saturating_sub(KEPT_US));
         let Some(row) = self.database.first(query).await? else { return Ok(None) };
         if row.bytes::<32>("request_hash")? != once.request {
-            let problem = "was used for another request";
-            return Err(StoreError::Conflict { field: "Idempotency-Key", problem });
+            let problem = "This Idempotency-Key was already used for a different request. Use a new key.";
+            return Err(StoreError::Conflict { field: "Idempotency-Key", problem: problem.to_owned() });
         }
         Ok(Some(row.text("answer")?))
     }
 }
 
-/// The answer of a request that was begun and of which nobody knows the end.
+/// The status of a request that has started and whose outcome is unknown.
 const CLAIMED: u64 = 202;
 
 impl Store {
-    /// Claims a request that changes something elsewhere than in the database, before it does; true when it was done
-    /// already.
+    /// Claims a request before it makes a change outside the database. Returns true if the request has already been
+    /// completed.
     ///
     /// # Errors
-    /// [`StoreError::Conflict`] when the key was used for another request, or one whose end nobody knows.
+    /// Returns [`StoreError::Conflict`] if the idempotency key was used for a different request, or for a request with
+    /// an unknown outcome.
     pub(in crate::identity) async fn claim(&self, once: &Once) -> Result<bool, StoreError> {
         if let Some(answer) = self.done(once).await? {
-            let problem = "was begun before and its outcome is unknown: look before you try again with another key";
-            let unknown = StoreError::Conflict { field: "Idempotency-Key", problem };
+            let problem = "An earlier request with this Idempotency-Key has an unknown outcome. Check whether it took effect \
+                 before you retry with a new key.";
+            let unknown = StoreError::Conflict { field: "Idempotency-Key", problem: problem.to_owned() };
             return if answer.is_empty() { Err(unknown) } else { Ok(true) };
         }
         let mut change = self.begin().await?;
@@ -68,22 +71,22 @@ impl Store {
         Ok(false)
     }
 
-    /// Says that a claimed request is done.
+    /// Marks a claimed request as completed.
     pub(in crate::identity) async fn confirm(&self, once: &Once) -> Result<(), StoreError> {
         let update = sql("UPDATE idempotency SET status = 200, answer = 'done' WHERE key_hash = $1");
         self.database.run(update.bind(once.key)).await?;
         Ok(())
     }
 
-    /// Says that a claimed request did nothing.
+    /// Releases the claim on a request that had no effect.
     pub(in crate::identity) async fn unclaim(&self, once: &Once) -> Result<(), StoreError> {
         self.database.run(sql("DELETE FROM idempotency WHERE key_hash = $1").bind(once.key)).await?;
         Ok(())
     }
 }
 
-/// Notes what was made, in the transaction that makes it. Of two at once, the second waits for the first and then
-/// fails on the row.
+/// Records the ID of the created object in the transaction that creates it. If two requests race, the second waits for
+/// the first and then fails on the duplicate row.
 pub(super) async fn note(change: &mut Change, once: Option<&Once>, made: &str) -> Result<(), StoreError> {
     match once {
         Some(once) => insert(change, once, 201, made).await,
@@ -103,8 +106,9 @@ async fn insert(change: &mut Change, once: &Once, status: u64, answer: &str) -> 
     .bind(answer)
     .bind(now);
     if change.run(insert).await? == 0 {
-        let problem = "another request with it is running or was just done: ask again";
-        return Err(StoreError::Conflict { field: "Idempotency-Key", problem });
+        let problem =
+            "Another request with this Idempotency-Key is in progress or has just finished. Retry to get its result.";
+        return Err(StoreError::Conflict { field: "Idempotency-Key", problem: problem.to_owned() });
     }
     Ok(())
 }

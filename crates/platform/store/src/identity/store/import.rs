@@ -1,65 +1,66 @@
-//! People, teams and keys as another source has them, a sheet or another gateway: made and changed in one transaction, all or nothing.
+//! Imports users, teams and keys from an external source, such as a spreadsheet or another gateway. All entries are
+//! created or updated in one transaction.
 
 use super::audit::Actor;
 use super::keys::{insert_key, update_key};
-use super::people::{in_the_way, insert, update};
+use super::owners::{in_the_way, insert, update};
 use super::{Store, StoreError, commit};
 use crate::db::Change;
 use crate::db::sql::sql;
 use crate::identity::key::{KeyChange, KeyRef, NewKey, Source};
-use crate::identity::people::{NewOwner, OwnerChange, OwnerRef};
+use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
 use crate::identity::secret::KeyHash;
 use base::clock::{agreed_us, wall_us};
 use ledger::model::ScopeKind;
 
-/// One of them.
+/// One entry of an import.
 #[derive(Clone, Debug)]
 pub enum Taken {
     /// A user or a team.
     Owner(Box<TakenOwner>),
-    /// A key, whose secret stays what it is.
+    /// A key, which keeps its existing secret.
     Key(Box<TakenKey>),
 }
 
-/// A user or a team that is made, or changed.
+/// A user or team to create or update in an import.
 #[derive(Clone, Debug)]
 pub struct TakenOwner {
-    /// Which of the two.
+    /// The kind of owner: a user or a team.
     pub kind: ScopeKind,
-    /// Its id, also of one that is to be made: what comes behind it may name it.
+    /// The owner's ID. It is also set for a new owner, so that later entries can refer to the owner.
     pub id: [u8; 16],
-    /// Whether it is to be made.
+    /// Whether the owner must be created.
     pub is_new: bool,
-    /// What it is to be.
+    /// The settings to apply.
     pub change: OwnerChange,
-    /// Where it is from.
+    /// The source of the entry.
     pub source: Option<Source>,
 }
 
-/// A key that is made, or changed.
+/// A key to create or update in an import.
 #[derive(Clone, Debug)]
 pub struct TakenKey {
-    /// Its id, also of one that is to be made.
+    /// The key's ID. It is also set for a new key.
     pub id: [u8; 16],
-    /// Of one that is to be made: the hash of its secret, and how people tell it from others.
+    /// The hash of the secret and the display prefix. They are set only for a new key.
     pub secret: Option<(KeyHash, String)>,
-    /// What it is to be. One that is to be made ends when this says so.
+    /// The settings to apply. They also determine the expiration time of a new key.
     pub change: KeyChange,
-    /// Secrets of before, which are good until then.
+    /// The key's earlier secrets with their expiration times.
     pub earlier: Vec<(KeyHash, u64)>,
-    /// Where it is from.
+    /// The source of the entry.
     pub source: Option<Source>,
 }
 
 impl Store {
-    /// What was spent elsewhere of a quota and counts here already: the period that it was spent in, and how much.
+    /// Returns the external spend that has already been counted against a quota, as its period and amount.
     pub(in crate::identity) async fn spent_elsewhere(&self, scope: &str) -> Result<Option<(String, u64)>, StoreError> {
         let query = sql("SELECT period, nano_usd FROM spent_elsewhere WHERE scope = $1").bind(scope);
         let row = self.database.first(query).await?;
         row.map(|row| Ok((row.text("period")?, row.whole("nano_usd")?))).transpose()
     }
 
-    /// Notes that.
+    /// Records the external spend that has been counted against a quota.
     pub(in crate::identity) async fn note_spent_elsewhere(
         &self,
         scope: &str,
@@ -73,7 +74,8 @@ impl Store {
         Ok(())
     }
 
-    /// Makes and changes all of them, if `is_meant` and none is refused; gives those that are, by their places.
+    /// Creates or updates all entries, if `is_meant` is set and no entry is rejected. Returns the errors of the
+    /// rejected entries with their indexes.
     pub(in crate::identity) async fn take_over(
         &self,
         all: &[Taken],
@@ -101,16 +103,17 @@ impl Store {
 }
 
 async fn take_owner(change: &mut Change, owner: &TakenOwner, actor: &Actor) -> Result<(), StoreError> {
-    let (kind, id) = (owner.kind, owner.id);
-    // Postgres goes on behind no row that it refuses: so it is asked before.
+    let kind = owner.kind;
+    let id = owner.id;
+    // Check for conflicts before writing, because PostgreSQL aborts the transaction when it rejects a row.
     let new = owner.change.over(NewOwner::named(kind, ""), wall_us());
     if owner.is_new {
         let new = new.checked()?;
-        free(in_the_way(change, None, &new).await?)?;
+        free(in_the_way(change, None, &new).await?, kind, &new.name)?;
         insert(change, id, &new, actor).await?;
     } else {
         let named = owner.change.name.is_some() || owner.change.email.is_some();
-        free(if named { in_the_way(change, Some(id), &new).await? } else { None })?;
+        free(if named { in_the_way(change, Some(id), &new).await? } else { None }, kind, &new.name)?;
         update(change, kind, &OwnerRef::Id(id), &owner.change, actor).await?;
     }
     let note = sql(match kind {
@@ -127,7 +130,7 @@ async fn take_key(change: &mut Change, key: &TakenKey, actor: &Actor) -> Result<
     if let Some(name) = &key.change.name {
         let named = sql("SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL").bind(name.as_str());
         let other = change.first(named).await?.map(|row| row.bytes::<16>("id")).transpose()?;
-        free(other.filter(|other| *other != key.id).map(|_| "name"))?;
+        free(other.filter(|other| *other != key.id).map(|_| "name"), ScopeKind::Key, name)?;
     }
     if let Some((hash, shown)) = &key.secret {
         let asked = &key.change;
@@ -164,6 +167,6 @@ async fn take_key(change: &mut Change, key: &TakenKey, actor: &Actor) -> Result<
     Ok(())
 }
 
-fn free(taken: Option<&'static str>) -> Result<(), StoreError> {
-    taken.map_or(Ok(()), |field| Err(StoreError::Conflict { field, problem: "another one has it" }))
+fn free(taken: Option<&'static str>, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
+    taken.map_or(Ok(()), |field| Err(StoreError::duplicate(field, kind, name)))
 }

@@ -1,10 +1,10 @@
-//! Keys in SQL.
+//! SQL storage for API keys.
 
 use super::admin_settings::{self, Update};
 use super::audit::{self, Actor, Target};
 use super::rows::{self, Found, LIMIT_COLUMNS};
 use super::{
-    ListPage, Once, PAGE, Store, StoreError, commit, fresh, having, new_id, once, outbox, place, profiles, whose,
+    ListPage, Once, PAGE, Store, StoreError, commit, fresh, having, idempotency, new_id, outbox, place, profiles, whose,
 };
 use crate::db::Change;
 use crate::db::sql::{Query, Row, insertion, sql, sql_among, sql_of};
@@ -21,7 +21,7 @@ use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
 impl Store {
-    /// The keys that have these secrets, in force or not, each in its place.
+    /// Returns the key for each of these hashes, in the same order. Inactive keys are included.
     pub(in crate::identity) async fn find_all(&self, hashes: &[KeyHash]) -> Result<Vec<Option<Found>>, StoreError> {
         let mut found = HashMap::with_capacity(hashes.len());
         let wanted: HashSet<&KeyHash> = hashes.iter().collect();
@@ -43,7 +43,7 @@ impl Store {
         Ok(hashes.iter().map(|hash| found.get(hash).cloned()).collect())
     }
 
-    /// The keys that had these secrets before their last two.
+    /// Returns the keys for which these hashes are earlier secrets, older than the latest two.
     async fn find_earlier(&self, hashes: &[&KeyHash]) -> Result<Vec<(KeyHash, Found)>, StoreError> {
         let text = "SELECT key_hash, key_id, ends_at FROM earlier_secrets WHERE key_hash IN ({})";
         let earlier = self.all(sql_among(text, hashes.iter().map(|hash| hash.0))).await?;
@@ -67,7 +67,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Makes a key: its row, its limits and what the ledger is to get, all or none.
+    /// Creates a key. Its row, its limits and any outbox entries are written in one transaction.
     pub(in crate::identity) async fn create(
         &self,
         new: &NewKey,
@@ -76,15 +76,16 @@ impl Store {
     ) -> Result<(Key, Secret), StoreError> {
         let now = agreed_us();
         new.check(now)?;
-        let (secret, id) = (Secret::generate().map_err(StoreError::Random)?, new_id()?);
+        let secret = Secret::generate().map_err(StoreError::Random)?;
+        let id = new_id()?;
         let mut change = self.begin().await?;
         insert_key(&mut change, id, &secret.hash(), secret.prefix(), new, actor).await?;
-        once::note(&mut change, once, &hex::encode(id)).await?;
+        idempotency::note(&mut change, once, &hex::encode(id)).await?;
         commit(change).await?;
         Ok((self.get(&KeyRef::Id(id)).await?, secret))
     }
 
-    /// The keys that have these hashes now, revoked or not.
+    /// Returns the keys whose current secrets have these hashes, including revoked keys.
     pub(in crate::identity) async fn with_hashes(&self, hashes: &[KeyHash]) -> Result<Vec<(KeyHash, Key)>, StoreError> {
         let mut found = Vec::new();
         for some in hashes.chunks(PAGE as usize) {
@@ -97,12 +98,13 @@ impl Store {
         Ok(found)
     }
 
-    /// The key that people mean. A name means the key in force, else the last one that had it.
+    /// Returns the specified key. A name refers to the active key with that name, or otherwise to the last key that had
+    /// the name.
     pub(in crate::identity) async fn get(&self, which: &KeyRef) -> Result<Key, StoreError> {
         rows::key(&one(self.all(by(which)).await?)?)
     }
 
-    /// One page of keys in the order of their making, as it is asked for.
+    /// Returns the requested page of keys, in creation order.
     pub(in crate::identity) async fn list(
         &self,
         with_revoked: bool,
@@ -119,7 +121,7 @@ impl Store {
         self.all(query).await?.iter().map(rows::key).collect()
     }
 
-    /// One page of keys in force in the order of their hashes, as the snapshot keeps them.
+    /// Returns one page of active keys for the snapshot, ordered by hash.
     pub(in crate::identity) async fn in_force(
         &self,
         after: Option<&KeyHash>,
@@ -141,7 +143,7 @@ impl Store {
             .collect()
     }
 
-    /// Changes a key; gives it, and its secrets' hashes, so that caches can drop them.
+    /// Updates a key. Returns the key and the hashes of its secrets, so that caches can evict them.
     pub(in crate::identity) async fn update(
         &self,
         which: &KeyRef,
@@ -154,8 +156,10 @@ impl Store {
         Ok((self.get(&KeyRef::Id(id)).await?, hashes))
     }
 
-    /// Gives a key a new secret; the one before is good until `until_wall_us`, and those before it until their own ends: whoever loses a new
-    /// secret rotates again, and the one in use is an old one. Where the one before is to end now, so are they.
+    /// Rotates a key's secret. The previous secret stays valid until `until_wall_us`.
+    ///
+    /// Older secrets keep their own expiration times, because a user who loses a new secret rotates again while an
+    /// older secret is still in use. If the previous secret expires immediately, so do all older secrets.
     pub(in crate::identity) async fn rotate(
         &self,
         which: &KeyRef,
@@ -167,11 +171,16 @@ impl Store {
         let secret = Secret::generate().map_err(StoreError::Random)?;
         let mut change = self.begin().await?;
         let row = locked(&mut change, which).await?;
-        let (old, (hash, before)) = (rows::key(&row)?, rows::hashes(&row)?);
+        let old = rows::key(&row)?;
+        let (hash, before) = rows::hashes(&row)?;
         if old.revoked_at.is_some() {
-            return Err(StoreError::Conflict { field: "id", problem: "a revoked key cannot be rotated" });
+            return Err(StoreError::Conflict {
+                field: "id",
+                problem: "This key has been revoked and cannot be rotated. Create a new key instead.".to_owned(),
+            });
         }
-        let (id, version) = (old.caller.key_id, old.version + 1);
+        let id = old.caller.key_id;
+        let version = old.version + 1;
         let before = before.map(|before| Ok::<_, StoreError>((before, row.optional_whole("previous_until")?)));
         let mut hashes = vec![hash];
         if let Some((before, ends_at)) = before.transpose()? {
@@ -206,21 +215,22 @@ impl Store {
         change.run(update).await?;
         let same = KeyChange::default().over(&old, now);
         change.run(metadata(&secret.hash(), &same, version, old.created_at, now)).await?;
-        once::note(&mut change, once, &hex::encode(id)).await?;
+        idempotency::note(&mut change, once, &hex::encode(id)).await?;
         let overlap = json!({ "previous_until": until_wall_us });
         note(&mut change, actor, "key.rotate", id, &old.caller.key_name, &overlap).await?;
         commit(change).await?;
         Ok((self.get(&KeyRef::Id(id)).await?, secret, hashes))
     }
 
-    /// The secrets that a key has, and when it ends, to be revoked in the ledger before the row is.
+    /// Returns a key, including its expiration time, and the hashes of its secrets. They are revoked in the ledger
+    /// before the row is revoked.
     pub(in crate::identity) async fn secrets(&self, which: &KeyRef) -> Result<(Key, Vec<KeyHash>), StoreError> {
         let row = one(self.all(by(which)).await?)?;
         let (hash, previous) = rows::hashes(&row)?;
         Ok((rows::key(&row)?, [Some(hash), previous].into_iter().flatten().collect()))
     }
 
-    /// Takes a key back, for ever; once more changes nothing.
+    /// Permanently revokes a key. The operation is idempotent.
     pub(in crate::identity) async fn revoke(&self, id: [u8; 16], actor: &Actor) -> Result<Key, StoreError> {
         let mut change = self.begin().await?;
         let update = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");
@@ -232,7 +242,7 @@ impl Store {
         self.get(&KeyRef::Id(id)).await
     }
 
-    /// The limits of a tenant, as they are now.
+    /// Returns the current limits of a tenant.
     pub(in crate::identity) async fn limits_of(&self, of: Scope) -> Result<Option<TenantLimits>, StoreError> {
         match of.kind {
             ScopeKind::Key => match self.get(&KeyRef::Id(of.id)).await {
@@ -248,7 +258,7 @@ impl Store {
     }
 }
 
-/// Makes a key with a secret of which only the hash is known.
+/// Inserts a key, given only the hash and the prefix of its secret.
 pub(super) async fn insert_key(
     change: &mut Change,
     id: [u8; 16],
@@ -285,13 +295,14 @@ pub(super) async fn insert_key(
     .bind(new.suspended_at)
     .bind(some(&new.people_by))
     .bind(some(&new.people_profile));
-    change.run(with_access(insert, &new, &settings)).await?;
+    let inserted = change.run(with_access(insert, &new, &settings)).await;
+    inserted.map_err(|error| StoreError::for_write(error, ScopeKind::Key, &new.name))?;
     change.run(metadata(hash, &new, 1, now, now)).await?;
     outbox::limits_changed(change, scope(id), 1).await?;
     note(change, actor, "key.create", id, &new.name, &detail(&new)).await
 }
 
-/// Changes a key; gives its id, and the hashes of its secrets.
+/// Updates a key, and returns its ID and the hashes of its secrets.
 pub(super) async fn update_key(
     change: &mut Change,
     which: &KeyRef,
@@ -300,7 +311,8 @@ pub(super) async fn update_key(
 ) -> Result<([u8; 16], Vec<KeyHash>), StoreError> {
     let now = agreed_us();
     let row = locked(change, which).await?;
-    let (old, hashes) = (rows::key(&row)?, rows::hashes(&row)?);
+    let old = rows::key(&row)?;
+    let hashes = rows::hashes(&row)?;
     fresh(asked.version, old.version)?;
     let mut new = asked.over(&old, now);
     let profile = some(&new.profile).map(str::to_owned);
@@ -335,7 +347,8 @@ pub(super) async fn update_key(
     .bind(new.suspended_at)
     .bind(some(&new.people_by))
     .bind(some(&new.people_profile));
-    change.run(with_access(update, &new, &settings)).await?;
+    let updated = change.run(with_access(update, &new, &settings)).await;
+    updated.map_err(|error| StoreError::for_write(error, ScopeKind::Key, &new.name))?;
     if old.is_of_sign_in() && actor.is_admin() {
         // Tokens that were issued before this change must not undo it.
         change
@@ -383,7 +396,7 @@ pub(super) async fn replace_hash(
     outbox::limits_changed(change, scope(id), key.version + 1).await
 }
 
-/// What a key may do.
+/// Locks a key's row and returns the key's limits.
 pub(super) async fn limits_of(change: &mut Change, id: [u8; 16]) -> Result<Limits, StoreError> {
     Ok(rows::key(&locked(change, &KeyRef::Id(id)).await?)?.limits)
 }
@@ -392,7 +405,7 @@ fn by(which: &KeyRef) -> Query {
     match which {
         KeyRef::Id(id) => keys_where("id = $1").bind(*id),
         KeyRef::Prefix(prefix) => keys_where("key_prefix = $1 LIMIT 2").bind(prefix.as_str()),
-        // Each half has an index of its own.
+        // Each of the two subqueries uses a separate index.
         KeyRef::Name(name) => keys_where("id = coalesce( \
                  (SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NULL), \
                  (SELECT id FROM api_keys WHERE name = $1 AND revoked_at IS NOT NULL ORDER BY created_at DESC LIMIT 1))")
@@ -400,48 +413,55 @@ fn by(which: &KeyRef) -> Query {
     }
 }
 
-/// Keys by a condition that is made of constants.
+/// Returns a query for the keys that match a condition. The condition must be built from constants only.
 pub(super) fn keys_where(condition: &str) -> Query {
     sql_of(format!("SELECT * FROM callers_with_access WHERE {condition}"))
 }
 
-/// A text as it is kept, where an empty one is none.
+/// Trims a string for storage. Returns `None` if the result is empty.
 pub(super) fn some(text: &str) -> Option<&str> {
     Some(text.trim()).filter(|text| !text.is_empty())
 }
 
-/// What a row says of a key. One that cannot be read is no reason to refuse others.
+/// Logs and discards the error of an unreadable row, so that the row does not cause other keys to be rejected.
 fn readable<T>(found: Result<T, StoreError>) -> Option<T> {
-    found.inspect_err(|error| tracing::error!(%error, "a key cannot be used")).ok()
+    found.inspect_err(|error| tracing::error!(%error, "failed to load an API key")).ok()
 }
 
 fn one(mut rows: Vec<Row>) -> Result<Row, StoreError> {
     match rows.len() {
         0 => Err(StoreError::NotFound("key")),
         1 => Ok(rows.remove(0)),
-        _ => Err(StoreError::Conflict { field: "id", problem: "several keys begin like this: use the id" }),
+        _ => Err(StoreError::Conflict {
+            field: "id",
+            problem: "More than one key starts with this prefix. Specify the key by its ID.".to_owned(),
+        }),
     }
 }
 
-/// The row of a key that nobody else can change until this change ends.
+/// Returns a key's row and locks it until the transaction ends.
 pub(super) async fn locked(change: &mut Change, which: &KeyRef) -> Result<Row, StoreError> {
     let row = one(change.all(by(which)).await?)?;
     let id: [u8; 16] = row.bytes("id")?;
-    // An update that changes nothing locks the row in Postgres; SQLite's write lock is taken already.
+    // A no-op update locks the row in PostgreSQL. In SQLite, the transaction already holds the write lock.
     change.run(sql("UPDATE api_keys SET name = name WHERE id = $1").bind(id)).await?;
     one(change.all(by(&KeyRef::Id(id))).await?)
 }
 
-/// A user or a team that a key is given to must be there.
+/// Checks that the key's user, team and end-user profile exist.
 async fn owners_exist(change: &mut Change, key: &NewKey) -> Result<(), StoreError> {
     profiles::exists(change, "people_profile", &key.people_profile).await?;
     if let Some(user) = key.user {
         let query = sql("SELECT id FROM users WHERE id = $1 AND disabled_at IS NULL").bind(user);
-        change.first(query).await?.ok_or_else(|| StoreError::invalid("user", "there is no such user"))?;
+        change.first(query).await?.ok_or_else(|| {
+            StoreError::invalid("user", "The specified user does not exist. Run `gateway user list` to see all users.")
+        })?;
     }
     if let Some(team) = key.team {
         let query = sql("SELECT id FROM teams WHERE id = $1 AND disabled_at IS NULL").bind(team);
-        change.first(query).await?.ok_or_else(|| StoreError::invalid("team", "there is no such team"))?;
+        change.first(query).await?.ok_or_else(|| {
+            StoreError::invalid("team", "The specified team does not exist. Create it with `gateway team create NAME`.")
+        })?;
     }
     Ok(())
 }

@@ -2,14 +2,14 @@
 
 use super::audit::{self, Actor, Target};
 use super::keys::{keys_where, replace_hash};
-use super::people::update;
+use super::owners::update;
 use super::{Store, StoreError, commit, outbox, rows};
 use crate::db::Change;
 use crate::db::sql::{Row, sql};
-use crate::identity::people::{Owner, OwnerChange, OwnerRef};
+use crate::identity::federated::{SignInRejection, Vouched};
+use crate::identity::owners::{Owner, OwnerChange, OwnerRef};
 use crate::identity::scopes::Role;
 use crate::identity::secret::{KeyHash, Secret};
-use crate::identity::vouched::{SignInRejection, Vouched};
 use base::clock::agreed_us;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::json;
@@ -101,7 +101,8 @@ pub(super) async fn find_or_link(
         }
         let is_outside_team = claims.names_teams && user.team.is_none_or(|team| !teams.contains(&team));
         if has_other_role || is_outside_team {
-            // A lead can enter any address, so the address links only a plain member of her team. Others get a user of their own.
+            // A lead can enter any address, so the address links only a regular member of the lead's team. Anyone else
+            // gets a separate user.
             if !claims.may_be_new {
                 return Err(unknown.into());
             }
@@ -119,7 +120,8 @@ pub(super) async fn find_or_link(
     Ok(Some(KnownUser { is_newly_linked: true, ..user }))
 }
 
-/// Stores the link. A removed user gives it up to the user that an admin created in its place.
+/// Stores the link. If the subject was linked to a removed user, the link moves to the user that an admin created as a
+/// replacement.
 pub(super) async fn bind_subject(change: &mut Change, user: [u8; 16], claims: &Vouched) -> Result<(), StoreError> {
     let subject = hex::encode(claims.hash().0);
     for text in [
@@ -131,7 +133,8 @@ pub(super) async fn bind_subject(change: &mut Change, user: [u8; 16], claims: &V
     Ok(())
 }
 
-/// Fixes the role and team of keys that existed before the link, because the person who signs in did not create them.
+/// Freezes the role and team of keys that existed before the link, because the user who signs in did not create them.
+///
 /// A key that an admin created keeps following its user, unless the link itself gives the user a role or a team.
 async fn freeze_keys(
     change: &mut Change,
@@ -154,7 +157,7 @@ async fn freeze_keys(
     outbox::raise_version(change, Scope { kind: ScopeKind::User, id: user.id }).await
 }
 
-/// Revokes a key of sign-ins or tokens and frees its hash, so that the same subject can get a new key.
+/// Revokes a sign-in or token key and frees its hash, so that the same subject can get a new key.
 pub(super) async fn retire_key(change: &mut Change, id: [u8; 16], actor: &Actor) -> Result<(), StoreError> {
     replace_hash(change, id, &Secret::generate().map_err(StoreError::Random)?.hash(), actor, "key.revoke").await?;
     let revoke = sql("UPDATE api_keys SET revoked_at = $2 WHERE id = $1 AND revoked_at IS NULL");

@@ -1,58 +1,62 @@
-//! Keys, users and teams in SQL: the durable layer, the only one that makes, changes and revokes them.
+//! SQL storage for keys, users and teams. This is the durable layer, and the only layer that creates, updates and
+//! revokes them.
 //!
-//! Every change is one transaction: the row, what the ledger is still to get of it, and who did it.
+//! Every change is one transaction that writes the row, the outbox entry for the ledger and the audit event.
 
 mod access;
 mod admin_settings;
 mod audit;
 mod budgeted_keys;
-mod day_use;
-mod extras;
-mod forget;
+mod daily_usage;
+mod erasure;
+mod federated;
+mod idempotency;
+mod import;
 mod keys;
 mod linking;
 mod model_quotas;
-mod once;
 mod outbox;
+mod owners;
 mod payers;
-mod people;
 mod prices;
 mod profiles;
+mod quota_increases;
 mod rows;
 mod sign_ins;
-mod taking_over;
-mod vouched;
 
 pub use audit::OutsideChange;
 pub use audit::{Actor, AuditEvent};
-pub use day_use::DayUse;
-pub use extras::Extra;
+pub use daily_usage::DayUse;
+pub use idempotency::Once;
+pub use import::{Taken, TakenKey, TakenOwner};
 pub use model_quotas::ModelsOwner;
-pub use once::Once;
 pub use outbox::{LedgerChange, OutboxRow};
 pub use prices::{ListPriceSetting, StoredPrice};
 pub use profiles::Profile;
+pub use quota_increases::Extra;
 pub(super) use rows::Found;
-pub use taking_over::{Taken, TakenKey, TakenOwner};
 
 use crate::db::sql::{Query, Row, Value, sql};
 use crate::db::{Change, Database};
-use crate::identity::vouched::SignInRejection;
+use crate::identity::federated::SignInRejection;
+use ledger::model::ScopeKind;
 use sqlx::error::ErrorKind;
 use std::time::Duration;
 
-/// Rows on one page of a list.
+/// The maximum number of rows on one page of a list.
 pub const PAGE: u32 = 500;
 
-/// Where a page of what has an id begins: behind what was made then and has this id.
+/// A pagination cursor: the creation time and the ID of the item after which a page starts.
 type Place = (u64, [u8; 16]);
 
-/// The place before everything. Pages begin behind a place, the first one too, since a condition that may be absent keeps databases from
-/// using an index.
+/// The cursor that precedes all items. The first page also uses a cursor, because an optional condition would prevent
+/// databases from using an index.
 const BEGINNING: Place = (0, [0; 16]);
 
-/// The condition that a name has a part in it, in any letter case as far as the database knows letters, with its two values; the first is
-/// parameter 4. None without a part, so that an index is used.
+/// Returns the SQL condition that a name contains `part`, and its two values, starting at parameter 4.
+///
+/// The match ignores case as far as the database supports it. The condition is empty if `part` is empty, so that an
+/// index can be used.
 fn having(part: &str) -> (&'static str, Vec<Value>) {
     if part.is_empty() {
         return ("", Vec::new());
@@ -62,57 +66,57 @@ fn having(part: &str) -> (&'static str, Vec<Value>) {
     ("AND (lower(name) LIKE $4 ESCAPE '!' OR name LIKE $5 ESCAPE '!') ", values.into())
 }
 
-/// What is asked for of a list.
+/// The cursor and filters of a list request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListPage {
-    /// Those that were made behind this one only.
+    /// If set, only items created after the item with this ID are listed.
     pub after: Option<[u8; 16]>,
-    /// What their names have in them.
+    /// A substring that names must contain.
     pub part: String,
-    /// The team whose they are; none for everybody's.
+    /// If set, only items that belong to this team are listed.
     pub team: Option<[u8; 16]>,
-    /// The user whose they are.
+    /// If set, only items that belong to this user are listed.
     pub user: Option<[u8; 16]>,
 }
 
 impl ListPage {
-    /// All that were made behind one.
+    /// Returns an unfiltered request for the items created after `after`.
     pub fn behind(after: Option<[u8; 16]>) -> Self {
         Self { after, ..Self::default() }
     }
 }
 
-/// The condition that something is of a team or a user, if one is asked for, with its value behind the others; three parameters stand before
-/// those.
+/// Returns the SQL condition that `column` equals a team or user ID, if an ID is given, and appends the ID to `values`.
+/// Three parameters precede those in `values`.
 fn whose(column: &str, id: Option<[u8; 16]>, values: &mut Vec<Value>) -> String {
     let Some(id) = id else { return String::new() };
     values.push(Value::from(id));
     format!("AND {column} = ${} ", 3 + values.len())
 }
 
-/// Why the store does not do what it was asked.
+/// An error from an operation on the key database.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// A field does not hold what it must.
-    #[error("{field}: {problem}")]
+    /// A field has an invalid value.
+    #[error("{problem}")]
     Invalid {
-        /// Which field.
+        /// The name of the invalid field.
         field: &'static str,
-        /// What is wrong with it.
+        /// The message that describes the problem.
         problem: String,
     },
-    /// It would clash with what is there.
-    #[error("{field}: {problem}")]
+    /// The change conflicts with existing data.
+    #[error("{problem}")]
     Conflict {
-        /// Which field.
+        /// The name of the conflicting field.
         field: &'static str,
-        /// With what it clashes.
-        problem: &'static str,
+        /// The message that describes the conflict.
+        problem: String,
     },
-    /// Somebody else has changed it meanwhile.
-    #[error("version: is stale, somebody else changed it meanwhile; the present one is {now}")]
+    /// Another request has changed the object in the meantime.
+    #[error("This object was changed by another request and is now at version {now}. Reload it and try again.")]
     Stale {
-        /// The present version.
+        /// The object's current version.
         now: u64,
     },
     /// A sign-in or a token is rejected.
@@ -121,36 +125,60 @@ pub enum StoreError {
     /// The actor's role does not allow the change.
     #[error("{0}")]
     Forbidden(String),
-    /// There is no such thing.
+    /// The object does not exist.
     #[error("{0} not found")]
     NotFound(&'static str),
-    /// Too many reports are being made.
-    #[error("{running} reports are being made and {waiting} wait: ask again in {} s", retry_after.as_secs())]
+    /// Too many reports are in progress.
+    #[error("Too many reports are in progress ({running} running, {waiting} queued). Try again in {} s.", retry_after.as_secs())]
     Busy {
-        /// Those that run.
+        /// The number of running reports.
         running: usize,
-        /// Those that wait.
+        /// The number of queued reports.
         waiting: usize,
-        /// When there may be room.
+        /// The suggested delay before a retry.
         retry_after: Duration,
     },
-    /// The database does not answer; nothing was changed.
-    #[error("the key store does not answer: {0}")]
+    /// The database is unavailable. Nothing was changed.
+    #[error("the key database is unavailable: {0}")]
     Down(#[source] sqlx::Error),
-    /// The database broke off while it committed.
-    #[error("the key store broke off, the change may or may not be there: {0}")]
+    /// The connection was lost during the commit, so the outcome is unknown.
+    #[error("the connection to the key database was lost, so the change may or may not have been saved: {0}")]
     Indeterminate(#[source] sqlx::Error),
-    /// A row holds what we never write.
-    #[error("the key store holds a row that cannot be read: {0}")]
+    /// A row contains a value that the gateway never writes.
+    #[error("the key database contains an invalid row: {0}")]
     Corrupt(String),
-    /// The system has no randomness to give.
-    #[error("no randomness: {0}")]
+    /// The system's random number generator failed.
+    #[error("failed to generate random bytes: {0}")]
     Random(#[source] std::io::Error),
 }
 
 impl StoreError {
     pub(super) fn invalid(field: &'static str, problem: impl Into<String>) -> Self {
         Self::Invalid { field, problem: problem.into() }
+    }
+
+    /// Returns the error for a key, user or team whose `field` has a value that is already in use.
+    fn duplicate(field: &'static str, kind: ScopeKind, name: &str) -> Self {
+        let subject = match kind {
+            ScopeKind::Key => "An API key",
+            ScopeKind::User => "A user",
+            ScopeKind::Team => "A team",
+            ScopeKind::Session => "A session",
+        };
+        let problem = match field {
+            "name" => format!("{subject} named \"{name}\" already exists."),
+            "email" => format!("{subject} with this email address already exists."),
+            _ => format!("{subject} with this ID already exists."),
+        };
+        Self::Conflict { field, problem }
+    }
+
+    /// Converts the error from writing a key, user or team, and names the object if it is a duplicate.
+    fn for_write(error: sqlx::Error, kind: ScopeKind, name: &str) -> Self {
+        match taken(&error) {
+            Some(field) => Self::duplicate(field, kind, name),
+            None => error.into(),
+        }
     }
 }
 
@@ -163,7 +191,7 @@ impl From<SignInRejection> for StoreError {
 impl From<sqlx::Error> for StoreError {
     fn from(error: sqlx::Error) -> Self {
         if let Some(field) = taken(&error) {
-            return Self::Conflict { field, problem: "another one has it" };
+            return Self::Conflict { field, problem: format!("An object with the same `{field}` already exists.") };
         }
         match error {
             sqlx::Error::ColumnDecode { .. } | sqlx::Error::ColumnNotFound(_) => Self::Corrupt(error.to_string()),
@@ -172,7 +200,7 @@ impl From<sqlx::Error> for StoreError {
     }
 }
 
-/// The field whose value another row has already.
+/// Returns the field that caused a unique constraint violation, if the error is such a violation.
 fn taken(error: &sqlx::Error) -> Option<&'static str> {
     let error = error.as_database_error().filter(|error| error.kind() == ErrorKind::UniqueViolation)?;
     // Postgres names the index (users_email), SQLite the column (users.email).
@@ -180,7 +208,7 @@ fn taken(error: &sqlx::Error) -> Option<&'static str> {
     Some(["email", "name"].into_iter().find(|field| place.contains(field)).unwrap_or("id"))
 }
 
-/// Keys, users and teams in a database.
+/// The database-backed store of keys, users and teams.
 #[derive(Clone, Debug)]
 pub(super) struct Store {
     database: Database,
@@ -204,11 +232,12 @@ impl Store {
     }
 }
 
-/// The place behind which a page begins; `made` finds when something was made.
+/// Returns the cursor after which a page starts. `made` is the query for an item's creation time.
 async fn place(store: &Store, made: &'static str, after: Option<[u8; 16]>) -> Result<Place, StoreError> {
     let Some(id) = after else { return Ok(BEGINNING) };
     let row = store.database.first(sql(made).bind(id)).await?;
-    let row = row.ok_or_else(|| StoreError::invalid("after", "must be an id of the page before"))?;
+    let row =
+        row.ok_or_else(|| StoreError::invalid("after", "`after` must be the ID of an item on the previous page."))?;
     Ok((row.whole("created_at")?, id))
 }
 
@@ -216,7 +245,7 @@ async fn commit(change: Change) -> Result<(), StoreError> {
     change.commit().await.map_err(StoreError::Indeterminate)
 }
 
-/// Fails when what is to be changed is no longer what its changer saw.
+/// Returns an error if an expected version is given and differs from the current version.
 fn fresh(asked: Option<u64>, now: u64) -> Result<(), StoreError> {
     match asked {
         Some(version) if version != now => Err(StoreError::Stale { now }),

@@ -1,26 +1,26 @@
-//! Quotas for some models in SQL: a column of their key, user or team, whose version they share.
+//! SQL storage for per-model quotas. They are a column of their key, user or team, and share its version.
 
 use super::audit::{self, Actor, Target};
 use super::{Store, StoreError, admin_settings, commit, outbox, rows};
 use crate::db::Change;
 use crate::db::sql::sql_of;
+use crate::format;
 use crate::identity::limits::Limits;
 use crate::identity::limits::LimitsChange;
 use crate::identity::model_quotas;
 use crate::identity::scopes::Role;
-use crate::written;
 use base::clock::wall_us;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::json;
 
-/// Whose a scope of models is.
+/// The owner of a per-model quota scope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModelsOwner {
-    /// The key, user or team.
+    /// The key, user or team that owns the quotas.
     pub scope: Scope,
-    /// Its name.
+    /// The owner's name.
     pub name: String,
-    /// The models.
+    /// The models to which the quotas apply.
     pub models: Vec<String>,
 }
 
@@ -42,9 +42,9 @@ impl Store {
     ) -> Result<(), StoreError> {
         let table = table(of.kind);
         let mut change = self.begin().await?;
-        // An update that changes nothing locks the row.
+        // A no-op update locks the row.
         let lock = sql_of(format!("UPDATE {table} SET name = name WHERE id = $1 RETURNING name, model_quotas"));
-        let row = change.first(lock.bind(of.id)).await?.ok_or(StoreError::NotFound(written::kind(of.kind)))?;
+        let row = change.first(lock.bind(of.id)).await?.ok_or(StoreError::NotFound(format::kind(of.kind)))?;
         let mut all = rows::model_quotas(&row, "")?;
         let [old, new] = model_quotas::set(&mut all, of, models, asked, wall_us())?;
         if of.kind != ScopeKind::Team {
@@ -57,12 +57,12 @@ impl Store {
         if let Some(before) = detail.get_mut("before") {
             before["models"] = models.into();
         }
-        let target = Target { kind: "quota", id: &written::scope(of), name: &row.text("name")? };
+        let target = Target { kind: "quota", id: &format::scope(of), name: &row.text("name")? };
         audit::note(&mut change, actor, "quota.set", target, &detail).await?;
         commit(change).await
     }
 
-    /// None where those quotas are gone.
+    /// Returns the owner of a per-model quota scope, or `None` if those quotas no longer exist.
     pub(in crate::identity) async fn owner_of_models(&self, of: Scope) -> Result<Option<ModelsOwner>, StoreError> {
         let [first, last] = of.owner_ids();
         let query =
@@ -89,7 +89,7 @@ async fn record_origin(
     let table = table(owner.kind);
     let role = if owner.kind == ScopeKind::User { "role" } else { "CAST(NULL AS TEXT) AS role" };
     let query = sql_of(format!("SELECT admin_settings, suspended_at, {role} FROM {table} WHERE id = $1"));
-    let row = change.first(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(written::kind(owner.kind)))?;
+    let row = change.first(query.bind(owner.id)).await?.ok_or(StoreError::NotFound(format::kind(owner.kind)))?;
     let mut settings = admin_settings::read(&row, "suspended_at")?;
     let prefix = format!("{}\n", model_quotas::normalize(models).join("\n"));
     if actor.is_lead() {

@@ -1,42 +1,43 @@
-//! What the ledger is still to get: written beside each change, taken out by the leader once the ledger has it.
+//! The outbox of changes to deliver to the ledger. An entry is written together with each change, and the leader
+//! deletes it once the ledger has the change.
 
 use super::{Store, StoreError};
 use crate::db::Change;
 use crate::db::sql::sql;
+use crate::format;
 use crate::identity::secret::KeyHash;
-use crate::written;
 use base::clock::agreed_us;
 use ledger::model::{Scope, ScopeKind};
 
-/// Rows of each kind that the leader takes at once.
+/// The maximum number of rows of each kind that the leader reads in one batch.
 const BATCH: u64 = 200;
 
-/// Something that the ledger is to get.
+/// A change that is waiting to be delivered to the ledger.
 #[derive(Clone, Debug)]
 pub struct OutboxRow {
-    /// Its number.
+    /// The ID of the outbox row.
     pub id: u64,
-    /// What it is.
+    /// The change to deliver.
     pub what: LedgerChange,
 }
 
-/// What the ledger gets.
+/// A change that the ledger must receive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LedgerChange {
     /// The limits of a tenant have changed.
     Limits(Scope),
-    /// A secret of a key ends.
+    /// A key's secret has become invalid.
     Ended(KeyHash),
 }
 
 pub(super) async fn limits_changed(change: &mut Change, scope: Scope, version: u64) -> Result<(), StoreError> {
     if version == 1 {
-        // Nobody can know older ones.
+        // A new tenant has no older limits that could be cached.
         return Ok(());
     }
     let insert =
         sql("INSERT INTO outbox (kind, scope_kind, scope_id, version, created_at) VALUES ('limits', $1, $2, $3, $4)")
-            .bind(written::kind(scope.kind))
+            .bind(format::kind(scope.kind))
             .bind(scope.id)
             .bind(version)
             .bind(agreed_us());
@@ -44,7 +45,7 @@ pub(super) async fn limits_changed(change: &mut Change, scope: Scope, version: u
     Ok(())
 }
 
-/// Has every node read a key, a user or a team anew.
+/// Increments the version of a key, user or team, so that every node reloads it.
 pub(super) async fn raise_version(change: &mut Change, scope: Scope) -> Result<(), StoreError> {
     let raise = sql(match scope.kind {
         ScopeKind::Team => "UPDATE teams SET version = version + 1 WHERE id = $1 RETURNING version",
@@ -54,11 +55,11 @@ pub(super) async fn raise_version(change: &mut Change, scope: Scope) -> Result<(
              RETURNING version"
         }
     });
-    let row = change.first(raise.bind(scope.id)).await?.ok_or(StoreError::NotFound(written::kind(scope.kind)))?;
+    let row = change.first(raise.bind(scope.id)).await?.ok_or(StoreError::NotFound(format::kind(scope.kind)))?;
     limits_changed(change, scope, row.whole("version")?).await
 }
 
-/// Has the ledger refuse a secret from `due_wall_us` on.
+/// Schedules the revocation of a secret in the ledger at `due_wall_us`.
 pub(super) async fn ends(
     change: &mut Change,
     key: [u8; 16],
@@ -76,9 +77,9 @@ pub(super) async fn ends(
 }
 
 impl Store {
-    /// What is due, the oldest first, and secrets that end before limits that change.
+    /// Returns the entries that are due, oldest first, with revocations before limit changes.
     pub(in crate::identity) async fn outbox(&self) -> Result<Vec<OutboxRow>, StoreError> {
-        // Each half is read in the order of an index: what is due later, which may be much, is not looked at.
+        // Each subquery follows an index, so it does not scan the potentially many entries that are due later.
         let query = sql("SELECT * FROM (SELECT id, kind, scope_kind, scope_id, key_hash FROM outbox \
                          WHERE due_at > 0 AND due_at <= $1 ORDER BY due_at, id LIMIT $2) AS ended UNION ALL \
                          SELECT * FROM (SELECT id, kind, scope_kind, scope_id, key_hash FROM outbox \
@@ -100,7 +101,7 @@ impl Store {
             .collect()
     }
 
-    /// Takes out what the ledger has.
+    /// Deletes an entry that the ledger has received.
     pub(in crate::identity) async fn remove_outbox_row(&self, id: u64) -> Result<(), StoreError> {
         self.database.run(sql("DELETE FROM outbox WHERE id = $1").bind(id)).await?;
         Ok(())

@@ -1,18 +1,18 @@
-//! Users and teams in SQL.
+//! SQL storage for users and teams.
 
 use super::admin_settings::{self, Update};
 use super::audit::{self, Actor, Target};
 use super::keys::some;
 use super::rows::{self, LIMIT_COLUMNS};
 use super::{
-    ListPage, Once, PAGE, Store, StoreError, commit, fresh, having, new_id, once, outbox, place, profiles, whose,
+    ListPage, Once, PAGE, Store, StoreError, commit, fresh, having, idempotency, new_id, outbox, place, profiles, whose,
 };
 use crate::db::Change;
 use crate::db::sql::{Query, Row, insertion, sql, sql_among, sql_of};
+use crate::format;
 use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::people::{MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
+use crate::identity::owners::{MemberKeys, NewOwner, Owner, OwnerChange, OwnerRef};
 use crate::identity::scopes::Role;
-use crate::written;
 use base::clock::{agreed_us, wall_us};
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ static TEAMS: LazyLock<String> = LazyLock::new(|| {
 });
 
 impl Store {
-    /// The names of keys, users and teams, as far as they have one.
+    /// Returns the names of these keys, users and teams. Scopes without a name are omitted.
     pub(in crate::identity) async fn names(&self, of: &[Scope]) -> Result<BTreeMap<Scope, String>, StoreError> {
         let mut names = BTreeMap::new();
         for (kind, text) in [
@@ -64,12 +64,13 @@ impl Store {
         let mut change = self.begin().await?;
         let id = new_id()?;
         insert(&mut change, id, &new, actor).await?;
-        once::note(&mut change, once, &hex::encode(id)).await?;
+        idempotency::note(&mut change, once, &hex::encode(id)).await?;
         commit(change).await?;
         self.owner(new.kind, &OwnerRef::Id(id)).await
     }
 
-    /// Makes all of these users, if `is_meant` and none of them is refused; gives those that are, by their numbers.
+    /// Creates all of these users if `is_meant` is set and none of them is rejected. Returns the errors of the rejected
+    /// users with their numbers.
     pub(in crate::identity) async fn create_users(
         &self,
         new: Vec<(usize, NewOwner)>,
@@ -79,12 +80,12 @@ impl Store {
         let mut change = self.begin().await?;
         let mut refused = Vec::new();
         for (at, new) in new {
-            // Those before are in the way, too, so that a name that is there twice is found. Postgres goes on behind no row that it
-            // refuses: so it is asked before.
+            // Check for conflicts before inserting, because PostgreSQL aborts the transaction when it rejects a row.
+            // The check also sees earlier users of this batch, so it finds duplicate names.
             let made = match new.checked() {
                 Ok(new) => match in_the_way(&mut change, None, &new).await? {
                     None => insert(&mut change, new_id()?, &new, actor).await,
-                    Some(field) => Err(StoreError::Conflict { field, problem: "another one has it" }),
+                    Some(field) => Err(StoreError::duplicate(field, new.kind, &new.name)),
                 },
                 Err(error) => Err(error),
             };
@@ -100,7 +101,7 @@ impl Store {
         Ok(refused)
     }
 
-    /// The teams that may pay for what a user asks, the present one first.
+    /// Returns the teams to which a user can bill requests, starting with the user's current team.
     pub(in crate::identity) async fn teams_of(&self, user: [u8; 16]) -> Result<Vec<([u8; 16], String)>, StoreError> {
         let query = sql(
             "SELECT t.id, t.name FROM teams AS t JOIN users AS u ON u.id = $1 WHERE t.disabled_at IS NULL AND (t.id = u.team_id \
@@ -151,7 +152,7 @@ impl Store {
         self.owner(kind, &OwnerRef::Id(id)).await
     }
 
-    /// Removes a user or a team, for ever: none of its keys is good any more.
+    /// Permanently removes a user or a team, which invalidates all of its keys.
     pub(in crate::identity) async fn remove(&self, scope: Scope, name: &str, actor: &Actor) -> Result<(), StoreError> {
         let query = match scope.kind {
             ScopeKind::Team => {
@@ -193,12 +194,12 @@ pub(super) async fn insert(change: &mut Change, id: [u8; 16], new: &NewOwner, ac
         let settings = admin_settings::initial(&new.restrictions(), actor);
         insert = insert.bind(settings.encode().as_str()).bind(actor.stored_role().as_str());
     }
-    change.run(insert).await?;
+    change.run(insert).await.map_err(|error| StoreError::for_write(error, new.kind, &new.name))?;
     set_limits(change, scope, &limits, 1).await?;
     note(change, actor, "create", scope, &new.name, &detail(new)).await
 }
 
-/// Changes a user or a team; gives its id.
+/// Updates a user or a team and returns its ID.
 pub(super) async fn update(
     change: &mut Change,
     kind: ScopeKind,
@@ -230,7 +231,8 @@ pub(super) async fn update(
     });
     let update = update.bind(old.scope.id).bind(old.version).bind(new.name.as_str()).bind(wall_us());
     let update = update.bind(profile.as_deref()).bind(new.suspended_at).bind(some(&new.tag));
-    untouched(change.run(with_person(update, &new)).await?, old.version)?;
+    let updated = change.run(with_person(update, &new)).await;
+    untouched(updated.map_err(|error| StoreError::for_write(error, kind, &new.name))?, old.version)?;
     if kind == ScopeKind::User {
         record_origin(change, &old, &new, asked, actor).await?;
     }
@@ -270,18 +272,19 @@ async fn record_origin(
     Ok(())
 }
 
-/// What a user or a team may do.
+/// Returns the limits of a user or a team.
 pub(super) async fn limits_of(change: &mut Change, kind: ScopeKind, id: [u8; 16]) -> Result<Limits, StoreError> {
     Ok(rows::person(kind, &one(change.all(by(kind, &OwnerRef::Id(id))).await?, kind)?)?.limits)
 }
 
-/// Binds what only users have, or only teams, behind all else.
+/// Binds the user-specific or team-specific values after all other values.
 fn with_person(query: Query, new: &NewOwner) -> Query {
     match new.kind {
         ScopeKind::Team => {
             let MemberKeys { profile, models, priority, most } = &new.members;
             let list = |names: &Vec<String>| (!names.is_empty()).then(|| Value::from(names.clone()).to_string());
-            let (models, regions) = (list(models), list(&new.regions));
+            let models = list(models);
+            let regions = list(&new.regions);
             query
                 .bind(some(profile))
                 .bind(models.as_deref())
@@ -294,7 +297,7 @@ fn with_person(query: Query, new: &NewOwner) -> Query {
     }
 }
 
-/// The field of a user or a team that another one has.
+/// Returns the field whose value another user or team already has, if any.
 pub(super) async fn in_the_way(
     change: &mut Change,
     id: Option<[u8; 16]>,
@@ -313,7 +316,8 @@ pub(super) async fn in_the_way(
     Ok(addressed.map_or(Ok(false), is_other)?.then_some("email"))
 }
 
-/// Whoever was removed gives its name away when another one is to have it, and is `NAME (removed ID)` in reports from then on.
+/// Frees a name that belongs to a removed user or team so that it can be reused. The removed owner appears as
+/// `NAME (removed ID)` in reports from then on.
 async fn free_name(change: &mut Change, kind: ScopeKind, name: &str) -> Result<(), StoreError> {
     let (find, rename) = match kind {
         ScopeKind::Team => (
@@ -341,7 +345,7 @@ fn by(kind: ScopeKind, which: &OwnerRef) -> Query {
     match which {
         OwnerRef::Id(id) => sql_of(format!("{select} WHERE id = $1")).bind(*id),
         OwnerRef::Email(email) if kind == ScopeKind::User => {
-            // The address wins: a team lead can give a user any name.
+            // An email address takes precedence over a name, because a team lead can give a user any name.
             let order = "ORDER BY CASE WHEN email = $1 THEN 0 ELSE 1 END";
             sql_of(format!("{select} WHERE email = $1 OR name = $1 {order} LIMIT 1")).bind(email.as_str())
         }
@@ -350,10 +354,10 @@ fn by(kind: ScopeKind, which: &OwnerRef) -> Query {
 }
 
 fn one(mut rows: Vec<Row>, kind: ScopeKind) -> Result<Row, StoreError> {
-    if rows.is_empty() { Err(StoreError::NotFound(written::kind(kind))) } else { Ok(rows.remove(0)) }
+    if rows.is_empty() { Err(StoreError::NotFound(format::kind(kind))) } else { Ok(rows.remove(0)) }
 }
 
-/// Of two who change a row at once, one sees that nothing was left to change.
+/// Returns a `Stale` error if an update affected no rows, which means that a concurrent update came first.
 fn untouched(rows: u64, version: u64) -> Result<(), StoreError> {
     if rows == 0 { Err(StoreError::Stale { now: version + 1 }) } else { Ok(()) }
 }
@@ -364,12 +368,14 @@ async fn team_exists(change: &mut Change, team: Option<[u8; 16]>) -> Result<(), 
     change
         .first(query)
         .await?
-        .ok_or_else(|| StoreError::invalid("team", "there is no such team: make it first"))
+        .ok_or_else(|| {
+            StoreError::invalid("team", "The specified team does not exist. Create it with `gateway team create NAME`.")
+        })
         .map(drop)
 }
 
 async fn set_limits(change: &mut Change, scope: Scope, limits: &Limits, version: u64) -> Result<(), StoreError> {
-    let kind = written::kind(scope.kind);
+    let kind = format::kind(scope.kind);
     let delete = sql("DELETE FROM tenant_limits WHERE scope_kind = $1 AND scope_id = $2");
     change.run(delete.bind(kind).bind(scope.id)).await?;
     let insert = insertion("tenant_limits", &["scope_kind, scope_id", &LIMIT_COLUMNS].join(", "));
@@ -385,7 +391,7 @@ async fn note(
     name: &str,
     detail: &Value,
 ) -> Result<(), StoreError> {
-    let kind = written::kind(scope.kind);
+    let kind = format::kind(scope.kind);
     let target = Target { kind, id: &hex::encode(scope.id), name };
     audit::note(change, actor, &format!("{kind}.{did}"), target, detail).await
 }

@@ -1,18 +1,18 @@
-//! People whom requests name, and teams that requests choose, in SQL.
+//! SQL storage for the end users and the billing teams that requests specify.
 
 use super::audit::Actor;
-use super::people::{in_the_way, insert};
+use super::owners::{in_the_way, insert};
 use super::{Store, StoreError, commit, rows};
 use crate::db::sql::sql;
 use crate::identity::key::{NAME_CHARS_MAX, fitting_name};
-use crate::identity::people::{NewOwner, Owner};
+use crate::identity::owners::{NewOwner, Owner};
 use ledger::model::{Scope, ScopeKind};
 
-/// So much of its key's name stands behind that of a person.
+/// The maximum number of characters of a key's name that are appended to an end user's name.
 const KEY_CHARS_MAX: usize = 16;
 
 impl Store {
-    /// The person whom a key's requests call so, who is made where there is none yet.
+    /// Returns the end user with this name in a key's requests, and creates the user if necessary.
     pub(in crate::identity) async fn named_person(
         &self,
         person: Scope,
@@ -23,7 +23,7 @@ impl Store {
             return Ok(Some(known));
         }
         match self.make_person(person, key, name).await {
-            // With a conflict another request was quicker.
+            // A conflict means that another request created the user first.
             Ok(()) | Err(StoreError::Conflict { .. }) => self.find_owner(person).await,
             Err(error) => Err(error),
         }
@@ -34,7 +34,7 @@ impl Store {
         let of_key = sql("SELECT name, key_prefix, team_id, people_profile FROM api_keys WHERE id = $1").bind(key);
         let row = change.first(of_key).await?.ok_or(StoreError::NotFound("key"))?;
         let key_name = row.text("name")?;
-        // The key stands in the name: who has one here is somebody else, whatever a request says.
+        // Include the key in the name, so that a request cannot take the name of a regular user.
         let with = |end: &str| format!("{} ({end})", fitting_name(name, NAME_CHARS_MAX - 3 - end.chars().count()));
         let mut new = NewOwner {
             team: row.optional_bytes("team_id")?,
@@ -50,7 +50,8 @@ impl Store {
         commit(change).await
     }
 
-    /// The team of that name or id, if it may pay for this key of a user. A key that was given a team has no other.
+    /// Returns the team with this name or ID, if this user's key can bill it. A key with an assigned team can bill only
+    /// that team.
     pub(in crate::identity) async fn paying_team(
         &self,
         key: [u8; 16],

@@ -1,4 +1,4 @@
-//! Prices in SQL: each with the moment from which it is in force; older ones stay, as a record.
+//! SQL storage for prices. Each price has the time at which it takes effect, and older prices are kept as history.
 
 use super::audit::{self, Actor, Target};
 use super::{Store, StoreError, commit};
@@ -8,11 +8,11 @@ use crate::prices::{OPTIONAL_PRICES, Price, Rate};
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// Longest name of a model, in characters.
+/// The maximum length of a model name, in characters.
 const MODEL_CHARS_MAX: usize = 200;
-/// How many prices go into one statement.
+/// The number of prices inserted per statement.
 const PRICES_AT_ONCE: usize = 50;
-/// How many models an import is noted with.
+/// The maximum number of model names in the audit event of an import.
 const NAMED_MAX: usize = 100;
 /// The columns of a price, in the order in which they are bound.
 const COLUMNS: [&str; 7] = [
@@ -25,16 +25,16 @@ const COLUMNS: [&str; 7] = [
     "is_imported",
 ];
 
-/// A price as it is kept.
+/// A stored price.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPrice {
-    /// The model, or the label of a pool.
+    /// The model name or pool label.
     pub model: String,
-    /// What it costs.
+    /// The model's price.
     pub price: Price,
-    /// From when on, in microseconds of the wall clock.
+    /// The time at which the price takes effect, in wall-clock microseconds.
     pub valid_from: u64,
-    /// Whether it came out of a catalogue, and nobody set it by hand.
+    /// Whether the price was imported from a catalog instead of being set manually.
     pub is_imported: bool,
 }
 
@@ -45,14 +45,14 @@ const LIST_PRICES: &str = "builtin";
 /// The setting of the built-in list prices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListPriceSetting {
-    /// Whether they apply.
+    /// Whether the list prices apply.
     pub is_enabled: bool,
-    /// Whether an admin chose this.
+    /// Whether an admin chose the setting explicitly.
     pub is_explicit: bool,
 }
 
 impl Store {
-    /// Every price, the oldest of a model first.
+    /// Returns all prices, with each model's oldest price first.
     pub(in crate::identity) async fn prices(&self) -> Result<Vec<StoredPrice>, StoreError> {
         let query = sql("SELECT model, valid_from, prompt_nano_usd_per_1k, completion_nano_usd_per_1k, \
                          cached_nano_usd_per_1k, terms, is_imported FROM prices WHERE provider = '' \
@@ -60,7 +60,7 @@ impl Store {
         self.all(query).await?.iter().map(read).collect()
     }
 
-    /// Sets the price of a model from a moment on; once more at the same moment replaces it.
+    /// Sets a model's price, effective from `valid_from`. Replaces an existing price with the same start time.
     pub(in crate::identity) async fn set_price(
         &self,
         model: &str,
@@ -72,8 +72,8 @@ impl Store {
         self.replace_price(&new, None, false, actor).await.map(drop)
     }
 
-    /// Sets a price that somebody typed, with its way back to the one `before`; where it `corrects`, calls since then get it, too. Gives the id
-    /// of that correction.
+    /// Sets a manually entered price and records `before` for rollback. If `corrects` is set, the price also applies
+    /// retroactively to requests since its start time. Returns the ID of that correction.
     pub(in crate::identity) async fn replace_price(
         &self,
         new: &StoredPrice,
@@ -101,14 +101,14 @@ impl Store {
         let mut detail = json!({ "price": price, "valid_from": valid_from });
         if let Some(before) = before {
             detail["before"] = json!(before);
-            detail["before"]["from"] = crate::written::moment(*valid_from).into();
+            detail["before"]["from"] = crate::format::moment(*valid_from).into();
         }
         audit::note(&mut change, actor, "price.set", Target { kind: "price", id: model, name: model }, &detail).await?;
         commit(change).await?;
         Ok(corrects.then_some(now))
     }
 
-    /// Sets the prices of a catalogue from a moment on, all or none.
+    /// Imports the prices of a catalog in one transaction, effective from `valid_from`.
     pub(in crate::identity) async fn import_prices(
         &self,
         prices: &BTreeMap<String, Price>,
@@ -152,7 +152,7 @@ impl Store {
         commit(change).await
     }
 
-    /// Forgets all prices of a model.
+    /// Deletes all prices of a model.
     pub(in crate::identity) async fn remove_price(&self, model: &str, actor: &Actor) -> Result<(), StoreError> {
         let mut change = self.begin().await?;
         let removed = change.run(sql("DELETE FROM prices WHERE provider = '' AND model = $1").bind(model)).await?;
@@ -165,7 +165,7 @@ impl Store {
     }
 }
 
-/// A statement that sets so many prices.
+/// Builds a statement that inserts or replaces this number of prices.
 fn insertion(prices: usize) -> Query {
     let places = |price: usize| {
         let places = (1..=COLUMNS.len()).map(|column| format!("${}", price * COLUMNS.len() + column));
@@ -195,7 +195,7 @@ fn values(model: &str, price: &Price, valid_from: u64, is_imported: bool) -> [Va
 
 fn check(model: &str, price: &Price) -> Result<(), StoreError> {
     if model.is_empty() || model.chars().count() > MODEL_CHARS_MAX || model.chars().any(char::is_control) {
-        let problem = format!("must have 1 to {MODEL_CHARS_MAX} printable characters");
+        let problem = format!("The model name must contain 1 to {MODEL_CHARS_MAX} printable characters.");
         return Err(StoreError::invalid("model", problem));
     }
     let of_rate = |rate: Rate| {
@@ -212,9 +212,10 @@ fn check(model: &str, price: &Price) -> Result<(), StoreError> {
     let optional = OPTIONAL_PRICES.iter().map(|field| (field.name, field.get(price).unwrap_or(0)));
     let mut all = rates.chain(optional).chain(price.images.iter().map(|image| ("images", image.nano_usd)));
     if let Some((field, _)) = all.find(|(_, value)| *value > LIMIT_MAX) {
-        return Err(StoreError::invalid(field, format!("must be at most {LIMIT_MAX}")));
+        return Err(StoreError::invalid(field, format!("The price `{field}` must be at most {LIMIT_MAX}.")));
     }
-    price.problem().map_or(Ok(()), |(field, problem)| Err(StoreError::invalid(field, problem)))
+    let Some((field, problem)) = price.problem() else { return Ok(()) };
+    Err(StoreError::invalid(field, format!("The price is invalid: `{field}` {problem}.")))
 }
 
 fn read(row: &Row) -> Result<StoredPrice, StoreError> {
@@ -224,7 +225,7 @@ fn read(row: &Row) -> Result<StoredPrice, StoreError> {
         cached_input_nano_usd_per_1k: row.whole("cached_nano_usd_per_1k")?,
         ..Price::default()
     };
-    // What a newer build wrote and this one cannot read counts as far as the columns go.
+    // If this build cannot parse the terms that a newer build wrote, fall back to the price columns.
     let terms = row.optional_text("terms")?.and_then(|terms| serde_json::from_str::<Price>(&terms).ok());
     let terms = terms.filter(|terms| {
         terms.input_nano_usd_per_1k == of_columns.input_nano_usd_per_1k

@@ -1,5 +1,7 @@
-//! Profiles: sets of limits that keys, users and teams have in common. Each of them holds the values itself, so that all that reads limits
-//! needs to know nothing of profiles; a change of the profile changes them all, in one transaction.
+//! Profiles, which are sets of limits shared by keys, users and teams.
+//!
+//! Each key, user and team stores a copy of the values, so code that reads limits does not need to handle profiles.
+//! Updating a profile updates all copies in one transaction.
 
 use super::audit::{self, Actor, Target};
 use super::rows::{self, FIRST_SOFT, MORE_SOFT};
@@ -10,29 +12,29 @@ use crate::db::sql::{Query, Row, Value, sql, sql_of};
 use crate::identity::key::check_name;
 use crate::identity::limit_table::{LIMITS, LimitRow};
 use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::soft::SoftQuotas;
+use crate::identity::soft_quotas::SoftQuotas;
 use base::clock::agreed_us;
 use serde_json::Map;
 
-/// Limits that only make sense together: who names one of them sets all.
+/// Groups of interdependent limits. A profile that sets one limit of a group controls the whole group.
 const TOGETHER: [&[&str]; 2] = [&["rps", "rpm", "burst_requests"], &["tpm", "burst_tokens"]];
 
 /// A named set of limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// Its name.
+    /// The profile's name.
     pub name: String,
-    /// What it sets; 0 where it leaves a limit to whoever has it.
+    /// The limits that the profile sets. A value of 0 leaves that limit to the key, user or team.
     pub limits: Limits,
-    /// The networks that requests of its keys, users and teams must come from.
+    /// The networks from which the profile's keys, users and teams can send requests.
     pub allowed_ips: AllowedIps,
-    /// Raised with every change.
+    /// The profile's version, which increases with every update.
     pub version: u64,
-    /// How many keys, users and teams have it.
+    /// The numbers of keys, users and teams that use the profile.
     pub had_by: [u64; 3],
 }
 
-/// The queries that count who has a profile, in the order of [`Profile::had_by`].
+/// The queries that count the keys, users and teams with a profile, in the order of [`Profile::had_by`].
 const HAD_BY: [&str; 3] = [
     "SELECT count(*) AS n FROM api_keys WHERE profile = $1 AND revoked_at IS NULL",
     "SELECT count(*) AS n FROM users WHERE profile = $1 AND disabled_at IS NULL",
@@ -40,7 +42,7 @@ const HAD_BY: [&str; 3] = [
 ];
 
 impl Store {
-    /// All profiles, by their names.
+    /// Returns all profiles, ordered by name.
     pub(in crate::identity) async fn profiles(&self) -> Result<Vec<Profile>, StoreError> {
         let mut profiles = Vec::new();
         for row in self.all(sql("SELECT name, version, limits, allowed_ips FROM limit_profiles ORDER BY name")).await? {
@@ -61,7 +63,8 @@ impl Store {
         Ok(profiles)
     }
 
-    /// Makes a profile, or changes it with all who have it; what is not named stays.
+    /// Creates or updates a profile, and applies the change to everything that uses the profile. Unspecified settings
+    /// are unchanged.
     pub(in crate::identity) async fn set_profile(
         &self,
         name: &str,
@@ -71,7 +74,10 @@ impl Store {
     ) -> Result<(), StoreError> {
         check_name(name)?;
         if asked.time_zone.is_some() {
-            return Err(StoreError::invalid("time_zone", "is that of a key, a user or a team, not of a profile"));
+            return Err(StoreError::invalid(
+                "time_zone",
+                "A profile cannot have a time zone. Set the time zone on the key, user or team instead.",
+            ));
         }
         let mut change = self.begin().await?;
         let old = find(&mut change, name).await?;
@@ -83,7 +89,7 @@ impl Store {
         if !LIMITS.iter().any(|row| sets(&new, row)) && new_ips.is_empty() {
             return Err(StoreError::invalid(
                 "limits",
-                "a profile names one at least: `gateway profile remove` ends it",
+                "A profile must set at least one limit. To delete the profile, run `gateway profile delete`.",
             ));
         }
         let text = serde_json::to_string(&new).map_err(|error| StoreError::Corrupt(error.to_string()))?;
@@ -103,26 +109,35 @@ impl Store {
         commit(change).await
     }
 
-    /// Removes a profile that nobody has.
+    /// Deletes a profile that is not in use.
     pub(in crate::identity) async fn remove_profile(&self, name: &str, actor: &Actor) -> Result<(), StoreError> {
         let mut change = self.begin().await?;
         for text in HAD_BY {
             let row = change.first(sql(text).bind(name)).await?;
             if row.map_or(Ok(0), |row| row.whole("n"))? > 0 {
-                let problem = "some have it: give them another one, or `--profile none`";
+                let problem = format!(
+                    "Profile \"{name}\" is in use. Assign its keys, users and teams another profile, or `--profile \
+                     none`, before you delete it."
+                );
                 return Err(StoreError::Conflict { field: "profile", problem });
             }
         }
         let of_members =
             sql("SELECT id FROM teams WHERE member_profile = $1 AND disabled_at IS NULL LIMIT 1").bind(name);
         if change.first(of_members).await?.is_some() {
-            let problem = "teams give it to keys of their members: `gateway team update TEAM --member-profile none`";
+            let problem = format!(
+                "Profile \"{name}\" is the member profile of a team. Run `gateway team update TEAM --member-profile \
+                 none` before you delete it."
+            );
             return Err(StoreError::Conflict { field: "profile", problem });
         }
         let of_people =
             sql("SELECT id FROM api_keys WHERE people_profile = $1 AND revoked_at IS NULL LIMIT 1").bind(name);
         if change.first(of_people).await?.is_some() {
-            let problem = "keys give it to their people: `gateway key update KEY --people-profile none`";
+            let problem = format!(
+                "Profile \"{name}\" is the end-user profile of a key. Run `gateway key update KEY --end-user-profile \
+                 none` before you delete it."
+            );
             return Err(StoreError::Conflict { field: "profile", problem });
         }
         if change.run(sql("DELETE FROM limit_profiles WHERE name = $1").bind(name)).await? == 0 {
@@ -133,8 +148,8 @@ impl Store {
     }
 }
 
-/// The limits that somebody has after a change, who had the first profile and is to have the second: those that it names are its own, all
-/// others as they are asked for.
+/// Returns the limits that result from an update in which the profile changes from `before` to `after`. The new profile
+/// determines the limits that it sets, and `asked` applies to all other limits.
 pub(super) async fn bound(
     change: &mut Change,
     [before, after]: [Option<&str>; 2],
@@ -151,18 +166,26 @@ pub(super) async fn bound(
         own = given(&Limits::default(), &profile, own);
     }
     let Some(name) = after else { return Ok(asked.over(own)) };
-    let unknown = || StoreError::invalid("profile", format!("there is none called `{name}`: `gateway profile list`"));
+    let unknown = || {
+        StoreError::invalid(
+            "profile",
+            format!("Profile \"{name}\" does not exist. Run `gateway profile list` to see all profiles."),
+        )
+    };
     let profile = find(change, name).await?.ok_or_else(unknown)?;
     let clash = |(row, value): &(&LimitRow, u64)| sets(&profile, row) && row.of(&profile) != *value;
     if let Some((row, _)) = asked.named().find(clash) {
-        let problem = format!("is set by the profile `{name}`: change that, or take it off with `--profile none`");
+        let problem = format!(
+            "The limit `{}` is set by profile \"{name}\". Change the profile, or detach it with `--profile none`.",
+            row.name
+        );
         return Err(StoreError::invalid(row.name, problem));
     }
-    // Those of the same profile are there already, perhaps with something on top for a while.
+    // If the profile is unchanged, keep the current values, which may include a temporary increase.
     Ok(given(if before == after { &now } else { &profile }, &profile, asked.over(own)))
 }
 
-/// Whether a profile sets a limit.
+/// Returns whether a profile sets this limit.
 fn sets(profile: &Limits, row: &LimitRow) -> bool {
     match TOGETHER.iter().find(|names| names.contains(&row.name)) {
         None => row.of(profile) > 0,
@@ -170,7 +193,7 @@ fn sets(profile: &Limits, row: &LimitRow) -> bool {
     }
 }
 
-/// Limits with the values of `from` where `by` sets one.
+/// Returns `limits` with each limit that `by` sets replaced by its value in `from`.
 fn given(from: &Limits, by: &Limits, mut limits: Limits) -> Limits {
     let rows = || LIMITS.iter().filter(|row| sets(by, row));
     rows().for_each(|row| row.set(&mut limits, row.of(from)));
@@ -187,20 +210,24 @@ pub(super) async fn find(change: &mut Change, name: &str) -> Result<Option<Limit
 }
 
 fn read(row: &Row) -> Result<(String, Limits, u64), StoreError> {
-    let (name, text) = (row.text("name")?, row.text("limits")?);
+    let name = row.text("name")?;
+    let text = row.text("limits")?;
     let limits = limits_of(&text).ok_or_else(|| StoreError::Corrupt(format!("profile {name}")))?;
     Ok((name, limits, row.whole("version")?))
 }
 
-/// Fails where a field names a profile that there is not; an empty one names none.
+/// Returns an error for `field` if the named profile does not exist. An empty name means no profile.
 pub(super) async fn exists(change: &mut Change, field: &'static str, name: &str) -> Result<(), StoreError> {
     if name.is_empty() || find(change, name).await?.is_some() {
         return Ok(());
     }
-    Err(StoreError::invalid(field, format!("there is none called `{name}`: `gateway profile list`")))
+    Err(StoreError::invalid(
+        field,
+        format!("Profile \"{name}\" does not exist. Run `gateway profile list` to see all profiles."),
+    ))
 }
 
-/// The limits of a profile, out of its column.
+/// Parses a profile's limits from its JSON column.
 pub(super) fn limits_of(text: &str) -> Option<Limits> {
     let named: Map<String, serde_json::Value> = serde_json::from_str(text).ok()?;
     let mut limits = Limits::default();
@@ -212,13 +239,13 @@ pub(super) fn limits_of(text: &str) -> Option<Limits> {
     Some(limits)
 }
 
-/// Sets what a profile names now, or named before, with all who have it.
+/// Copies the limits that a profile sets now, or set before, to all keys, users and teams that use the profile.
 async fn hand_down(change: &mut Change, name: &str, old: &Limits, new: &Limits) -> Result<(), StoreError> {
     let rows: Vec<&LimitRow> = LIMITS.iter().filter(|row| sets(old, row) || sets(new, row)).collect();
     let kinds: Vec<_> = rows.iter().filter_map(|row| row.quota()).collect();
     let others = i64::MAX as u64 & !SoftQuotas::of(kinds.iter().copied()).bits();
     let soft = SoftQuotas::of(kinds.into_iter().filter(|&kind| new.soft_quotas.has(kind))).bits();
-    // $1 is the profile, $2 the time, and then come the values.
+    // $1 is the profile, $2 is the time, $3 to $6 are the soft quota masks, and the limit values follow.
     let columns: Vec<String> =
         rows.iter().zip(7..).map(|(row, place)| format!(", {} = ${place}", row.column)).collect();
     let columns =
@@ -228,7 +255,8 @@ async fn hand_down(change: &mut Change, name: &str, old: &Limits, new: &Limits) 
         let values = [others, soft & first, others >> FIRST_SOFT, soft >> FIRST_SOFT].map(Value::from).into_iter();
         query.bind(name).bind(agreed_us()).bind_all(values.chain(rows.iter().map(|row| Value::from(row.of(new)))))
     };
-    // The time is bound in each of them, though only keys have one beside their limits: so all have their values in the same places.
+    // Only keys store a timestamp with their limits. Every statement still binds the time, so that all use the same
+    // parameter positions.
     for text in [
         format!(
             "UPDATE token_metadata SET updated_at = $2, version = version + 1, {columns} \
@@ -245,7 +273,8 @@ async fn hand_down(change: &mut Change, name: &str, old: &Limits, new: &Limits) 
     ] {
         change.run(bound(sql_of(text))).await?;
     }
-    // People behind a key may be 100,000. The ledger hears of none: nodes read each anew within `identity.cache_ttl_ms`, and bring it there.
+    // A key can have 100,000 end users, so they get no outbox entries. Nodes reload each end user within
+    // `identity.cache_ttl_ms` and pass the new limits to the ledger.
     for text in [
         "UPDATE users SET version = version + 1, updated_at = $2 WHERE profile = $1 AND disabled_at IS NULL",
         "UPDATE teams SET version = version + 1, updated_at = $2 WHERE profile = $1 AND disabled_at IS NULL",

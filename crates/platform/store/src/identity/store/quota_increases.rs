@@ -1,53 +1,53 @@
-//! More for a while: a quota is raised until a moment, and goes back by itself. Whoever sets the quota by hand meanwhile, or has its profile
-//! changed, keeps what was set.
+//! Temporary quota increases, which are reverted automatically when they expire. If the quota is changed manually or
+//! through a profile in the meantime, the new value is kept.
 
 use super::audit::{self, Actor, Target};
 use super::keys::update_key;
-use super::people::update;
+use super::owners::update;
 use super::{Store, StoreError, commit};
 use crate::db::Change;
 use crate::db::sql::{Row, sql};
+use crate::format;
 use crate::identity::key::{KeyChange, KeyRef};
 use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::people::{OwnerChange, OwnerRef};
+use crate::identity::owners::{OwnerChange, OwnerRef};
 use crate::identity::{parse_quota, quota_name};
-use crate::written;
 use ledger::model::{QuotaKind, Scope, ScopeKind};
 use serde_json::json;
 
-/// What somebody has on top of a quota.
+/// A temporary increase of a quota.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Extra {
-    /// Who.
+    /// The key, user or team whose quota is increased.
     pub scope: Scope,
-    /// Of which quota.
+    /// The quota that is increased.
     pub quota: QuotaKind,
-    /// How much, in tokens, requests or billionths of a dollar.
+    /// The size of the increase, in tokens, requests or billionths of a dollar.
     pub amount: u64,
-    /// Until when.
+    /// The time at which the increase expires.
     ///
     /// Units: microseconds of the wall clock since the Unix epoch.
     pub ends_at: u64,
-    /// What the quota is with it, unless somebody has set it since.
+    /// The quota's value including the increase, unless the quota has been changed since.
     pub raised_to: u64,
 }
 
 impl Store {
-    /// What somebody has on top of their quotas.
+    /// Returns the temporary quota increases of a key, user or team.
     pub(in crate::identity) async fn extras(&self, of: Scope) -> Result<Vec<Extra>, StoreError> {
         let query = sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits \
                          WHERE scope_kind = $1 AND scope_id = $2 ORDER BY quota");
-        self.all(query.bind(written::kind(of.kind)).bind(of.id)).await?.iter().map(read).collect()
+        self.all(query.bind(format::kind(of.kind)).bind(of.id)).await?.iter().map(read).collect()
     }
 
-    /// What anybody has on top of their quotas.
+    /// Returns the temporary quota increases of all keys, users and teams.
     pub(in crate::identity) async fn all_extras(&self) -> Result<Vec<Extra>, StoreError> {
         let query = sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits \
                          ORDER BY scope_kind, scope_id, quota LIMIT 10000");
         self.all(query).await?.iter().map(read).collect()
     }
 
-    /// Raises a quota until a moment; what was on top of it before ends.
+    /// Raises a quota until `ends_at`, replacing any existing increase.
     pub(in crate::identity) async fn give_extra(
         &self,
         of: Scope,
@@ -63,15 +63,17 @@ impl Store {
         if amount > 0 {
             let now = limits_of(&mut change, of).await?.quota(quota);
             if now == 0 {
-                let problem =
-                    format!("there is no such limit, so that nothing can be on top of it: {}", quota_name(quota));
+                let problem = format!(
+                    "The quota `{}` is not set, so it cannot be temporarily increased. Set the quota first.",
+                    quota_name(quota)
+                );
                 return Err(StoreError::Invalid { field: "quota", problem });
             }
             let raised_to = now.saturating_add(amount);
             set(&mut change, of, quota, raised_to, actor).await?;
             let insert = sql("INSERT INTO extra_limits (scope_kind, scope_id, quota, amount, ends_at, raised_to) \
                               VALUES ($1, $2, $3, $4, $5, $6)")
-            .bind(written::kind(of.kind))
+            .bind(format::kind(of.kind))
             .bind(of.id)
             .bind(quota_name(quota))
             .bind(amount)
@@ -83,14 +85,14 @@ impl Store {
         commit(change).await
     }
 
-    /// Takes back what is over; says how many there were.
+    /// Reverts the expired increases and returns their number.
     pub(in crate::identity) async fn end_extras(&self, now: u64, actor: &Actor) -> Result<usize, StoreError> {
         let due =
             sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits WHERE ends_at <= $1");
         let due: Vec<Extra> = self.all(due.bind(now)).await?.iter().map(read).collect::<Result<_, _>>()?;
         for extra in &due {
             let mut change = self.begin().await?;
-            // Another node may have done it.
+            // Another node may already have reverted the increase.
             if find(&mut change, extra.scope, extra.quota).await?.as_ref() == Some(extra) {
                 take_back(&mut change, extra, actor).await?;
                 let detail = json!({ quota_name(extra.quota): extra.amount });
@@ -102,10 +104,10 @@ impl Store {
     }
 }
 
-/// Has a quota be as before, unless somebody has set it since.
+/// Deletes an increase and restores the quota's previous value, unless the quota has been changed since.
 async fn take_back(change: &mut Change, extra: &Extra, actor: &Actor) -> Result<(), StoreError> {
     let delete = sql("DELETE FROM extra_limits WHERE scope_kind = $1 AND scope_id = $2 AND quota = $3")
-        .bind(written::kind(extra.scope.kind))
+        .bind(format::kind(extra.scope.kind))
         .bind(extra.scope.id)
         .bind(quota_name(extra.quota));
     change.run(delete).await?;
@@ -136,14 +138,14 @@ async fn set(change: &mut Change, of: Scope, quota: QuotaKind, most: u64, actor:
 async fn limits_of(change: &mut Change, of: Scope) -> Result<Limits, StoreError> {
     match of.kind {
         ScopeKind::Key => super::keys::limits_of(change, of.id).await,
-        kind => super::people::limits_of(change, kind, of.id).await,
+        kind => super::owners::limits_of(change, kind, of.id).await,
     }
 }
 
 async fn find(change: &mut Change, of: Scope, quota: QuotaKind) -> Result<Option<Extra>, StoreError> {
     let query = sql("SELECT scope_kind, scope_id, quota, amount, ends_at, raised_to FROM extra_limits \
                      WHERE scope_kind = $1 AND scope_id = $2 AND quota = $3")
-    .bind(written::kind(of.kind))
+    .bind(format::kind(of.kind))
     .bind(of.id)
     .bind(quota_name(quota));
     change.first(query).await?.as_ref().map(read).transpose()
@@ -152,8 +154,8 @@ async fn find(change: &mut Change, of: Scope, quota: QuotaKind) -> Result<Option
 fn read(row: &Row) -> Result<Extra, StoreError> {
     let kind = row.text("scope_kind")?;
     let kind =
-        [ScopeKind::Key, ScopeKind::User, ScopeKind::Team].into_iter().find(|known| written::kind(*known) == kind);
-    let kind = kind.ok_or_else(|| StoreError::Corrupt("an extra limit is nobody's".to_owned()))?;
+        [ScopeKind::Key, ScopeKind::User, ScopeKind::Team].into_iter().find(|known| format::kind(*known) == kind);
+    let kind = kind.ok_or_else(|| StoreError::Corrupt("a temporary quota increase has no owner".to_owned()))?;
     Ok(Extra {
         scope: Scope { kind, id: row.bytes("scope_id")? },
         quota: parse_quota("quota", &row.text("quota")?)?,
@@ -170,6 +172,6 @@ async fn note(
     detail: &serde_json::Value,
     actor: &Actor,
 ) -> Result<(), StoreError> {
-    let scope = written::scope(of);
+    let scope = format::scope(of);
     audit::note(change, actor, action, Target { kind: "quota", id: &scope, name: &scope }, detail).await
 }

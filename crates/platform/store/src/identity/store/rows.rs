@@ -1,4 +1,4 @@
-//! Rows of the view `callers_with_access` and of users and teams, as values.
+//! Decodes rows of the `callers_with_access` view and of the user and team tables.
 
 use super::{StoreError, admin_settings, profiles};
 use crate::config::AllowedIps;
@@ -10,7 +10,7 @@ use crate::identity::key::{Key, Source};
 use crate::identity::limit_table::{SOFT_AT, VALUES, columns};
 use crate::identity::limits::Limits;
 use crate::identity::model_quotas::{self, ModelQuotas};
-use crate::identity::people::{MemberKeys, Owner};
+use crate::identity::owners::{MemberKeys, Owner};
 use crate::identity::record::{NamedPeople, OwnerLimits, Record};
 use crate::identity::scopes::{Role, Scopes};
 use crate::identity::secret::KeyHash;
@@ -19,11 +19,12 @@ use ledger::model::{Priority, Scope, ScopeKind};
 use std::sync::{Arc, LazyLock};
 use subtle::ConstantTimeEq;
 
-/// How many quotas that only warn have their bits in the column of the first build that had them; the others have a column of their own.
+/// The number of soft quotas whose bits are in the original soft quota column. The remaining bits are in a separate
+/// column.
 pub(super) const FIRST_SOFT: u64 = 4;
 pub(super) const MORE_SOFT: &str = "more_soft_quotas";
 
-/// The columns of limits, as a statement names them.
+/// The comma-separated list of limit columns for SQL statements.
 pub(super) static LIMIT_COLUMNS: LazyLock<String> =
     LazyLock::new(|| format!("{}, time_zone, {MORE_SOFT}", columns().join(", ")));
 
@@ -31,11 +32,11 @@ pub(super) static LIMIT_COLUMNS: LazyLock<String> =
 #[derive(Clone, Debug)]
 pub(in crate::identity) struct Found {
     pub(in crate::identity) record: Record,
-    /// Whether it was taken back, or its user or team removed.
+    /// Whether the key was revoked, or its user or team was removed.
     pub(in crate::identity) revoked: bool,
 }
 
-/// What a key's row says of one of its secrets; none when it is neither.
+/// Decodes a key's row for its current or previous secret. Returns `None` if the hash matches neither secret.
 pub(super) fn found(row: &Row, hash: &KeyHash) -> Result<Option<Found>, StoreError> {
     let is = |other: [u8; 32]| bool::from(other.ct_eq(&hash.0));
     if is(row.bytes("key_hash")?) {
@@ -47,7 +48,7 @@ pub(super) fn found(row: &Row, hash: &KeyHash) -> Result<Option<Found>, StoreErr
     until(row, Some(row.optional_whole("previous_until")?.unwrap_or(1).max(1))).map(Some)
 }
 
-/// What a key's row says of a secret that ends then, or with the key.
+/// Decodes a key's row for a secret that expires at `ends_at` or with the key, whichever is earlier.
 pub(super) fn until(row: &Row, ends_at: Option<u64>) -> Result<Found, StoreError> {
     let mut record = usable(row)?;
     record.expires_at = record.expires_at.into_iter().chain(ends_at).min();
@@ -55,7 +56,7 @@ pub(super) fn until(row: &Row, ends_at: Option<u64>) -> Result<Found, StoreError
     Ok(Found { record, revoked: gone("revoked_at")? || gone("disabled_at")? })
 }
 
-/// The two secrets of a key, as they are kept.
+/// Returns the hashes of a key's current and previous secrets.
 pub(super) fn hashes(row: &Row) -> Result<(KeyHash, Option<KeyHash>), StoreError> {
     Ok((KeyHash(row.bytes("key_hash")?), row.optional_bytes("previous_hash")?.map(KeyHash)))
 }
@@ -90,12 +91,12 @@ pub(super) fn key(row: &Row) -> Result<Key, StoreError> {
     })
 }
 
-/// A key as those who ask for it get it: one that is suspended, or whose person was away for too long, has ended, as long
-/// as that is so.
+/// Decodes the record that lookups use. The key counts as expired while it is suspended or its user has not signed in
+/// for too long.
 pub(super) fn usable(row: &Row) -> Result<Record, StoreError> {
     let mut record = record(row)?;
     let suspended_at = row.optional_whole("suspended_at")?;
-    // Keys of people stop with their sign-in, where that is to be renewed; a token is as good as one.
+    // If sign-ins must be renewed, a user's keys stop working when the sign-in lapses. A token counts as a sign-in.
     let origin = row.optional_text("origin")?.unwrap_or_default();
     let has_token = origin.starts_with("issuer:");
     let signed_in_until = row.optional_whole("user_signed_in_until")?.filter(|_| !has_token);
@@ -239,7 +240,7 @@ pub(super) fn members(row: &Row) -> Result<MemberKeys, StoreError> {
     })
 }
 
-/// Limits as values to bind, in the order of [`LIMIT_COLUMNS`].
+/// Returns the limits as bind values, in the order of [`LIMIT_COLUMNS`].
 pub(super) fn limit_values(limits: &Limits) -> impl Iterator<Item = Value> {
     let mut values = limits.values();
     let soft = values[SOFT_AT];
@@ -250,7 +251,7 @@ pub(super) fn limit_values(limits: &Limits) -> impl Iterator<Item = Value> {
 
 fn owner(row: &Row, id: &str, prefix: &str) -> Result<Option<OwnerLimits>, StoreError> {
     let Some(id) = row.optional_bytes(id)? else { return Ok(None) };
-    // The id without its row: nothing is known of it, and nothing binds.
+    // If the ID has no matching row, the owner has version 0 and no limits.
     let version = row.optional_whole(&format!("{prefix}version"))?.unwrap_or(0);
     Ok(Some(OwnerLimits {
         id,

@@ -1,19 +1,21 @@
-//! Sign-ins in SQL. A person has one key for them, and one for programs that they let in; each sign-in is a secret of that key with an end of its
-//! own, so that limits and reports do not begin anew every morning.
+//! SQL storage for sign-ins. Each user has one key for sign-ins and one key for authorized programs.
+//!
+//! Each sign-in is a secret of that key with its own expiration time, so limits and reports do not reset with every new
+//! sign-in.
 
 use super::audit::{self, Actor, Target};
+use super::federated::{Applied, free_name, members_of, person, scopes, sign_in_delegation, teams};
 use super::keys::{insert_key, keys_where, locked, metadata, update_key};
-use super::vouched::{Applied, free_name, members_of, person, scopes, sign_in_delegation, teams};
 use super::{Store, StoreError, commit, new_id, outbox, rows};
 use crate::db::Change;
 use crate::db::sql::sql;
 use crate::identity::access::SignInSecret;
 use crate::identity::delegation::Delegation;
+use crate::identity::federated::{SignInRejection, Vouched};
 use crate::identity::key::{KeyChange, KeyRef, NewKey};
-use crate::identity::people::{Owner, OwnerRef};
+use crate::identity::owners::{Owner, OwnerRef};
 use crate::identity::scopes::{Role, RouteGroup};
 use crate::identity::secret::{KeyHash, Secret};
-use crate::identity::vouched::{SignInRejection, Vouched};
 use base::clock::agreed_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use serde_json::json;
@@ -22,17 +24,17 @@ use serde_json::json;
 /// and a sign-out must always succeed, so the limit is on creating them. Secrets that were signed out count until they expire.
 const EARLIER_SECRETS_MAX: u64 = 998;
 
-/// Who gets a secret.
+/// The recipient of a sign-in secret.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Holder {
-    /// The person, with all that their role may.
+    /// The user, with all permissions of their role.
     Person,
-    /// A program of theirs, which asks models and nothing else.
+    /// A program of the user, which can only call models.
     Program,
 }
 
 impl Store {
-    /// Makes or changes somebody who signed in, and gives a secret that ends then.
+    /// Creates or updates the user who signed in. Returns the user and a secret that expires at `ends_at`.
     pub(in crate::identity) async fn sign_in(
         &self,
         of: &Vouched,
@@ -56,7 +58,7 @@ impl Store {
         Ok((self.owner(ScopeKind::User, &OwnerRef::Id(user)).await?, secret))
     }
 
-    /// Notes that the program which shows this code may ask models as a person, until then.
+    /// Authorizes the program that presents this device code to call models as the user until `ends_at`.
     pub(in crate::identity) async fn allow_device(
         &self,
         code: &str,
@@ -71,16 +73,18 @@ impl Store {
         Ok(())
     }
 
-    /// Gives that program its secret with its end, once; none while nobody has let it in.
+    /// Returns the secret for a device code and its expiration time, at most once. Returns `None` until a user has
+    /// authorized the device.
     pub(in crate::identity) async fn device_secret(&self, code: &str) -> Result<Option<(Secret, u64)>, StoreError> {
-        // Anybody may ask, so nothing is locked before there is something to take.
+        // Any client can poll, so take no lock until there is a secret to return.
         if self.database.first(sql("SELECT code FROM device_sign_ins WHERE code = $1").bind(code)).await?.is_none() {
             return Ok(None);
         }
         let mut change = self.begin().await?;
         let take = sql("DELETE FROM device_sign_ins WHERE code = $1 RETURNING user_id, ends_at").bind(code);
         let Some(row) = change.first(take).await? else { return Ok(None) };
-        let (user, ends_at) = (row.bytes("user_id")?, row.whole("ends_at")?);
+        let user = row.bytes("user_id")?;
+        let ends_at = row.whole("ends_at")?;
         let secret = new_secret(&mut change, user, Holder::Program, None, ends_at, &Actor::node()).await?;
         inherit_restrictions(&mut change, user).await?;
         commit(change).await?;
@@ -155,8 +159,8 @@ async fn new_secret(
     })?;
     let (origin, called) =
         if holder == Holder::Person { ("sign-in", "signed in") } else { ("sign-in:program", "programs") };
-    let (secret, members) =
-        (Secret::generate().map_err(StoreError::Random)?, members_of(change, Some(user), None).await?);
+    let secret = Secret::generate().map_err(StoreError::Random)?;
+    let members = members_of(change, Some(user), None).await?;
     let delegation = sign_in_delegation(Delegation::default(), priority);
     let priority = priority.or(members.priority);
     let expires_at = Some(ends_at);
@@ -186,7 +190,8 @@ async fn new_secret(
     Ok(secret)
 }
 
-/// Other than a rotation, this tells the ledger nothing: each secret of before keeps the end that every copy of it has already.
+/// Adds a secret to a sign-in key. Unlike a rotation, this sends nothing to the ledger, because each earlier secret
+/// keeps the expiration time that all cached copies already have.
 async fn add_secret(
     change: &mut Change,
     id: [u8; 16],
@@ -203,11 +208,12 @@ async fn add_secret(
     {
         return Err(SignInRejection::TooMany.into());
     }
-    let (old, (hash, before)) = (rows::key(&row)?, rows::hashes(&row)?);
+    let old = rows::key(&row)?;
+    let (hash, before) = rows::hashes(&row)?;
     let old_end = old.caller.expires_at.unwrap_or(now);
     let keep = sql("INSERT INTO earlier_secrets (key_hash, key_id, ends_at) VALUES ($1, $2, $3)");
     if ends_at < old_end {
-        // The key ends with its last secret.
+        // The key expires with its longest-lived secret, so store this shorter-lived secret as an earlier secret.
         change.run(keep.bind(secret.hash().0).bind(id).bind(ends_at)).await?;
     } else {
         if let Some(before) = before {

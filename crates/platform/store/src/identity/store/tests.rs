@@ -1,15 +1,15 @@
-//! One suite over both databases: a real SQLite file and a real PostgreSQL.
+//! Runs one test suite against both databases: a real SQLite file and a real PostgreSQL server.
 
 mod many;
 mod sign_ins;
 
 use super::*;
 use crate::db::Database;
-use crate::db::plans;
+use crate::db::query_plans;
 use crate::db::sql::sql;
 use crate::identity::key::{KeyChange, KeyRef, NewKey};
 use crate::identity::limits::{Limits, LimitsChange};
-use crate::identity::people::{NewOwner, OwnerChange, OwnerRef};
+use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
 use crate::identity::scopes::{Role, Scopes};
 use crate::prices::{Price, Rate};
 use ledger::model::{QuotaWindow, ScopeKind};
@@ -39,27 +39,27 @@ async fn suite(store: Store) {
     many::who_is_suspended_is_refused_until_it_is_resumed(&store).await;
     many::a_profile_sets_the_limits_of_all_who_have_it(&store).await;
     many::what_another_gateway_has_is_taken_over_whole_or_not_at_all(&store).await;
-    plans::none_scans(store.database()).await;
+    query_plans::none_scans(store.database()).await;
     store.database().close().await;
 }
 
 #[tokio::test]
-async fn the_suite_holds_on_sqlite() {
+async fn the_suite_passes_on_sqlite() {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", dir.path().join("new/identity.db").display());
     suite(opened(&url).await).await;
 }
 
 #[tokio::test]
-async fn the_suite_holds_on_postgres() {
+async fn the_suite_passes_on_postgres() {
     let server = PostgresServer::start().unwrap();
-    // Small tables would be read whole otherwise.
+    // Without this option, PostgreSQL would use sequential scans for small tables.
     let url = format!("{}?options[enable_seqscan]=off", server.create("suite").unwrap());
     suite(opened(&url).await).await;
 }
 
 #[tokio::test]
-async fn nodes_that_start_at_once_migrate_once_and_both_schemas_have_the_same_columns() {
+async fn concurrent_starts_migrate_once_and_both_schemas_have_the_same_columns() {
     let server = PostgresServer::start().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let postgres = server.create("many").unwrap();
@@ -82,7 +82,7 @@ async fn nodes_that_start_at_once_migrate_once_and_both_schemas_have_the_same_co
                  WHERE table_schema = 'public' AND table_name NOT LIKE '\\_sqlx%' ORDER BY 1";
     let of_sqlite = opened(&sqlite).await;
     let mut columns = Vec::new();
-    // SQLite has more: views for what PostgreSQL does without them, and a mark on rows whose sums the gateway adds up.
+    // SQLite also has views that PostgreSQL does not need, and a flag on the rows that the gateway aggregates.
     for (store, query) in [
         (of_postgres, query),
         (
@@ -151,7 +151,7 @@ async fn a_key_lives(store: &Store) {
     let expected = ["key.revoke", "key.update", "key.create"].map(|action| (action.to_owned(), by.clone()));
     assert_eq!(actions, expected);
     let told: Vec<_> = store.outbox().await.unwrap();
-    // Limits of a new key are no news.
+    // The limits of a new key create no outbox entry.
     assert_eq!(told.len(), 1);
     for row in told {
         store.remove_outbox_row(row.id).await.unwrap();
@@ -169,7 +169,7 @@ async fn a_rotated_key_has_two_secrets(store: &Store) {
     assert_eq!(store.find(&second.hash()).await.unwrap().unwrap().record.expires_at, None);
     let (_, third, hashes) = store.rotate(&id, until, None, &actor()).await.unwrap();
     assert_eq!(hashes, [second.hash(), first.hash()]);
-    // Who lost the second one rotates again: the first is in use, and good for as long as was said.
+    // A user who lost the second secret rotates again. The first secret is still in use and keeps its expiration time.
     for old in [&first, &second] {
         assert_eq!(store.find(&old.hash()).await.unwrap().unwrap().record.expires_at, Some(until));
     }
@@ -177,7 +177,7 @@ async fn a_rotated_key_has_two_secrets(store: &Store) {
     let (_, _, hashes) = store.rotate(&id, 0, None, &actor()).await.unwrap();
     assert_eq!(hashes, [third.hash(), second.hash(), first.hash()]);
     assert!(store.find(&first.hash()).await.unwrap().is_none() && store.find(&second.hash()).await.unwrap().is_none());
-    // What ended for good is told to the ledger at once, what ends later is not yet.
+    // An immediate revocation is due for the ledger now, but a later revocation is not due yet.
     let ended =
         store.outbox().await.unwrap().into_iter().filter(|row| row.what == outbox::LedgerChange::Ended(first.hash()));
     assert_eq!(ended.count(), 1);
@@ -220,12 +220,15 @@ async fn what_clashes_is_named(store: &Store) {
     made(store, "taken").await;
     let clash = store.create(&NewKey::named("taken"), None, &actor()).await.unwrap_err();
     assert!(matches!(clash, StoreError::Conflict { field: "name", .. }), "{clash}");
+    assert_eq!(clash.to_string(), "An API key named \"taken\" already exists.");
     let user = |name, email| owner(ScopeKind::User, name, email);
     store.create_owner(user("u1", "a@b.c"), None, &actor()).await.unwrap();
     let clash = store.create_owner(user("u2", "A@B.c"), None, &actor()).await.unwrap_err();
     assert!(matches!(clash, StoreError::Conflict { field: "email", .. }), "{clash}");
+    assert_eq!(clash.to_string(), "A user with this email address already exists.");
     let clash = store.create_owner(user("u1", "x@b.c"), None, &actor()).await.unwrap_err();
     assert!(matches!(clash, StoreError::Conflict { field: "name", .. }), "{clash}");
+    assert_eq!(clash.to_string(), "A user named \"u1\" already exists.");
     let missing = NewKey { user: Some([9; 16]), ..NewKey::named("orphan") };
     let missing = store.create(&missing, None, &actor()).await.unwrap_err();
     assert!(matches!(missing, StoreError::Invalid { field: "user", .. }), "{missing}");
@@ -330,7 +333,7 @@ async fn prices_keep_all_their_parts(store: &Store) {
     let mut image = all.images[0].clone();
     image.quality = "hd".into();
     let all = Price { rates: [rate].into(), images: [image].into(), ..all };
-    // More than go into one statement, and the second time over the first.
+    // Import more prices than fit in one statement. The second import overwrites the first.
     let catalogue: BTreeMap<String, Price> = (0..120).map(|number| (format!("m{number:03}"), all.clone())).collect();
     for _ in 0..2 {
         store.import_prices(&catalogue, 5, &Actor::node()).await.unwrap();
@@ -356,10 +359,10 @@ async fn what_keys_have_used_is_written_where_it_changed(store: &Store) {
     assert_eq!(note([0, 0], 10).await, 0);
     assert_eq!(note([5, 0], 10).await, 1);
     assert_eq!(note([5, 0], 10).await, 0);
-    // A change of the key makes its row anew.
+    // Updating the key recreates its row.
     store.update(&KeyRef::Id(ids[0]), &KeyChange::default(), &Actor::node()).await.unwrap();
     assert_eq!(note([5, 7], 10).await, 2);
-    // The next day.
+    // Advance to the next day.
     assert_eq!(note([0, 7], 20).await, 2);
     assert_eq!(note([0, 7], 20).await, 0);
     let row = "SELECT current_usage, reset_at FROM token_metadata \

@@ -1,4 +1,4 @@
-//! Which models are taken for what the gateway serves, and what is said of it.
+//! Tests which prices are selected for the served models, and what the selection reports.
 
 use super::*;
 use serde_json::{Value, json};
@@ -24,13 +24,13 @@ fn served(model: &str, upstreams: &[(Option<&str>, &str)]) -> Value {
     json!({ "model": model, "upstreams": upstreams.iter().map(upstream).collect::<Vec<_>>() })
 }
 
-/// The models that are taken, each with what it reads for.
+/// Returns the selected models with their input prices.
 fn inputs(selection: &Selection) -> Vec<(&str, u64)> {
     selection.prices.iter().map(|(model, price)| (model.as_str(), price.input_nano_usd_per_1k / 1_000)).collect()
 }
 
 #[test]
-fn a_served_model_has_the_price_of_what_answers() {
+fn a_served_model_gets_the_price_of_its_upstream_model() {
     let selection = selected(json!([
         served("gpt-6", &[(None, "api.openai.com")]),
         served("ours", &[(Some("gpt-6"), "east.openai.azure.com"), (Some("gpt-6"), "127.0.0.1")]),
@@ -49,7 +49,7 @@ fn a_served_model_has_the_price_of_what_answers() {
 }
 
 #[test]
-fn a_pattern_takes_all_that_fit_it_and_a_model_of_its_own_beats_it() {
+fn a_pattern_selects_all_matches_and_an_explicit_model_overrides_it() {
     let selection = selected(json!([
         served("gpt-6-mini", &[(Some("gpt-6"), "api.openai.com")]),
         served("gpt-*", &[(None, "api.openai.com")]),

@@ -1,41 +1,42 @@
-//! The limit that a request met, as it was at that moment: it may be another one by the time that somebody asks why.
+//! A snapshot of the limit that a request reached. The limit may have changed by the time the decision is inspected.
 
 use bincode::{Decode, Encode};
 use ledger::model::{BucketLimit, Dimension, QuotaKind, Scope, ScopeKind, TenantLimits};
 use ledger::state::{BucketView, PoolView};
 use std::sync::Arc;
 
-/// Limits that are no quotas, by their numbers. The rates stand in the order of [`ledger::model::ByRate`].
+/// The limits other than quotas, indexed by their stored number. The rate limits follow the order of
+/// [`ledger::model::ByRate`].
 const DIMENSIONS: [Dimension; 5] =
     [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens, Dimension::Concurrent];
 /// The number of the first quota.
 const QUOTAS: u8 = 16;
 const KINDS: [ScopeKind; 4] = [ScopeKind::Key, ScopeKind::User, ScopeKind::Team, ScopeKind::Session];
 
-/// One limit, and what it allowed.
+/// A limit that a request reached, and the limit's value at that time.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
 pub struct LimitMet {
-    /// Whose it is.
+    /// The owner of the limit.
     pub of: LimitOf,
     dimension: u8,
-    /// What it allows: at once, in `per_us`, or in its window. 0 where that was not known.
+    /// The maximum allowed concurrently, per `per_us`, or per quota window. It is 0 if the value was unknown.
     pub most: u64,
-    /// The time of a rate; else 0.
+    /// The period of a rate limit, or 0 for other limits.
     pub per_us: u64,
-    /// Whether a provider has set it, and no operator.
+    /// Whether the limit was set by a provider instead of an operator.
     pub is_providers: bool,
 }
 
-/// Whose a limit is.
+/// The owner of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
 pub enum LimitOf {
-    /// A model's, or that of one of its targets, by the label of the pool.
+    /// A model or one of its targets, identified by the label of the pool.
     Pool(Arc<str>),
-    /// That of a key, a user, a team or a session: the number of that kind, and the id.
+    /// A key, user, team or session, identified by the number of its scope type and its ID.
     Tenant(u8, [u8; 16]),
 }
 
-/// The number under which a limit is stored.
+/// Returns the number under which a dimension is stored.
 pub fn dimension_number(dimension: Dimension) -> u8 {
     match dimension {
         Dimension::Quota(kind) => QUOTAS + kind.number(),
@@ -43,19 +44,19 @@ pub fn dimension_number(dimension: Dimension) -> u8 {
     }
 }
 
-/// The limit that is stored under a number.
+/// Returns the dimension that is stored under a number.
 pub fn dimension_of(number: u8) -> Dimension {
     let quota = number.checked_sub(QUOTAS).and_then(|kind| QuotaKind::ALL.get(usize::from(kind)));
     quota.map_or_else(|| DIMENSIONS[usize::from(number) % DIMENSIONS.len()], |kind| Dimension::Quota(*kind))
 }
 
 impl LimitMet {
-    /// A limit of which nothing is known but whose it is.
+    /// Creates a limit with a known owner and dimension but an unknown value.
     pub fn unknown(of: LimitOf, dimension: Dimension) -> Self {
         Self { of, dimension: dimension_number(dimension), most: 0, per_us: 0, is_providers: false }
     }
 
-    /// A limit of a key, a user, a team or a session.
+    /// Captures a limit of a key, user, team or session.
     pub fn of_tenant(limits: &TenantLimits, dimension: Dimension) -> Self {
         let met = Self::unknown(limits.scope.into(), dimension);
         match dimension {
@@ -65,7 +66,8 @@ impl LimitMet {
         }
     }
 
-    /// A limit of a pool: this one, or else the one of which least is left. None where it has no such limit.
+    /// Captures a pool's limit for `dimension`, or its tightest limit if no dimension is given. Returns `None` if the
+    /// pool has no such limit.
     pub fn of_pool(pool: &PoolView, dimension: Option<Dimension>) -> Option<Self> {
         let buckets = [pool.tokens, pool.requests, pool.input_tokens, pool.output_tokens];
         let is_full = pool.common.concurrent.is_some_and(|most| pool.permits_out >= most);
@@ -81,7 +83,8 @@ impl LimitMet {
             return Some(Self { most: pool.limits.concurrent?, ..met });
         }
         let place = usize::from(met.dimension);
-        let (own, providers) = (*pool.limits.rates().get(place)?, pool.provider.limits.rates()[place]);
+        let own = *pool.limits.rates().get(place)?;
+        let providers = pool.provider.limits.rates()[place];
         let is_less = |one: BucketLimit, other: BucketLimit| {
             u128::from(one.rate.units) * u128::from(other.rate.per_us)
                 < u128::from(other.rate.units) * u128::from(one.rate.per_us)
@@ -95,12 +98,12 @@ impl LimitMet {
         Self { most, per_us, ..self }
     }
 
-    /// Which of its owner's limits it is.
+    /// Returns the dimension that the limit applies to.
     pub fn dimension(&self) -> Dimension {
         dimension_of(self.dimension)
     }
 
-    /// The tenant that it is of, unless it is a pool's.
+    /// Returns the tenant that owns the limit, or `None` for a pool's limit.
     pub fn scope(&self) -> Option<Scope> {
         match self.of {
             LimitOf::Pool(_) => None,

@@ -1,4 +1,4 @@
-//! Keeps the pages of decisions few and within their days and their size.
+//! Merges pages of decisions and enforces their age and size limits.
 
 use super::page::SLOT_US;
 use super::table;
@@ -10,20 +10,20 @@ use std::time::Duration;
 
 const SLOTS_OF_HOUR: u64 = 3_600_000_000 / SLOT_US;
 const LOOK_EVERY: Duration = Duration::from_secs(300);
-/// Pages that one statement removes, so that it holds no lock for long.
+/// The maximum number of pages that one statement deletes, which keeps lock times short.
 const REMOVED_MAX: u64 = 200;
 
-/// A slot that got no page for so long will hardly get another.
+/// The idle time after which a slot is unlikely to receive more pages.
 const QUIET_US: u64 = 2 * SLOT_US;
-/// Pages with so many entries on average gain little by being merged.
+/// The average number of entries per page above which merging gains little.
 const FULL_ENOUGH: usize = 256;
 
-/// How many decisions are kept: the latest ones.
+/// The retention limits for decisions. The most recent decisions are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeptDecisions {
-    /// For how many days; 0: none is written.
+    /// The retention period in days. 0 disables the recording of decisions.
     pub days: u64,
-    /// What their pages may take together.
+    /// The maximum total size of the pages.
     pub bytes: u64,
 }
 
@@ -39,14 +39,16 @@ pub fn keep_decisions(jobs: &Jobs, database: Database, kept: KeptDecisions) {
     });
 }
 
-/// Removes what is not to be kept at that time.
+/// Deletes the pages that exceed the retention limits at the time `wall_us`.
 pub(super) async fn remove(database: &Database, kept: KeptDecisions, wall_us: u64) -> Result<(), sqlx::Error> {
     let by_age = (wall_us / SLOT_US).saturating_sub(kept.days.saturating_mul(24 * SLOTS_OF_HOUR));
     let hours = sql("SELECT min(slot) AS first, CAST(sum(bytes) AS BIGINT) AS bytes FROM decision_pages \
                      WHERE slot >= $1 GROUP BY slot / 360 ORDER BY 1 DESC");
-    let (mut room, mut first) = (kept.bytes, by_age);
+    let mut room = kept.bytes;
+    let mut first = by_age;
     for hour in database.all(hours.bind(by_age)).await? {
-        let (begins, bytes) = (hour.whole("first")?, hour.whole("bytes")?);
+        let begins = hour.whole("first")?;
+        let bytes = hour.whole("bytes")?;
         if bytes <= room {
             room -= bytes;
             continue;
@@ -54,7 +56,7 @@ pub(super) async fn remove(database: &Database, kept: KeptDecisions, wall_us: u6
         let slots = table::slot_sizes(database, begins..(begins / SLOTS_OF_HOUR + 1) * SLOTS_OF_HOUR).await?;
         let too_much = slots.iter().rev().find(|slot| room.checked_sub(slot.bytes).map(|left| room = left).is_none());
         first = too_much.map_or(begins, |slot| slot.number + 1);
-        tracing::info!("decisions are removed before their time: they take more than usage.decisions_max_mb");
+        tracing::info!("deleting decision records early because they exceed `usage.decisions_max_mb`");
         break;
     }
     let some = sql("DELETE FROM decision_pages WHERE (slot, node, id) IN \
@@ -64,7 +66,7 @@ pub(super) async fn remove(database: &Database, kept: KeptDecisions, wall_us: u6
     Ok(())
 }
 
-/// The slots to which a node has added pages lately.
+/// The slots to which this node has recently added pages.
 #[derive(Debug, Default)]
 pub(in crate::usage) struct LooseSlots(BTreeMap<u64, Loose>);
 
@@ -76,7 +78,7 @@ struct Loose {
 }
 
 impl LooseSlots {
-    /// So many pages and entries were added to each.
+    /// Records the number of pages and entries added to each slot.
     pub(in crate::usage) fn note(&mut self, added: BTreeMap<u64, (usize, usize)>, boot_us: u64) {
         for (slot, (pages, entries)) in added {
             let loose = self.0.entry(slot).or_default();
@@ -84,7 +86,8 @@ impl LooseSlots {
         }
     }
 
-    /// Merges the pages of those that have come to rest. Where that fails they stay as they are, which only takes more room.
+    /// Merges the pages of the slots that have become idle. After a failure the pages stay unmerged, which only uses
+    /// more space.
     pub(in crate::usage) async fn merge(&mut self, database: &Database, node: u64, boot_us: u64) {
         let quiet: Vec<_> = self.0.extract_if(.., |_, loose| boot_us >= loose.boot_us + QUIET_US).collect();
         for (slot, Loose { pages, entries, .. }) in quiet {
@@ -92,7 +95,7 @@ impl LooseSlots {
                 && entries < pages * FULL_ENOUGH
                 && let Err(error) = table::merge(database, node, slot).await
             {
-                tracing::debug!(%error, "pages of decisions are not merged");
+                tracing::debug!(%error, "failed to merge pages of decision records");
             }
         }
     }

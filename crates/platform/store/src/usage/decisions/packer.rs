@@ -1,5 +1,7 @@
-//! Makes pages of decisions as the journal has them. Every request pays for this, so a head that came before is not read again, and what is a
-//! request's own goes onto its page as the bytes that it is. No IO lives here.
+//! Packs encoded decisions from the journal into pages. This module performs no I/O.
+//!
+//! Packing runs for every request. A head that was seen before is therefore not decoded again, and each request's facts
+//! are copied to the page as raw bytes.
 
 use super::page::{FORM, PAGE_MAX, Page, Record, Request, SLOT_MS, VERSION, came_ms, slot_of};
 use super::record::{Decision, Head};
@@ -11,17 +13,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// Heads that are remembered from one batch to the next.
+/// The maximum number of heads that stay cached between batches.
 const HEADS_MAX: usize = 4_096;
-/// A head begins with its key.
+/// The length of the encoded key ID at the start of a head.
 const KEY_BYTES: usize = 17;
 
-/// Gathers decisions.
+/// A buffer that collects decisions and packs them into pages.
 #[derive(Debug, Default)]
 pub(in crate::usage) struct Packer {
     heads: Vec<(Arc<[u8]>, Head)>,
     places: HashMap<Arc<[u8]>, usize>,
-    /// The place of the head that each key had last.
+    /// The index of the most recent head of each key.
     latest: HashMap<[u8; KEY_BYTES], usize>,
     gathered: Vec<Gathered>,
 }
@@ -32,12 +34,12 @@ struct Gathered {
     request: [u8; 16],
     call: u8,
     at_us: u64,
-    /// The whole decision, and where its facts begin.
+    /// The encoded decision. `facts_at` is the offset of its facts.
     bytes: Vec<u8>,
     facts_at: usize,
 }
 
-/// A page with its slot, and how many decisions it has.
+/// An encoded page, with its slot and its number of decisions.
 #[derive(Debug)]
 pub(super) struct Packed {
     pub(super) slot: u64,
@@ -45,7 +47,7 @@ pub(super) struct Packed {
     pub(super) bytes: Vec<u8>,
 }
 
-/// What is in its written form already.
+/// Bytes that are already encoded and are written unchanged.
 struct Written<'a>(&'a [u8]);
 
 impl Encode for Written<'_> {
@@ -55,7 +57,7 @@ impl Encode for Written<'_> {
 }
 
 impl Packer {
-    /// One that has these.
+    /// Creates a packer that contains these decisions.
     pub(super) fn of(decisions: impl IntoIterator<Item = Decision>) -> Self {
         let mut packer = Self::default();
         for decision in decisions {
@@ -64,7 +66,7 @@ impl Packer {
         packer
     }
 
-    /// Takes a decision in its written form.
+    /// Adds an encoded decision.
     pub(in crate::usage) fn add(&mut self, bytes: Vec<u8>) {
         let read = self.head(&bytes).and_then(|head| {
             let length = self.heads[head].0.len();
@@ -75,17 +77,17 @@ impl Packer {
             Some((head, (request, call, at_us), facts_at)) => {
                 self.gathered.push(Gathered { head, request, call, at_us, bytes, facts_at });
             }
-            // Usage rows do not wait for it.
-            None => tracing::error!("a decision in the usage journal cannot be read, and is left out"),
+            // An unreadable decision must not block the usage records.
+            None => tracing::error!("skipped an unreadable decision record in the usage journal"),
         }
     }
 
-    /// How many decisions it has.
+    /// Returns the number of collected decisions.
     pub(in crate::usage) fn count(&self) -> usize {
         self.gathered.len()
     }
 
-    /// Forgets them.
+    /// Removes the collected decisions.
     pub(in crate::usage) fn clear(&mut self) {
         self.gathered.clear();
         if self.heads.len() > HEADS_MAX {
@@ -93,7 +95,7 @@ impl Packer {
         }
     }
 
-    /// Its decisions as pages, in the order of their slots.
+    /// Packs the collected decisions into pages, ordered by slot.
     pub(super) fn pages(&self) -> Vec<Packed> {
         let mut by_slot: BTreeMap<u64, Vec<&Gathered>> = BTreeMap::new();
         self.gathered.iter().for_each(|one| by_slot.entry(slot_of(&one.request)).or_default().push(one));
@@ -101,7 +103,8 @@ impl Packer {
         chunks.map(|(slot, some)| Packed { slot, entries: some.len(), bytes: self.page(some) }).collect()
     }
 
-    /// The place of the head with which a decision begins. No written head is the beginning of another.
+    /// Returns the index of the head at the start of an encoded decision. A prefix match is sufficient because no
+    /// encoded head is a prefix of another.
     fn head(&mut self, bytes: &[u8]) -> Option<usize> {
         let is_it = |place: &usize| bytes.starts_with(&self.heads[*place].0);
         let key: &[u8; KEY_BYTES] = bytes.first_chunk()?;
@@ -110,7 +113,8 @@ impl Packer {
             return Some(place);
         }
         let (head, length): (Head, usize) = bincode::decode_from_slice(bytes, FORM).ok()?;
-        let (written, has_key) = (Arc::<[u8]>::from(&bytes[..length]), head.who.key.is_some());
+        let written = Arc::<[u8]>::from(&bytes[..length]);
+        let has_key = head.who.key.is_some();
         let place = place_of(&mut self.places, &mut self.heads, written.clone(), || (written, head));
         if has_key {
             self.latest.insert(*key, place);
@@ -120,9 +124,12 @@ impl Packer {
 
     fn page(&self, decisions: &[&Gathered]) -> Vec<u8> {
         let mut page = Page { processes: Vec::new(), terms: Vec::new(), records: Vec::new() };
-        let (mut records, mut terms, mut processes) = (vec![None; self.heads.len()], HashMap::new(), HashMap::new());
+        let mut records = vec![None; self.heads.len()];
+        let mut terms = HashMap::new();
+        let mut processes = HashMap::new();
         for decision in decisions {
-            let ((_, head), id) = (&self.heads[decision.head], &decision.request);
+            let (_, head) = &self.heads[decision.head];
+            let id = &decision.request;
             let place = *records[decision.head].get_or_insert_with(|| {
                 page.records.push(Record {
                     who: head.who,
@@ -153,7 +160,7 @@ impl Packer {
     }
 }
 
-/// Where something stands in a list, at whose end it is put when it is new.
+/// Returns the index of `key` in `list`, appending a new value if the key is absent.
 fn place_of<K: Eq + Hash, V>(
     places: &mut HashMap<K, usize>,
     list: &mut Vec<V>,

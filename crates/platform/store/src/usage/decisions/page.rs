@@ -1,7 +1,9 @@
-//! Decisions as the database keeps them: those of requests that came within the same ten seconds, packed. Equal ones are one record, with
-//! a few bytes for each request. No IO lives here.
+//! The database format for decisions. This module performs no I/O.
 //!
-//! Shape: one byte of the version, then [`Page`] as bincode writes it.
+//! A page packs the decisions for requests that arrived within the same ten seconds. Equal decisions share one record,
+//! with a few bytes per request.
+//!
+//! The layout is one version byte, followed by a bincode-encoded [`Page`].
 
 use super::limit::LimitMet;
 use super::record::{Facts, Head, Refusal, Terms, Who};
@@ -9,57 +11,58 @@ use bincode::config::{self, Configuration, Limit, LittleEndian, Varint};
 use bincode::{Decode, Encode};
 use std::collections::HashMap;
 
-/// The time whose requests stand together.
+/// The duration of a slot, within which requests are stored together.
 pub const SLOT_US: u64 = 10_000_000;
 pub(super) const SLOT_MS: u64 = SLOT_US / 1_000;
 
-/// Requests on one page at the most.
+/// The maximum number of requests on one page.
 pub(super) const PAGE_MAX: usize = 1_024;
 
 pub(super) const VERSION: u8 = 1;
 
-/// How decisions are written, here and in the journal. What is damaged asks for no more memory than the limit.
+/// The bincode configuration for decisions in pages and in the journal. The limit caps the memory that corrupt data can
+/// allocate.
 pub(in crate::usage) const FORM: Configuration<LittleEndian, Varint, Limit<{ 16 << 20 }>> =
     config::standard().with_limit();
 
-/// The decisions on all requests that came within one slot of time, at any node.
+/// The decisions for all requests that arrived within one time slot, on any node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Slot {
-    /// Tens of seconds since the Unix epoch.
+    /// The slot number, in units of ten seconds since the Unix epoch.
     pub number: u64,
-    /// What entries have in common, each once.
+    /// The distinct heads that the entries share.
     pub heads: Vec<Head>,
-    /// By request, and within it by call.
+    /// The entries, sorted by request and then by attempt.
     pub entries: Vec<Entry>,
 }
 
 /// One decision in a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The id of the request.
+    /// The ID of the request.
     pub request: [u8; 16],
-    /// Which of its calls it is.
+    /// The number of the attempt.
     pub call: u8,
-    /// The place of its head in the slot.
+    /// The index of the entry's head in the slot.
     pub head: usize,
-    /// The node that decided.
+    /// The node that made the decision.
     pub node: u64,
-    /// When it asked for capacity, by the wall clock.
+    /// The wall-clock time at which capacity was requested.
     pub at_us: u64,
-    /// What is its own.
+    /// The details that are specific to this entry.
     pub facts: Facts,
 }
 
-/// `F` is [`Facts`], or what is written as they are.
+/// A page of decisions. `F` is [`Facts`] or a type with the same encoding.
 #[derive(Encode, Decode)]
 pub(super) struct Page<F> {
-    /// The parts of ids that name a process.
+    /// The distinct process components of the request IDs.
     pub(super) processes: Vec<[u8; 6]>,
     pub(super) terms: Vec<Terms>,
     pub(super) records: Vec<Record<F>>,
 }
 
-/// Equal decisions.
+/// A group of decisions with the same head.
 #[derive(Encode, Decode)]
 pub(super) struct Record<F> {
     pub(super) who: Who,
@@ -69,7 +72,7 @@ pub(super) struct Record<F> {
     pub(super) requests: Vec<Request<F>>,
 }
 
-/// The id of a request in its three parts, and what is its own.
+/// One request in a record: the three components of its ID, and its own details.
 #[derive(Encode, Decode)]
 pub(super) struct Request<F> {
     pub(super) ms_in_slot: u64,
@@ -80,7 +83,7 @@ pub(super) struct Request<F> {
     pub(super) facts: F,
 }
 
-/// The slot in which a request came, by its id.
+/// Returns the slot in which a request arrived, derived from the request ID.
 pub fn slot_of(request: &[u8; 16]) -> u64 {
     came_ms(request) / SLOT_MS
 }
@@ -90,9 +93,11 @@ pub(super) fn came_ms(request: &[u8; 16]) -> u64 {
 }
 
 impl Slot {
-    /// Puts pages together, each with the node that wrote it. What a journal has shipped twice is there once. None where a page cannot be read.
+    /// Builds a slot from pages, each paired with the node that wrote it. Entries that were shipped twice are
+    /// deduplicated. Returns `None` if a page cannot be decoded.
     pub(super) fn of_pages<'a>(number: u64, pages: impl IntoIterator<Item = (u64, &'a [u8])>) -> Option<Self> {
-        let (mut slot, mut heads) = (Self { number, ..Self::default() }, HashMap::new());
+        let mut slot = Self { number, ..Self::default() };
+        let mut heads = HashMap::new();
         for (node, bytes) in pages {
             let page: Page<Facts> = bincode::decode_from_slice(bytes.strip_prefix(&[VERSION])?, FORM).ok()?.0;
             for Record { who, terms, limit, refusal, requests } in page.records {
@@ -100,7 +105,8 @@ impl Slot {
                 let head = Head { who, terms: page.terms.get(terms)?.clone(), limit, refusal };
                 let head = *heads.entry(head).or_insert(next);
                 for Request { ms_in_slot, process, counter, call, after_us, facts } in requests {
-                    let (ms, mut request) = (number * SLOT_MS + ms_in_slot % SLOT_MS, [0; 16]);
+                    let ms = number * SLOT_MS + ms_in_slot % SLOT_MS;
+                    let mut request = [0; 16];
                     request[..6].copy_from_slice(&ms.to_be_bytes()[2..]);
                     request[6..12].copy_from_slice(page.processes.get(process)?);
                     request[12..].copy_from_slice(&counter.to_be_bytes());
@@ -116,34 +122,34 @@ impl Slot {
         Some(slot)
     }
 
-    /// When it begins, by the wall clock.
+    /// Returns the wall-clock time at which the slot starts.
     pub fn begins_us(&self) -> u64 {
         self.number * SLOT_US
     }
 
-    /// Each request, with its entries in their order.
+    /// Returns the entries of each request, in attempt order.
     pub fn requests(&self) -> impl Iterator<Item = &[Entry]> {
         self.entries.chunk_by(|one, next| one.request == next.request)
     }
 
-    /// Each entry with its head.
+    /// Returns each entry with its head.
     pub fn decisions(&self) -> impl Iterator<Item = (&Head, &Entry)> {
         self.entries.iter().map(|entry| (&self.heads[entry.head], entry))
     }
 
-    /// How many requests the record of an entry stands for.
+    /// Returns the number of requests in this slot that have the same head as `entry`.
     pub fn count_like(&self, entry: &Entry) -> u64 {
         self.entries.iter().filter(|other| other.head == entry.head).map(|other| other.facts.count()).sum()
     }
 }
 
 impl Entry {
-    /// When its request came, by the wall clock.
+    /// Returns the wall-clock time at which the request arrived.
     pub fn came_us(&self) -> u64 {
         came_ms(&self.request) * 1_000
     }
 
-    /// When it was decided.
+    /// Returns the time at which the decision was made.
     pub fn decided_us(&self) -> u64 {
         self.at_us.saturating_add(self.facts.wait.us)
     }

@@ -1,6 +1,6 @@
-//! The words of a decision. No text of a prompt is among them, and nobody's name.
+//! The data types of a decision. They contain no prompt text and no user names.
 //!
-//! Shape: these structs, as bincode writes them. They are stored, so that a field is added only with another version of journal and page.
+//! These structs are stored in bincode format, so adding a field requires a new journal version and a new page version.
 
 use super::limit::LimitMet;
 use crate::usage::record::{CallId, RequestId};
@@ -8,198 +8,199 @@ use bincode::{Decode, Encode};
 use ledger::model::{Scope, ScopeKind, Spend};
 use std::sync::Arc;
 
-/// In the place of the number of a call: the end of a request that got no answer of a provider.
+/// The attempt number that marks the end of a request that got no response from a provider.
 pub const LAST: u8 = u8::MAX;
 
-/// Bytes of a name or a sentence that are kept.
+/// The maximum stored length of a name or message, in bytes.
 const TEXT_MAX: usize = 400;
 
-/// What became of one try of a request.
+/// The outcome of one attempt of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Decision {
-    /// What it has in common with others.
+    /// The fields that similar decisions share.
     pub head: Head,
-    /// The id of the request, which begins with the time at which it came.
+    /// The ID of the request, which starts with its arrival time.
     pub request: [u8; 16],
-    /// Which of its calls it is, or [`LAST`].
+    /// The number of the attempt, or [`LAST`].
     pub call: u8,
-    /// When it asked for capacity, or was refused before that. Units: microseconds of the wall clock since the Unix epoch.
+    /// The time at which capacity was requested, or at which the request was rejected before that, in microseconds
+    /// since the Unix epoch.
     pub at_us: u64,
-    /// What is its own.
+    /// The details that are specific to this decision.
     pub facts: Facts,
 }
 
-/// What equal decisions have in common.
+/// The fields that equal decisions share.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Head {
-    /// For whom.
+    /// The caller.
     pub who: Who,
-    /// What was asked for.
+    /// The parameters of the request.
     pub terms: Terms,
-    /// The limit that refused it, or that it waited for.
+    /// The limit that rejected or delayed the request.
     pub limit: Option<Box<LimitMet>>,
-    /// What its client was told instead of an answer.
+    /// The error that the client received.
     pub refusal: Option<Box<Refusal>>,
 }
 
-/// Whose request it is, by ids; none is known of one with a wrong key.
+/// The IDs of a request's caller. All are `None` if the API key was invalid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Encode, Decode)]
 pub struct Who {
-    /// The key.
+    /// The ID of the API key.
     pub key: Option<[u8; 16]>,
-    /// The user.
+    /// The ID of the user.
     pub user: Option<[u8; 16]>,
-    /// The team that pays.
+    /// The ID of the team that is billed.
     pub team: Option<[u8; 16]>,
 }
 
-/// What was asked for, and on which terms; names are none as far as the request did not come.
+/// The parameters of a request. A name is `None` if the request ended before the name was known.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Terms {
-    /// The model, by the name that the client gave.
+    /// The model name that the client requested.
     pub model: Option<Arc<str>>,
-    /// The label of its pool.
+    /// The label of the model's pool.
     pub pool: Option<Arc<str>>,
     /// The target that was called.
     pub target: Option<Arc<str>>,
-    /// How urgent it was.
+    /// The priority of the request.
     pub priority: u8,
-    /// Whether the request chose that itself, and its key did not.
+    /// Whether the request specified the priority instead of inheriting it from its key.
     pub chose_priority: bool,
-    /// How long it may wait in all.
+    /// The maximum total time that the request may wait.
     pub wait_ms_max: u64,
-    /// A thousand tokens that are read, and that are written, in nano-USD; none where the model has no price.
+    /// The input and output prices in nano-USD per thousand tokens, or `None` if the model has no price.
     pub price: Option<[u64; 2]>,
 }
 
-/// An error that a client got.
+/// An error that a client received.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Refusal {
-    /// Its status in HTTP.
+    /// The HTTP status code.
     pub status: u16,
-    /// The code by which programs know it.
+    /// The machine-readable error code.
     pub reason: Arc<str>,
-    /// Its sentence, without what differs from one request to the next, and without anything of the request's body.
+    /// The error message, without request-specific values and without any content from the request body.
     pub sentence: Arc<str>,
 }
 
-/// What differs between equal decisions.
+/// The details that differ between decisions with the same head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Facts {
-    /// What it asked of limits; none where it did not come so far.
+    /// The capacity that the request needed, or `None` if the request ended before admission.
     pub size: Option<Size>,
-    /// How long it waited for them.
+    /// The time that the request waited for capacity.
     pub wait: Wait,
-    /// How it ended.
+    /// The outcome of the attempt.
     pub end: End,
 }
 
-/// What a request asks of limits.
+/// The capacity that a request needs from its limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Size {
-    /// Tokens of its prompt, as the gateway counts them.
+    /// The number of input tokens, as counted by the gateway.
     pub prompt_tokens: u64,
-    /// What is to be reserved.
+    /// The amounts to reserve.
     pub reserved: Amounts,
-    /// What it costs if its answer is as long as rates reserve.
+    /// The cost if the response is as long as the rate limits reserve for.
     pub expected_nano_usd: u64,
-    /// What a quota of tokens must have left for the shortest answer that is worth a call.
+    /// The tokens that a quota must have left for the shortest response that justifies an upstream request.
     pub least_tokens: u64,
-    /// The same of a budget.
+    /// The amount that a budget must have left for the shortest response that justifies an upstream request.
     pub least_nano_usd: u64,
 }
 
-/// A [`Spend`] as it is stored here.
+/// The stored form of a [`Spend`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Amounts {
-    /// Tokens as rates count them.
+    /// The tokens that count against rate limits.
     pub tokens: u64,
-    /// Of these, those of the answer.
+    /// The part of `tokens` that is output.
     pub output_tokens: u64,
-    /// Tokens that quotas count on top.
+    /// The additional tokens that count only against quotas.
     pub extra_tokens: u64,
-    /// Money.
+    /// The cost.
     pub cost_nano_usd: u64,
 }
 
-/// The time between asking for capacity and the decision.
+/// The wait between the request for capacity and the decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Wait {
-    /// For what.
+    /// The cause of the wait.
     pub for_what: Waited,
-    /// How long.
+    /// The duration of the wait, in microseconds.
     pub us: u64,
-    /// Its place in the queue when it came, from 1; 0 where it had none, or never learned it.
+    /// The one-based queue position on arrival, or 0 if the request was not queued or never received its position.
     pub position: u32,
 }
 
-/// What a request waited for.
+/// The cause of a request's wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub enum Waited {
-    /// For nothing: its node decided.
+    /// The request did not wait, because its node decided locally.
     #[default]
     No,
-    /// For one round of the leader.
+    /// The request waited for one round at the leader.
     Leader,
-    /// For capacity.
+    /// The request waited for capacity.
     Capacity,
 }
 
-/// How a try ended.
+/// The outcome of an attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub enum End {
-    /// Its client left before anybody was called.
+    /// The client disconnected before any target was called.
     #[default]
     Left,
-    /// There was no connection to its target; nothing was charged.
+    /// The connection to the target failed, and nothing was charged.
     Unreached,
-    /// Its target was called.
+    /// The request was sent to the target.
     Called(Called),
-    /// Its client got an error of the gateway.
+    /// The gateway rejected the request.
     Refused(Refused),
 }
 
-/// What a call came to.
+/// The result of an attempt that was sent to a target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Called {
-    /// The provider's status; 0 when none came.
+    /// The provider's HTTP status, or 0 if none was received.
     pub http_status: u16,
-    /// Whether the answer broke off.
+    /// Whether the response was interrupted.
     pub is_cut: bool,
-    /// Tokens of the prompt, by the provider.
+    /// The number of input tokens that the provider reported.
     pub prompt_tokens: u64,
-    /// Tokens of the answer.
+    /// The number of output tokens.
     pub completion_tokens: u64,
-    /// What limits were charged.
+    /// The amounts charged against the limits.
     pub charged: Amounts,
-    /// For how long it held its capacity.
+    /// The time for which the attempt held its capacity.
     pub took_us: u64,
-    /// The quotas that it counts in; see [`ledger::model::Counted::bit`].
+    /// The quotas that the attempt counts against; see [`ledger::model::Counted::bit`].
     pub quotas: u64,
 }
 
-/// How things stood at a refusal.
+/// The state of the limit at the time of a rejection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Refused {
-    /// When a new try may succeed; 0 where nobody knows.
+    /// The delay after which a retry may succeed, or 0 if it is unknown.
     pub retry_ms: u64,
-    /// What was used of the quota that refused it.
+    /// The used amount of the quota that rejected the request.
     pub used: u64,
-    /// What requests that ran held of it.
+    /// The amount of that quota reserved by requests in flight.
     pub held: u64,
-    /// Equal refusals behind it that were only counted, in a flood.
+    /// The number of identical rejections that followed in a flood and were only counted.
     pub more: u64,
-    /// Within so long these came.
+    /// The period within which the additional rejections occurred.
     pub more_within_us: u64,
 }
 
 impl Decision {
-    /// The call that it is of.
+    /// Returns the ID of the attempt.
     pub fn call_id(&self) -> CallId {
         CallId { request: RequestId(self.request), call: self.call }
     }
 
-    /// Cuts names and sentences that are too long to be kept whole: a client chooses some of them.
+    /// Truncates names and messages that exceed the stored length, because clients control some of them.
     pub fn cut_texts(&mut self) {
         let Head { terms, limit, refusal, .. } = &mut self.head;
         let names = [&mut terms.model, &mut terms.pool, &mut terms.target].into_iter().flatten();
@@ -213,13 +214,14 @@ impl Decision {
 }
 
 impl Who {
-    /// Its key, user and team, as far as it has them.
+    /// Returns the scopes of the caller's key, user and team, omitting any that are absent.
     pub fn scopes(self) -> impl Iterator<Item = Scope> {
         let ids = [(ScopeKind::Key, self.key), (ScopeKind::User, self.user), (ScopeKind::Team, self.team)];
         ids.into_iter().filter_map(|(kind, id)| Some(Scope { kind, id: id? }))
     }
 
-    /// Its own scope that a limit is of: quotas for some models have scopes beside it.
+    /// Returns the caller's scope that owns a limit. Per-model quotas have scopes that are separate from their owner's
+    /// scope.
     pub fn owner_of(self, limit: Scope) -> Option<Scope> {
         let [first, last] = if limit.is_of_models() { limit.owner_ids() } else { [limit.id; 2] };
         self.scopes().find(|own| own.kind == limit.kind && (first..=last).contains(&own.id))
@@ -227,7 +229,7 @@ impl Who {
 }
 
 impl Facts {
-    /// How many requests it stands for.
+    /// Returns the number of requests that this decision represents.
     pub fn count(&self) -> u64 {
         match self.end {
             End::Refused(refused) => refused.more.saturating_add(1),
@@ -235,7 +237,7 @@ impl Facts {
         }
     }
 
-    /// How long it waited for capacity; a round of the leader is no wait.
+    /// Returns the time spent waiting for capacity. A round at the leader does not count.
     pub fn queued_us(&self) -> u64 {
         if self.wait.for_what == Waited::Capacity { self.wait.us } else { 0 }
     }

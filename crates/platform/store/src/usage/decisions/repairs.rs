@@ -1,29 +1,29 @@
-//! What was given back to quotas after a loop or a wrong limit, so that no call is given back twice.
+//! Records the quota refunds made after a request loop or a wrong limit, so that no attempt is refunded twice.
 
 use crate::db::Database;
 use crate::db::sql::{Row, sql};
 
-/// The calls that one repair gave back.
+/// The set of attempts that one repair refunded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
-    /// Repairs are counted from 1.
+    /// The sequence number of the repair, starting at 1.
     pub number: u64,
-    /// Whose limit they were under: `key:ID`, `user:ID`, `team:ID`, or `pool:LABEL`.
+    /// The owner of the limit that applied to the attempts: `key:ID`, `user:ID`, `team:ID` or `pool:LABEL`.
     pub subject: String,
-    /// Those of this key alone.
+    /// The key to which the repair is restricted, if any.
     pub key: Option<[u8; 16]>,
-    /// Those that asked from then on, by the wall clock.
+    /// The inclusive start of the wall-clock period in which the attempts requested capacity.
     pub from_us: u64,
-    /// And before then.
+    /// The exclusive end of that period.
     pub to_us: u64,
-    /// And had ended before then.
+    /// The time before which the attempts had ended.
     pub ended_before_us: u64,
 }
 
-/// All of them, in their order.
+/// Returns all repairs in order.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn repairs(database: &Database) -> Result<Vec<Repair>, sqlx::Error> {
     let query = sql("SELECT number, subject, key_id, from_at, to_at, ended_before FROM quota_repairs ORDER BY number");
     let read = |row: &Row| {
@@ -39,10 +39,10 @@ pub async fn repairs(database: &Database) -> Result<Vec<Repair>, sqlx::Error> {
     database.all(query).await?.iter().map(read).collect()
 }
 
-/// Notes a repair before it is made; false where another one has its number by now, of which it knows nothing.
+/// Records a repair before it is applied. Returns `false` if a concurrent repair has taken the same number.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn claim_repair(database: &Database, repair: &Repair) -> Result<bool, sqlx::Error> {
     let insert = sql("INSERT INTO quota_repairs (number, subject, key_id, from_at, to_at, ended_before) \
                       VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT (number) DO NOTHING");
@@ -50,10 +50,10 @@ pub async fn claim_repair(database: &Database, repair: &Repair) -> Result<bool, 
     Ok(database.run(insert.bind(repair.from_us).bind(repair.to_us).bind(repair.ended_before_us)).await? > 0)
 }
 
-/// Forgets a repair that was surely not made.
+/// Deletes the record of a repair that was definitely not applied.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn forget_repair(database: &Database, number: u64) -> Result<(), sqlx::Error> {
     database.run(sql("DELETE FROM quota_repairs WHERE number = $1").bind(number)).await.map(drop)
 }

@@ -1,4 +1,5 @@
-//! Pages of decisions in SQL: written in the transaction of the usage rows, and read by their slots of time.
+//! SQL storage for pages of decisions. Pages are written in the same transaction as usage records and are read by time
+//! slot.
 
 use super::packer::{Packed, Packer};
 use super::page::Slot;
@@ -8,18 +9,18 @@ use crate::db::{Change, Database};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// How much there is in a slot.
+/// The size of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlotSize {
-    /// Which slot.
+    /// The slot number.
     pub number: u64,
-    /// Its entries.
+    /// The number of entries.
     pub entries: u64,
-    /// What its pages take.
+    /// The total size of the slot's pages.
     pub bytes: u64,
 }
 
-/// Writes decisions of a node; says how many pages and entries each slot got.
+/// Writes a node's decisions, and returns the number of pages and entries added to each slot.
 pub(in crate::usage) async fn add_decisions(
     change: &mut Change,
     node: u64,
@@ -39,10 +40,10 @@ pub(in crate::usage) async fn add_decisions(
     Ok(added)
 }
 
-/// Those slots of a time in which requests came, in their order.
+/// Returns the sizes of the non-empty slots in a range, in order.
 ///
 /// # Errors
-/// When the database does not answer.
+/// Returns an error if the database rejects the operation or is unavailable.
 pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<SlotSize>, sqlx::Error> {
     let query = sql("SELECT slot, CAST(sum(entries) AS BIGINT) AS entries, CAST(sum(bytes) AS BIGINT) AS bytes \
                      FROM decision_pages WHERE slot >= $1 AND slot < $2 GROUP BY slot ORDER BY slot");
@@ -52,14 +53,15 @@ pub async fn slot_sizes(database: &Database, numbers: Range<u64>) -> Result<Vec<
     database.all(query.bind(numbers.start).bind(numbers.end)).await?.iter().map(read).collect()
 }
 
-/// All decisions of some slots, in their order. They are held in memory: [`slot_sizes`] says how many they are.
+/// Returns all decisions in a range of slots, in order. They are loaded into memory, so check their number with
+/// [`slot_sizes`] first.
 ///
 /// # Errors
-/// When the database does not answer, or a page is damaged.
+/// Returns an error if the database is unavailable or a page is corrupt.
 pub async fn slots(database: &Database, numbers: Range<u64>) -> Result<Vec<Slot>, sqlx::Error> {
     let query = sql("SELECT slot, node, page FROM decision_pages WHERE slot >= $1 AND slot < $2");
     let rows = database.all(query.bind(numbers.start).bind(numbers.end)).await?;
-    // Unpacking many takes longer than requests beside it should wait.
+    // Decoding many pages would delay the requests on this thread.
     let read = tokio::task::spawn_blocking(move || read(&rows)).await;
     read.map_err(|broken| std::io::Error::other(broken.to_string()))?
 }
@@ -72,12 +74,12 @@ fn read(rows: &[Row]) -> Result<Vec<Slot>, sqlx::Error> {
     }
     let slot = |(number, pages): (u64, Vec<(u64, Vec<u8>)>)| {
         let slot = Slot::of_pages(number, pages.iter().map(|(node, page)| (*node, &page[..])));
-        slot.ok_or_else(|| unreadable("page", "is damaged, or of a newer gatewayd"))
+        slot.ok_or_else(|| unreadable("page", "is corrupt or was written by a newer release"))
     };
     pages.into_iter().map(slot).collect()
 }
 
-/// Makes as few pages as may be of those that a node has written in a slot, so that equal decisions are one record.
+/// Merges a node's pages in a slot into as few pages as possible, so that equal decisions share one record.
 pub(super) async fn merge(database: &Database, node: u64, number: u64) -> Result<(), sqlx::Error> {
     let mut change = database.begin().await?;
     let taken = sql("DELETE FROM decision_pages WHERE slot = $1 AND node = $2 RETURNING slot, node, page");

@@ -1,4 +1,4 @@
-//! Decisions on their way from the journal to the database and back, in both kinds of it.
+//! Tests writing decisions from the journal to both databases and reading them back.
 
 use super::*;
 use crate::db::Database;
@@ -7,7 +7,7 @@ use crate::usage::tests::{intent, settled};
 use crate::usage::{Journal, JournalOptions, Shipper};
 use ledger::model::{Dimension, QuotaKind, QuotaWindow, Scope, ScopeKind};
 
-/// 2026-12-24 at noon.
+/// Noon on 2026-12-24.
 const NOON_MS: u64 = 1_798_113_600_000;
 const DAY_MS: u64 = 86_400_000;
 
@@ -18,7 +18,7 @@ fn id(ms: u64, counter: u32) -> [u8; 16] {
     id
 }
 
-/// A refusal of a key, so many milliseconds after noon.
+/// Returns a rejection for `key`, `ms` milliseconds after noon.
 pub(in crate::usage) fn refused(key: u8, ms: u64) -> Decision {
     let team = Scope { kind: ScopeKind::Team, id: [3; 16] };
     let head = Head {
@@ -67,9 +67,9 @@ async fn pages(database: &Database) -> u64 {
 }
 
 #[test]
-fn what_is_packed_is_read_once_and_equal_refusals_are_one_record() {
+fn packed_decisions_are_read_once_and_identical_rejections_share_a_record() {
     let mut all: Vec<Decision> = (0..900).map(|ms| if ms % 9 == 0 { served(1, ms) } else { refused(2, ms) }).collect();
-    // The clock was set back while it was read.
+    // Simulate a clock that was set back while the request was being read.
     all[5].at_us -= 60_000_000;
     let bytes = pack(&all);
     assert!(bytes.len() < 900 * 36, "{}", bytes.len());
@@ -82,9 +82,9 @@ fn what_is_packed_is_read_once_and_equal_refusals_are_one_record() {
     }
 }
 
-/// Pages are stored: every later build reads these bytes.
+/// Pages are persistent, so every later release must be able to read these bytes.
 #[test]
-fn the_first_form_of_a_page_is_read_and_written() {
+fn the_first_page_format_is_read_and_written() {
     let page = hex::decode(include_str!("page-1.hex").trim()).unwrap();
     let all = [served(1, 5), refused(2, 7)];
     let slot = Slot::of_pages(slot_of(&all[0].request), [(1, &page[..])]);
@@ -93,7 +93,7 @@ fn the_first_form_of_a_page_is_read_and_written() {
 }
 
 #[test]
-fn heads_that_came_before_are_told_from_those_that_begin_alike() {
+fn repeated_heads_are_distinguished_from_heads_with_the_same_prefix() {
     let nobody = |ms| Decision { head: Head::default(), ..refused(0, ms) };
     let kinds: [&dyn Fn(u64) -> Decision; 4] =
         [&|ms| served(1, ms), &|ms| refused(1, ms), &|ms| served(2, ms), &nobody];
@@ -110,7 +110,7 @@ fn heads_that_came_before_are_told_from_those_that_begin_alike() {
 }
 
 #[test]
-fn every_limit_has_a_number_of_its_own() {
+fn every_limit_has_a_unique_number() {
     let rates = [Dimension::Tokens, Dimension::Requests, Dimension::InputTokens, Dimension::OutputTokens];
     for dimension in rates.into_iter().chain([Dimension::Concurrent]).chain(QuotaKind::ALL.map(Dimension::Quota)) {
         assert_eq!(dimension_of(dimension_number(dimension)), dimension);
@@ -118,8 +118,9 @@ fn every_limit_has_a_number_of_its_own() {
 }
 
 #[tokio::test]
-async fn decisions_outlive_their_process_and_a_slot_at_rest_is_one_page() {
-    let (dir, server) = (tempfile::tempdir().unwrap(), support::PostgresServer::start().unwrap());
+async fn decisions_survive_a_restart_and_an_idle_slot_is_one_page() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = support::PostgresServer::start().unwrap();
     for (place, database) in databases(dir.path(), &server).await.into_iter().enumerate() {
         let folder = dir.path().join(place.to_string());
         let open = || Journal::open(&folder, &JournalOptions::default()).unwrap();
@@ -151,17 +152,18 @@ async fn decisions_outlive_their_process_and_a_slot_at_rest_is_one_page() {
 }
 
 #[tokio::test]
-async fn the_latest_are_kept_within_their_days_and_their_size() {
-    let (dir, server) = (tempfile::tempdir().unwrap(), support::PostgresServer::start().unwrap());
+async fn the_latest_decisions_are_retained_within_age_and_size_limits() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = support::PostgresServer::start().unwrap();
     for database in databases(dir.path(), &server).await {
-        // Three slots on each of twenty days.
+        // Fill three slots on each of twenty days.
         let times = (0..20).flat_map(|day| [0, 10_000, 20_000].map(|ms| day * DAY_MS + ms));
         let mut change = database.begin().await.unwrap();
         add_decisions(&mut change, 1, &Packer::of(times.map(|ms| refused(1, ms)))).await.unwrap();
         change.commit().await.unwrap();
         let now_us = (NOON_MS + 19 * DAY_MS + 60_000) * 1_000;
         let left = async |days, bytes| {
-            upkeep::remove(&database, KeptDecisions { days, bytes }, now_us).await.unwrap();
+            maintenance::remove(&database, KeptDecisions { days, bytes }, now_us).await.unwrap();
             slot_sizes(&database, 0..u64::MAX).await.unwrap()
         };
         let of_days = left(14, u64::MAX).await;
@@ -175,6 +177,6 @@ async fn the_latest_are_kept_within_their_days_and_their_size() {
         assert_eq!(repairs(&database).await.unwrap(), [repair]);
         forget_repair(&database, 1).await.unwrap();
         slots(&database, 0..1).await.unwrap();
-        crate::db::plans::none_scans(&database).await;
+        crate::db::query_plans::none_scans(&database).await;
     }
 }

@@ -1,9 +1,10 @@
-//! What a killed process or a stopped machine leaves behind, and what is no crash but damage.
+//! Tests recovery after a killed process or a machine failure, and the detection of corruption that a crash cannot
+//! explain.
 
 use super::*;
 
 #[test]
-fn an_intent_without_an_end_is_open_after_a_kill() {
+fn an_intent_without_a_completion_is_open_after_a_kill() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     assert_eq!(journal.recover().last_life, LastLife::Unknown);
@@ -21,7 +22,7 @@ fn an_intent_without_an_end_is_open_after_a_kill() {
 }
 
 #[test]
-fn a_dropped_call_is_cut_and_charged_in_full() {
+fn a_dropped_attempt_is_marked_interrupted_and_charged_in_full() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     drop(journal.intent(intent(1)).unwrap());
@@ -36,7 +37,7 @@ fn a_dropped_call_is_cut_and_charged_in_full() {
 }
 
 #[test]
-fn what_was_written_off_is_not_open_again() {
+fn a_written_off_attempt_is_not_reopened() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let calls = (1..=2).map(|n| journal.intent(intent(n)).unwrap()).collect();
@@ -54,7 +55,7 @@ fn what_was_written_off_is_not_open_again() {
 }
 
 #[test]
-fn the_last_record_may_be_cut_at_every_byte() {
+fn the_last_record_can_be_truncated_at_any_byte() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let mut calls: Vec<_> = (1..=2).map(|n| journal.intent(intent(n)).unwrap()).collect();
@@ -79,7 +80,7 @@ fn the_last_record_may_be_cut_at_every_byte() {
 }
 
 #[test]
-fn a_header_may_be_cut_at_every_byte() {
+fn a_header_can_be_truncated_at_any_byte() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
     let header = fs::metadata(last_segment(dir.path())).unwrap().len();
@@ -94,7 +95,7 @@ fn a_header_may_be_cut_at_every_byte() {
 }
 
 #[test]
-fn after_a_power_failure_unsynced_garbage_is_cut_off() {
+fn unsynced_garbage_is_truncated_after_a_power_failure() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let call = journal.intent(intent(1)).unwrap();
@@ -113,7 +114,7 @@ fn after_a_power_failure_unsynced_garbage_is_cut_off() {
 }
 
 #[test]
-fn damage_that_no_crash_explains_is_refused_with_its_place() {
+fn corruption_that_no_crash_explains_is_rejected_with_its_position() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let start = usize::try_from(journal.writer().end().offset).unwrap();
@@ -123,12 +124,12 @@ fn damage_that_no_crash_explains_is_refused_with_its_place() {
     bytes[start + 30] ^= 1;
     fs::write(last_segment(dir.path()), &bytes).unwrap();
     let error = Journal::open(dir.path(), &options("boot")).unwrap_err();
-    assert!(error.to_string().contains(&format!("000000000001.journal is damaged at byte {start}")), "{error}");
+    assert!(error.to_string().contains(&format!("000000000001.journal is corrupt at byte {start}")), "{error}");
     assert_eq!(fs::read(last_segment(dir.path())).unwrap(), bytes);
 }
 
 #[test]
-fn damage_before_what_was_synced_is_refused_in_another_boot_too() {
+fn corruption_before_the_synced_offset_is_rejected_after_a_reboot_too() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let start = usize::try_from(journal.writer().end().offset).unwrap();
@@ -146,7 +147,7 @@ fn damage_before_what_was_synced_is_refused_in_another_boot_too() {
 }
 
 #[test]
-fn a_damaged_or_missing_segment_in_the_middle_is_refused() {
+fn a_corrupt_or_missing_middle_segment_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     for n in 1..=3 {
         let journal = open(dir.path());
@@ -162,7 +163,7 @@ fn a_damaged_or_missing_segment_in_the_middle_is_refused() {
 }
 
 #[test]
-fn one_process_at_a_time() {
+fn only_one_process_can_open_the_journal() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     assert!(matches!(Journal::open(dir.path(), &options("boot")), Err(JournalError::Busy(_))));
@@ -171,7 +172,7 @@ fn one_process_at_a_time() {
 }
 
 #[test]
-fn sixty_four_writers_lose_and_mix_up_nothing_over_many_segments() {
+fn sixty_four_writers_lose_and_mix_up_no_records_across_many_segments() {
     let dir = tempfile::tempdir().unwrap();
     let small = JournalOptions { segment_bytes: 8 * 1024, ..options("boot") };
     let journal = Journal::open(dir.path(), &small).unwrap();
@@ -201,7 +202,7 @@ fn sixty_four_writers_lose_and_mix_up_nothing_over_many_segments() {
 }
 
 #[test]
-fn two_records_cost_little() {
+fn writing_two_records_is_cheap() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(dir.path());
     let start = base::clock::boot_us();
@@ -211,6 +212,6 @@ fn two_records_cost_little() {
         journal.intent(of).unwrap().settle(&settled(1)).unwrap();
     }
     let each_us = (base::clock::boot_us() - start) / 2_000;
-    // About 10 us when optimised; the bound is for a gross mistake, such as a sync per record.
+    // An optimized build takes about 10 us. The bound only catches gross mistakes, such as a sync per record.
     assert!(each_us < 200, "{each_us} us for an intent and its end");
 }

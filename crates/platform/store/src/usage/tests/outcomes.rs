@@ -8,7 +8,7 @@ use support::PostgresServer;
 
 const QUARTER_US: u64 = 900_000_000;
 
-/// Returns calls that used one unit each, and a chat whose image is not its unit.
+/// Returns attempts that each used one type of unit, and a chat whose image is not its unit.
 fn media_calls(first: u8) -> Vec<(Intent, Settled)> {
     let billed = [
         ("painter", "images=2 kind=images"),
@@ -18,7 +18,7 @@ fn media_calls(first: u8) -> Vec<(Intent, Settled)> {
         ("ranker", "requests=1 kind=rerank"),
         ("chat", "images=1"),
     ];
-    // Repeated calls make SQLite take the path on which the node sends its own totals.
+    // Repeated attempts make SQLite take the path on which the node sends its own totals.
     let call = |(number, (model, billed)): (u8, &(&str, &str))| {
         let settled = Settled { billed: Some(Billed::parse(billed).unwrap()), ..settled(5) };
         (Intent { model: (*model).into(), ..intent(number) }, settled)

@@ -1,4 +1,5 @@
-//! A database that comes back from an older dump, and rows held against the ledger's totals.
+//! Tests shipping to a database restored from an older dump, and the comparison of usage records with the ledger's
+//! totals.
 
 use super::*;
 use ledger::model::{Counted, LocalClock, QuotaWindow, Scope, ScopeKind, Windows};
@@ -20,7 +21,7 @@ fn used(journal: &Journal, numbers: std::ops::Range<u8>) {
     numbers.for_each(|number| journal.intent(intent(number)).unwrap().settle(&settled(number.into())).unwrap());
 }
 
-/// Takes a dump, and puts it back later.
+/// A database dump that can be restored later.
 struct Dump(Vec<u8>);
 
 impl Dump {
@@ -39,9 +40,10 @@ impl Dump {
 }
 
 #[tokio::test]
-async fn after_an_older_dump_rows_come_back_as_far_as_the_journal_reaches() {
+async fn restoring_an_older_dump_reships_the_records_still_in_the_journal() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, keep) = (dir.path().join("journal"), JournalOptions { keep_bytes: 1 << 20, ..options("boot") });
+    let path = dir.path().join("journal");
+    let keep = JournalOptions { keep_bytes: 1 << 20, ..options("boot") };
     let journal = Journal::open(&path, &keep).unwrap();
     let first = database(dir.path(), "usage").await;
     used(&journal, 0..10);
@@ -57,21 +59,21 @@ async fn after_an_older_dump_rows_come_back_as_far_as_the_journal_reaches() {
     assert_eq!(Shipper::new(journal.clone(), old.clone()).ship().await.unwrap(), 20);
     assert_eq!(ids(&old).await.len(), 30);
     assert_eq!(gaps(&old).await.unwrap(), []);
-    // A database without any of it gets all of it.
+    // An empty database receives all records.
     let empty = database(dir.path(), "empty").await;
     assert_eq!(Shipper::new(journal, empty.clone()).ship().await.unwrap(), 30);
     assert_eq!((ids(&empty).await.len(), gaps(&empty).await.unwrap().len()), (30, 0));
 }
 
 #[tokio::test]
-async fn a_running_shipper_sees_that_its_database_went_back() {
+async fn a_running_shipper_detects_a_database_rollback() {
     let dir = tempfile::tempdir().unwrap();
     let journal = open(&dir.path().join("journal"));
     let database = database(dir.path(), "usage").await;
     let mut shipper = Shipper::new(journal.clone(), database.clone());
     used(&journal, 0..10);
     assert_eq!(shipper.ship().await.unwrap(), 10);
-    // As an older dump has it.
+    // Simulate the restore of an older dump.
     for statement in ["DELETE FROM usage_entries WHERE charged_tokens >= 4", "DELETE FROM usage_shipped"] {
         database.run(crate::db::sql::sql(statement)).await.unwrap();
     }
@@ -82,7 +84,7 @@ async fn a_running_shipper_sees_that_its_database_went_back() {
 }
 
 #[tokio::test]
-async fn what_no_journal_has_any_more_is_a_gap_with_its_times() {
+async fn records_missing_from_all_journals_are_reported_as_a_gap_with_its_times() {
     let dir = tempfile::tempdir().unwrap();
     let small = JournalOptions { segment_bytes: 1_000, ..options("boot") };
     let journal = Journal::open(&dir.path().join("journal"), &small).unwrap();
@@ -111,7 +113,7 @@ async fn what_no_journal_has_any_more_is_a_gap_with_its_times() {
 }
 
 #[tokio::test]
-async fn as_much_is_kept_as_is_asked_for() {
+async fn the_journal_retains_the_configured_amount() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("journal");
     let keep = JournalOptions { segment_bytes: 1_000, keep_bytes: 3_000, ..options("boot") };
@@ -126,7 +128,7 @@ async fn as_much_is_kept_as_is_asked_for() {
 }
 
 #[tokio::test]
-async fn rows_are_held_against_the_ledger_by_scope_quota_and_window_on_both_databases() {
+async fn records_are_checked_against_the_ledger_by_scope_quota_and_window_on_both_dbs() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
     let postgres = Database::open(&server.create("verify").unwrap()).await.unwrap();
@@ -137,7 +139,7 @@ async fn rows_are_held_against_the_ledger_by_scope_quota_and_window_on_both_data
         for number in 0..6 {
             let mut of = intent(number);
             of.team = Some([3; 16]);
-            // The first counts nowhere, the last in the day before.
+            // The first attempt counts against no quota, and the last counts in the previous day.
             let day = if number == 5 { WINDOWS.day - 1 } else { WINDOWS.day };
             of.counted = Counted { windows: Windows { day, ..WINDOWS }, quotas: if number == 0 { 0 } else { quotas } };
             journal.intent(of).unwrap().settle(&settled(10 + u64::from(number))).unwrap();
@@ -152,7 +154,8 @@ async fn rows_are_held_against_the_ledger_by_scope_quota_and_window_on_both_data
         ];
         let compared = compare(&database, WINDOWS, || right.to_vec()).await.unwrap();
         assert_eq!((compared.windows, compared.differences), (3, vec![]), "{name}");
-        // A total that is one off is named, and so are rows of which the ledger knows nothing, and what is not settled.
+        // The comparison reports a total that is off by one, an unsettled reservation, and records that are missing
+        // from the ledger.
         let wrong = [QuotaTotal { used: 49, ..right[0] }, QuotaTotal { pending: 7, ..right[1] }];
         let compared = compare(&database, WINDOWS, || wrong.to_vec()).await.unwrap();
         let named: Vec<_> = compared
@@ -160,17 +163,18 @@ async fn rows_are_held_against_the_ledger_by_scope_quota_and_window_on_both_data
             .iter()
             .map(|found| (found.scope.kind, found.ledger, found.pending, found.rows))
             .collect();
-        let (key, of_team) = (ScopeKind::Key, ScopeKind::Team);
+        let key = ScopeKind::Key;
+        let of_team = ScopeKind::Team;
         assert_eq!(named, [(key, Some(49), 0, 50), (key, Some(15), 7, 15), (of_team, None, 0, 65)], "{name}");
     }
 }
 
 #[tokio::test]
-async fn hours_weeks_and_days_of_other_zones_are_held_against_the_ledger_on_both_databases() {
+async fn hours_weeks_and_other_zones_days_are_checked_against_the_ledger_on_both_dbs() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
     let postgres = Database::open(&server.create("zones").unwrap()).await.unwrap();
-    // 23:15 in UTC, and 08:15 of the next day in Tokyo.
+    // The time is 23:15 in UTC, which is 08:15 on the next day in Tokyo.
     let now = Windows { quarter: WINDOWS.day * 96 + 93, ..WINDOWS };
     let tokyo = Some(LocalClock { ahead: 36, since: 7 });
     let team = Scope { kind: ScopeKind::Team, id: [3; 16] };
@@ -180,7 +184,7 @@ async fn hours_weeks_and_days_of_other_zones_are_held_against_the_ledger_on_both
         let of_key =
             bit(ScopeKind::Key, QuotaWindow::Hour.requests()) | bit(ScopeKind::Key, QuotaWindow::Week.tokens());
         let quotas = of_key | bit(ScopeKind::Team, QuotaWindow::Day.tokens());
-        // This hour, the one before, and 14:00, which was still the day before in Tokyo.
+        // Use this hour, the previous hour, and 14:00, which was still the previous day in Tokyo.
         for (number, quarter) in [(1, 93), (2, 92), (3, 88), (4, 56)] {
             let mut of = intent(number);
             of.team = Some([3; 16]);

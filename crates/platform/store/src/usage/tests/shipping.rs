@@ -1,8 +1,8 @@
-//! From the journal to rows: each once, over crashes of either side.
+//! Tests that each attempt is shipped exactly once, despite crashes of the node or the database.
 
 use super::*;
 use crate::calendar::Calendar;
-use crate::db::plans;
+use crate::db::query_plans;
 
 async fn database(dir: &Path) -> Database {
     Database::open(&format!("sqlite:{}/usage.db", dir.display())).await.unwrap()
@@ -14,9 +14,10 @@ async fn rows(database: &Database) -> Vec<UsageRow> {
 }
 
 #[tokio::test]
-async fn a_call_becomes_one_row_with_all_that_is_known_of_it() {
+async fn an_attempt_becomes_one_row_with_all_its_details() {
     let dir = tempfile::tempdir().unwrap();
-    let (journal, database) = (open(&dir.path().join("journal")), database(dir.path()).await);
+    let journal = open(&dir.path().join("journal"));
+    let database = database(dir.path()).await;
     let mut of = intent(1);
     (of.user, of.session, of.tag) = (Some([2; 16]), Some([5; 16]), Some("cc".into()));
     let end = Settled {
@@ -61,10 +62,10 @@ async fn a_call_becomes_one_row_with_all_that_is_known_of_it() {
 }
 
 #[tokio::test]
-async fn rows_are_shipped_summed_and_removed_alike_on_both_databases() {
+async fn rows_are_shipped_aggregated_and_removed_identically_on_both_databases() {
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
-    // Small tables would be read whole otherwise.
+    // PostgreSQL would otherwise use sequential scans for small tables.
     let url = format!("{}?options[enable_seqscan]=off", server.create("usage").unwrap());
     let postgres = Database::open(&url).await.unwrap();
     for (name, database) in [("sqlite", database(dir.path()).await), ("postgres", postgres)] {
@@ -96,15 +97,16 @@ async fn rows_are_shipped_summed_and_removed_alike_on_both_databases() {
         assert_eq!(rows(&database).await.len(), 3);
         let windows = ledger::model::Windows { day: 20_000, month: 24_000, quarter: 0 };
         compare(&database, windows, Vec::new).await.unwrap();
-        plans::none_scans(&database).await;
+        query_plans::none_scans(&database).await;
     }
 }
 
 #[tokio::test]
-async fn old_rows_go_but_for_those_of_windows_that_may_be_open() {
+async fn old_rows_are_deleted_unless_their_window_may_be_open() {
     const DAY_US: u64 = 86_400_000_000;
     let dir = tempfile::tempdir().unwrap();
-    let (journal, database) = (open(&dir.path().join("journal")), database(dir.path()).await);
+    let journal = open(&dir.path().join("journal"));
+    let database = database(dir.path()).await;
     let now = base::clock::wall_us();
     let add = async |number: u8, days: u64, quotas| {
         let mut of = intent(number);
@@ -118,7 +120,7 @@ async fn old_rows_go_but_for_those_of_windows_that_may_be_open() {
     }
     let before = now - 5 * DAY_US;
     assert_eq!(retention::remove(&database, 0, before).await.unwrap(), 3);
-    // One that comes late is found when all are looked through again.
+    // A record that arrives late is only found by the next full scan.
     add(5, 10, 0).await;
     assert_eq!(retention::remove(&database, before, before).await.unwrap(), 0);
     assert_eq!(retention::remove(&database, 0, before).await.unwrap(), 1);
@@ -151,14 +153,14 @@ async fn shipping_again_from_any_position_adds_no_row() {
 }
 
 #[tokio::test]
-async fn a_lost_call_is_one_row_at_what_it_reserved_over_repeated_crashes() {
+async fn a_lost_attempt_is_one_row_at_its_reserved_amount_across_repeated_crashes() {
     let dir = tempfile::tempdir().unwrap();
     let database = database(dir.path()).await;
     let path = dir.path().join("journal");
     let journal = open(&path);
     let calls = (1..=3).map(|n| journal.intent(intent(n)).unwrap()).collect();
     killed(journal, calls);
-    // Three lives that die right after the first, the second and the last write-off, before anything is shipped.
+    // Three runs crash right after the first, second and last write-off, before anything is shipped.
     for life in 0..3 {
         let journal = open(&path);
         let open = left(&journal);
@@ -177,7 +179,7 @@ async fn a_lost_call_is_one_row_at_what_it_reserved_over_repeated_crashes() {
 }
 
 #[tokio::test]
-async fn an_end_that_was_shipped_but_lost_from_the_journal_stays_ok() {
+async fn a_completion_that_was_shipped_but_lost_from_the_journal_stays_ok() {
     let dir = tempfile::tempdir().unwrap();
     let database = database(dir.path()).await;
     let path = dir.path().join("journal");
@@ -215,9 +217,10 @@ async fn rows_wait_for_a_database_that_is_down() {
 }
 
 #[tokio::test]
-async fn a_running_shipper_ships_what_is_there_when_it_is_stopped() {
+async fn a_running_shipper_flushes_pending_records_when_stopped() {
     let dir = tempfile::tempdir().unwrap();
-    let (journal, database) = (open(&dir.path().join("journal")), database(dir.path()).await);
+    let journal = open(&dir.path().join("journal"));
+    let database = database(dir.path()).await;
     let jobs = jobs::Jobs::default();
     Shipper::new(journal.clone(), database.clone()).start(&jobs);
     journal.intent(intent(1)).unwrap().settle(&settled(1)).unwrap();
@@ -235,7 +238,7 @@ async fn a_running_shipper_ships_what_is_there_when_it_is_stopped() {
 }
 
 #[tokio::test]
-async fn shipped_segments_are_trimmed_unless_a_call_in_them_or_the_next_is_open() {
+async fn shipped_segments_are_trimmed_unless_they_or_the_next_have_an_open_attempt() {
     let dir = tempfile::tempdir().unwrap();
     let database = database(dir.path()).await;
     let path = dir.path().join("journal");
@@ -271,12 +274,14 @@ async fn shipped_segments_are_trimmed_unless_a_call_in_them_or_the_next_is_open(
 #[tokio::test]
 async fn rows_are_read_in_pages_by_time() {
     let dir = tempfile::tempdir().unwrap();
-    let (journal, database) = (open(&dir.path().join("journal")), database(dir.path()).await);
+    let journal = open(&dir.path().join("journal"));
+    let database = database(dir.path()).await;
     for number in 0..10 {
         journal.intent(intent(number)).unwrap().settle(&settled(number.into())).unwrap();
     }
     Shipper::new(journal, database.clone()).ship().await.unwrap();
-    let (from_wall_us, to_wall_us) = (1_000_002, 1_000_009);
+    let from_wall_us = 1_000_002;
+    let to_wall_us = 1_000_009;
     let since = |from_wall_us| Period { from: Bound::at(from_wall_us), to: Bound::at(to_wall_us) };
     let mut query = UsageQuery { period: since(from_wall_us), after: None, limit: 3 };
     let mut seen = Vec::new();
@@ -287,7 +292,7 @@ async fn rows_are_read_in_pages_by_time() {
         seen.extend(page.iter().map(|row| row.charged_tokens));
     }
     assert_eq!(seen, [2, 3, 4, 5, 6, 7, 8]);
-    // The same from the other end, and of one model.
+    // Read the same records newest first, and then with filters.
     let mut latest = LatestQuery { period: since(from_wall_us), limit: 4, ..LatestQuery::default() };
     let (page, next) = latest_usage(&database, &latest).await.unwrap();
     assert_eq!(page.iter().map(|row| row.charged_tokens).collect::<Vec<_>>(), [8, 7, 6, 5]);
@@ -304,7 +309,7 @@ async fn rows_are_read_in_pages_by_time() {
     }
     let third = usage_place(&database, &intent(3).call.to_string()).await.unwrap().unwrap();
     assert_eq!(usage_place(&database, "req_none").await.unwrap(), None);
-    // A page may begin later than the row that it is behind, and behind a row that is gone.
+    // The period may start later than the cursor, and the cursor may refer to a deleted record.
     let behind = async |after: &UsagePlace, from_wall_us| {
         let query = UsageQuery { period: since(from_wall_us), after: Some(after.clone()), limit: 1 };
         usage_page(&database, &query).await.unwrap()[0].charged_tokens
@@ -313,30 +318,31 @@ async fn rows_are_read_in_pages_by_time() {
     assert_eq!(behind(&UsagePlace { request_id: "req_g".into(), ..third }, 0).await, 4);
 }
 
-/// A day's report has the calls that the day's budget counted: in the zone of the quotas, and by the ledger's word where a call began
-/// at midnight.
+/// A daily report contains the attempts that the day's budget counted. Days follow the quota time zone, and the
+/// ledger's day decides for attempts that started around midnight.
 #[tokio::test]
-async fn a_day_of_the_report_is_the_day_of_the_budget() {
+async fn report_days_match_budget_days() {
     const MINUTE_US: u64 = 60_000_000;
     let dir = tempfile::tempdir().unwrap();
     let server = support::PostgresServer::start().unwrap();
     let postgres = Database::open(&server.create("days").unwrap()).await.unwrap();
     let calendar = Calendar::of("Asia/Kolkata").unwrap();
-    // 2026-11-23T00:00 there.
-    let (day, midnight) = (20_780, 1_795_372_200_000_000);
+    // This is 2026-11-23T00:00 in Kolkata.
+    let day = 20_780;
+    let midnight = 1_795_372_200_000_000;
     assert_eq!((calendar.windows(midnight).day, calendar.windows(midnight - 1).day), (day, day - 1));
     for (name, database) in [("sqlite", database(dir.path()).await), ("postgres", postgres)] {
         let journal = open(&dir.path().join(name));
         for (number, counted, began) in [
             (1, day - 1, midnight - MINUTE_US),
-            // Counted before the change of the day was, and after it.
+            // These attempts were counted before and after the ledger switched days.
             (2, day - 1, midnight + 1),
             (4, day, midnight - 1),
             (8, day, midnight + 1_000 * MINUTE_US),
-            // Counted nowhere.
+            // These attempts were not counted against any quota.
             (16, 0, midnight - 1),
             (32, 0, midnight + 1),
-            // Nobody had changed the day for hours.
+            // The ledger switched days hours late for this attempt.
             (64, day - 1, midnight + 100 * MINUTE_US),
         ] {
             let mut of = intent(number);
@@ -348,7 +354,8 @@ async fn a_day_of_the_report_is_the_day_of_the_budget() {
         let days: Vec<_> = days.iter().map(|sum| (sum.of.as_str(), sum.charged_tokens)).collect();
         assert_eq!(days, [("2026-11-22", 1 + 2 + 16 + 64), ("2026-11-23", 4 + 8 + 32)], "{name}");
         let begins = Bound { wall_us: midnight, day: Some(day) };
-        let (before, from) = (Period { to: begins, ..Period::default() }, Period { from: begins, ..Period::default() });
+        let before = Period { to: begins, ..Period::default() };
+        let from = Period { from: begins, ..Period::default() };
         for (period, expected) in [
             (before, 1 + 2 + 16),
             (from, 4 + 8 + 32 + 64),
@@ -365,7 +372,7 @@ async fn a_day_of_the_report_is_the_day_of_the_budget() {
 }
 
 #[tokio::test]
-async fn a_call_that_was_never_made_has_no_row_and_is_not_left_open() {
+async fn an_unsent_attempt_has_no_row_and_is_not_left_open() {
     let dir = tempfile::tempdir().unwrap();
     let database = database(dir.path()).await;
     let path = dir.path().join("journal");

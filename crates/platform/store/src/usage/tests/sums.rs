@@ -1,19 +1,20 @@
-//! Reports against the rows that they are of: on both databases, whoever wrote the rows, and when.
+//! Tests that reports match their usage records on both databases, regardless of which release wrote the records and
+//! when.
 
 use super::*;
 use crate::calendar::Calendar;
 use crate::db::sql::{sql, sql_of};
-use crate::db::{Schema, plans};
+use crate::db::{Schema, query_plans};
 use ledger::model::Counted;
 use std::collections::BTreeMap;
 use support::PostgresServer;
 
 const QUARTER_US: u64 = 900_000_000;
 const DAY_US: u64 = 96 * QUARTER_US;
-/// 2026-11-23T00:00 in Kolkata, where days begin within an hour of UTC.
+/// 2026-11-23T00:00 in Kolkata, where days start in the middle of a UTC hour.
 const MIDNIGHT: u64 = 1_795_372_200_000_000;
 
-/// Numbers that look random, and are the same each time.
+/// A deterministic pseudo-random number generator.
 pub(super) struct Random(pub(super) u64);
 
 impl Random {
@@ -27,13 +28,13 @@ impl Random {
     }
 }
 
-/// Calls of four days. Some are counted in the day before or after the one that the clock showed.
+/// Returns attempts spread over four days. Some are counted in the day before or after their start time.
 pub(super) fn calls(count: u64, calendar: &Calendar, random: &mut Random) -> Vec<(Intent, Settled)> {
     let call = |number: u64| {
         let mut of = intent(0);
         of.call.request.0[..8].copy_from_slice(&number.to_be_bytes());
         of.call.request.0[8..].copy_from_slice(&random.0.to_be_bytes());
-        // Every fifth is near a midnight.
+        // One in five attempts starts near midnight.
         of.started_wall_us = match random.below(5) {
             0 => MIDNIGHT + DAY_US * random.below(3) + random.below(2 * QUARTER_US) - QUARTER_US,
             _ => MIDNIGHT - DAY_US + random.below(4 * DAY_US),
@@ -54,7 +55,7 @@ pub(super) fn calls(count: u64, calendar: &Calendar, random: &mut Random) -> Vec
     (0..count).map(call).collect()
 }
 
-/// Takes the sums away, as before there were any.
+/// Drops the totals, to recreate the schema from before they existed.
 pub(super) async fn forget(database: &Database) {
     let of = if database.is_server() { " ON usage_entries" } else { "" };
     let tables =
@@ -76,7 +77,7 @@ pub(super) async fn write(database: &Database, calls: &[(Intent, Settled)]) {
     rows::begin_with(database, &mut calls.to_vec()).await.unwrap().commit().await.unwrap();
 }
 
-/// What a report must be, by adding up single rows.
+/// Computes the expected report by adding up individual records.
 pub(super) async fn expected(
     database: &Database,
     by: By,
@@ -138,7 +139,7 @@ pub(super) async fn report(
     sums.into_iter().map(|sum| (sum.of.clone(), sum)).collect()
 }
 
-/// A report by several things, added up again by one of them.
+/// Runs a report with several dimensions and aggregates it by the dimension at index `place`.
 async fn folded(
     database: &Database,
     by: &[By],
@@ -159,12 +160,12 @@ const SEVERAL: [&[By]; 4] =
     [&[By::Month, By::Team], &[By::Day, By::Key, By::Tag], &[By::Model, By::Provider], &[By::User, By::Day]];
 
 pub(super) async fn both(dir: &Path, server: &PostgresServer, name: &str) -> [String; 2] {
-    // Small tables would be read whole otherwise.
+    // PostgreSQL would otherwise use sequential scans for small tables.
     let postgres = format!("{}?options[enable_seqscan]=off", server.create(name).unwrap());
     [format!("sqlite:{}/{name}.db", dir.display()), postgres]
 }
 
-/// The end of a period: a day of the quotas, a quarter of an hour, or any moment.
+/// Returns a random bound: the start of a quota day, the start of a quarter hour, or an arbitrary time.
 fn bound(calendar: &Calendar, random: &mut Random) -> Bound {
     let days = random.below(5);
     match random.below(3) {
@@ -187,7 +188,7 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
         let mut random = Random(7);
         let calls = calls(1_000, &calendar, &mut random);
         write(&database, &calls[..600]).await;
-        // What is there already counts once.
+        // The overlapping records must count only once.
         write(&database, &calls[500..]).await;
         let mut periods = vec![Period::default()];
         periods.extend((0..30).map(|_| {
@@ -197,7 +198,7 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
         }));
         let mut found = 0;
         for (place, period) in periods.into_iter().enumerate() {
-            // All ways of the first, and then a third of them.
+            // Check all dimensions for the first period, and a third of them for each later period.
             for by in By::ALL.into_iter().enumerate().filter(|(way, _)| place == 0 || place % 3 == way % 3) {
                 let expected = expected(&database, by.1, period, &calendar).await;
                 assert_eq!(report(&database, by.1, period, &calendar).await, expected, "{url} {by:?} {period:?}");
@@ -220,18 +221,20 @@ async fn a_report_of_any_period_is_the_sum_of_its_rows() {
             assert_eq!(days.values().map(|sum| sum.charged_tokens).sum::<u64>(), expected, "{url} {period:?}");
         }
         assert!(found > 200, "{found}");
-        plans::none_scans(&database).await;
+        query_plans::none_scans(&database).await;
     }
 }
 
 #[tokio::test]
 async fn a_report_of_years_is_the_sum_of_its_rows() {
-    let (dir, server) = (tempfile::tempdir().unwrap(), PostgresServer::start().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let server = PostgresServer::start().unwrap();
     let calendar = Calendar::of("Asia/Kolkata").unwrap();
     for url in both(dir.path(), &server, "years").await {
-        let (database, mut random) = (Database::open(&url).await.unwrap(), Random(11));
+        let database = Database::open(&url).await.unwrap();
+        let mut random = Random(11);
         let mut calls = calls(400, &calendar, &mut random);
-        // Three years, with a leap day.
+        // Spread the attempts over three years that include a leap day.
         for (of, _) in &mut calls {
             (of.started_wall_us, of.counted) = (of.started_wall_us - random.below(1_100) * DAY_US, Counted::default());
         }
@@ -244,12 +247,12 @@ async fn a_report_of_years_is_the_sum_of_its_rows() {
             let expected = expected(&database, By::Key, period, &calendar).await;
             assert_eq!(report(&database, By::Key, period, &calendar).await, expected, "{url} {period:?}");
         }
-        assert!(plans::asked("FROM usage_years") > 5);
+        assert!(query_plans::asked("FROM usage_years") > 5);
     }
 }
 
 #[tokio::test]
-async fn days_and_months_are_those_of_a_zone_with_summer_time() {
+async fn days_and_months_follow_a_zone_with_daylight_saving_time() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
     let calendar = Calendar::of("Europe/Berlin").unwrap();
@@ -271,7 +274,7 @@ async fn days_and_months_are_those_of_a_zone_with_summer_time() {
 }
 
 #[tokio::test]
-async fn rows_of_before_the_sums_and_of_older_builds_are_in_them() {
+async fn totals_include_rows_that_predate_them_and_rows_from_older_builds() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
     let calendar = Calendar::utc();
@@ -282,7 +285,7 @@ async fn rows_of_before_the_sums_and_of_older_builds_are_in_them() {
         forget(&database).await;
         database.close().await;
         let database = Database::open(&url).await.unwrap();
-        // It names the columns that it knows.
+        // An older release lists only the columns that it supports.
         let columns = "status, incarnation, key_id, pool, model, provider, priority, reserved_tokens, prompt_tokens, \
                        completion_tokens, charged_tokens, http_status, streamed, latency_us, queue_wait_us, started_at";
         let older = format!(
@@ -302,22 +305,24 @@ async fn rows_of_before_the_sums_and_of_older_builds_are_in_them() {
 }
 
 #[tokio::test]
-async fn a_call_without_a_tag_has_that_of_its_key() {
+async fn an_untagged_request_uses_its_keys_tag() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
     for url in both(dir.path(), &server, "tags").await {
         let database = Database::open(&url).await.unwrap();
-        // More keys than one query asks for, every second one with a tag.
+        // Create more keys than one query looks up, and give every second key a tag.
         let mut calls = calls(3_000, &Calendar::utc(), &mut Random(11));
         let mut change = database.begin().await.unwrap();
         for (number, (call, _)) in calls.iter_mut().enumerate() {
-            let (low, high) = ((number / 2) as u8, (number / 512) as u8);
+            let low = (number / 2) as u8;
+            let high = (number / 512) as u8;
             call.key_id = std::array::from_fn(|at| if at % 2 == 0 { low } else { high });
             call.tag = (number % 5 == 0).then(|| "own".into());
             if number % 2 == 0 {
                 let key = sql("INSERT INTO api_keys (id, key_hash, key_prefix, name, created_at, tag) \
                      VALUES ($1, $2, $3, $3, 1, $4)");
-                let (hash, name) = ([call.key_id; 2].concat(), format!("key {number}"));
+                let hash = [call.key_id; 2].concat();
+                let name = format!("key {number}");
                 let tag = (number % 4 == 0).then_some("of key");
                 change.run(key.bind(call.key_id).bind(&hash[..]).bind(name.as_str()).bind(tag)).await.unwrap();
             }
@@ -330,16 +335,16 @@ async fn a_call_without_a_tag_has_that_of_its_key() {
     }
 }
 
-/// Those of few keys come with their sums.
+/// A batch with few keys is written with precomputed totals.
 #[tokio::test]
-async fn rows_that_come_with_their_sums_count_once_as_well() {
+async fn rows_with_precomputed_totals_also_count_once() {
     let dir = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}", dir.path().join("few.db").display());
     let calendar = Calendar::utc();
     let database = Database::open(&url).await.unwrap();
     let mut calls = calls(600, &calendar, &mut Random(5));
     for (number, (call, settled)) in calls.iter_mut().enumerate() {
-        // More than any call can use.
+        // This is more than any attempt can use.
         if number == 7 {
             settled.charged_tokens = u64::MAX;
         }
@@ -368,7 +373,7 @@ async fn rows_that_come_with_their_sums_count_once_as_well() {
 }
 
 #[tokio::test]
-async fn sums_stay_when_their_rows_go_until_their_own_time() {
+async fn totals_outlive_their_rows_until_their_own_retention_ends() {
     let dir = tempfile::tempdir().unwrap();
     let server = PostgresServer::start().unwrap();
     let calendar = Calendar::utc();
@@ -391,7 +396,7 @@ async fn sums_stay_when_their_rows_go_until_their_own_time() {
         assert_eq!(retention::remove(&database, 0, now - 30 * DAY_US).await.unwrap(), 2);
         assert_eq!((all(0).await.unwrap(), all(eighty).await.unwrap()), (171, 81));
         assert!(matches!(all(eighty + 5).await, Err(SummaryError::OnlySum)), "{url}");
-        // Nothing was there to go.
+        // This quarter hour never had any records, so none are missing.
         assert_eq!(all(eighty + QUARTER_US + 5).await.unwrap(), 1);
         retention::remove_sums(&database, eighty + 5).await.unwrap();
         assert_eq!(all(0).await.unwrap(), 81);
@@ -399,15 +404,16 @@ async fn sums_stay_when_their_rows_go_until_their_own_time() {
     }
 }
 
-/// Each holds rows that another waits for, were they taken in the order of the calls.
+/// The nodes would deadlock if they locked the totals in the order of their attempts.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_write_the_same_sums_at_once_do_not_stop_each_other() {
+async fn nodes_writing_the_same_totals_concurrently_do_not_deadlock() {
     let server = PostgresServer::start().unwrap();
     let url = server.create("many").unwrap();
     let calendar = Calendar::utc();
     let nodes: Vec<_> = (1..=4)
         .map(|node| {
-            let (url, calls) = (url.clone(), calls(1_000, &calendar, &mut Random(node)));
+            let url = url.clone();
+            let calls = calls(1_000, &calendar, &mut Random(node));
             tokio::spawn(async move {
                 let database = Database::open(&url).await.unwrap();
                 for batch in calls.chunks(250) {

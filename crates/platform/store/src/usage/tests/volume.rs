@@ -1,5 +1,8 @@
-//! A month of usage rows: how long it takes to sum up those that were there before there were sums, what each new row costs, and every report.
-//! `make bench-reports` has ten million rows and says so; the tests have a few and look at the sums alone.
+//! Measures a month of usage records: the initial aggregation of existing records, the cost of each new record, and
+//! every report.
+//!
+//! `make bench-reports` uses ten million records and prints the timings. The tests use few records and check only the
+//! totals.
 
 use super::*;
 use crate::calendar::Calendar;
@@ -8,16 +11,18 @@ use support::PostgresServer;
 use tokio::time::Instant;
 
 const ROWS: u64 = 20_000;
-/// Rows written one batch after another, as busy nodes do: of fifty keys within some seconds.
+/// The number of records written in consecutive batches, as on a busy node: from fifty keys within a few seconds.
 const WRITTEN: u64 = 10_000;
 const MONTH_US: u64 = 30 * 86_400_000_000;
-/// 2026-11-01 in UTC.
+/// The start of 2026-11-01 in UTC.
 const BEGIN: u64 = 1_793_491_200_000_000;
-/// What a report may take.
+/// The maximum time that a report may take.
 const REPORT_MAX: Duration = Duration::from_secs(2);
 
-/// A thousand keys with two models, three providers and, every fourth of them, tags. A hundred keys make two thirds of all calls, and one key in
-/// ten has sessions, of a hundred calls on average.
+/// Returns SQL that generates records for a thousand keys with two models and three providers. Every fourth key has a
+/// tag.
+///
+/// A hundred keys make two thirds of all requests. One key in ten uses sessions, which average a hundred requests.
 fn fill(rows: u64, is_server: bool) -> String {
     let step = MONTH_US / rows;
     let (numbers, bytes) = match is_server {
@@ -34,7 +39,7 @@ fn fill(rows: u64, is_server: bool) -> String {
     };
     let id = |number: &str| format!("{}{number}{}", bytes[0], bytes[1]);
     let request = if is_server { "'req_' || lpad(i::text, 32, '0')" } else { "printf('req_%032d', i)" };
-    // Numbers that look random: multiples of a large prime.
+    // Multiples of a large prime serve as pseudo-random numbers.
     let key = "CASE WHEN i * 7919 % 3 > 0 THEN i * 104729 % 100 ELSE i * 104729 % 1000 END";
     format!(
         "INSERT INTO usage_entries (request_id, status, incarnation, key_id, user_id, team_id, pool, model, provider, \
@@ -53,13 +58,13 @@ fn fill(rows: u64, is_server: bool) -> String {
 }
 
 #[tokio::test]
-async fn a_month_of_rows_is_reported_from_its_sums_in_sqlite() {
+async fn a_month_of_rows_is_reported_from_its_totals_in_sqlite() {
     let dir = tempfile::tempdir().unwrap();
     month("sqlite", &format!("sqlite:{}/month.db", dir.path().display())).await;
 }
 
 #[tokio::test]
-async fn a_month_of_rows_is_reported_from_its_sums_in_postgres() {
+async fn a_month_of_rows_is_reported_from_its_totals_in_postgres() {
     let server = PostgresServer::start().unwrap();
     month("postgres", &server.create("month").unwrap()).await;
 }

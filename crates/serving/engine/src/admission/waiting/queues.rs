@@ -1,8 +1,9 @@
-//! Who waits at this node, for operators and metrics. It only reads, and is on no request's way. Lines of batches are left out: they are meant
-//! to wait.
+//! Read-only views of this node's queues, for operators and metrics.
+//!
+//! This code is not on the request path. Batch lines are excluded because they are expected to wait.
 
 use super::SharedAdmission;
-use crate::board::Queue;
+use crate::limit_status::Queue;
 use base::clock;
 use ledger::model::{PoolId, Priority, Scope};
 use std::cmp::Reverse;
@@ -10,21 +11,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The requests of one key that wait for one pool.
+/// The requests of one API key that are queued for one pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaitingKey {
     /// The pool's name.
     pub pool: Arc<str>,
-    /// The key's id.
+    /// The API key's ID.
     pub key: [u8; 16],
-    /// How many.
+    /// The number of queued requests.
     pub requests: u64,
-    /// How long the first of them has waited.
+    /// The time that the oldest request has waited.
     pub longest_us: u64,
 }
 
 impl SharedAdmission {
-    /// Requests that wait at this node, by priority.
+    /// Returns the number of requests queued on this node for each priority.
     pub fn waiting(&self) -> Vec<u64> {
         let state = self.lock();
         let mut waiting = Vec::new();
@@ -38,20 +39,20 @@ impl SharedAdmission {
         waiting
     }
 
-    /// Requests that wait at this node for one pool.
+    /// Returns the number of requests queued on this node for one pool.
     pub fn waiting_at(&self, pool: PoolId) -> u64 {
         let state = self.lock();
         state.depths.range((pool, 0)..(pool, Priority::GAPS.0)).map(|(_, &depth)| depth as u64).sum()
     }
 
-    /// Requests that wait at this node, by pool; the longest queue first.
+    /// Returns this node's queue for each pool, longest first.
     pub fn queues(&self) -> Vec<Queue> {
         let queue =
             |(pool, (), requests, longest_us)| Queue { pool, requests, longest: Duration::from_micros(longest_us) };
         self.by_pool_and(|_| ()).map(queue).collect()
     }
 
-    /// Requests that wait at this node, by pool and key; who has most first.
+    /// Returns the requests queued on this node, grouped by pool and API key. The largest group comes first.
     pub(in crate::admission) fn waiting_keys(&self) -> Vec<WaitingKey> {
         let groups = self.by_pool_and(|caller| caller.map(|key| key.id));
         groups
@@ -59,9 +60,12 @@ impl SharedAdmission {
             .collect()
     }
 
-    /// Groups those who wait: the pool, what they have in common, how many they are, and how long the first has waited. The largest comes first.
+    /// Groups the queued requests by pool and by the result of `of`, largest group first.
+    ///
+    /// Each item contains the pool, the grouping value, the number of requests and the longest wait.
     fn by_pool_and<T: Ord>(&self, of: impl Fn(Option<Scope>) -> T) -> impl Iterator<Item = (Arc<str>, T, u64, u64)> {
-        let (state, now_us) = (self.lock(), clock::boot_us());
+        let state = self.lock();
+        let now_us = clock::boot_us();
         let waiters: Vec<_> = state
             .waiters
             .values()
@@ -69,7 +73,7 @@ impl SharedAdmission {
             .map(|one| (one.at.0, one.caller, one.since_us))
             .collect();
         let is_waited_for = |id: PoolId| state.depths.range((id, 0)..=(id, u8::MAX)).next().is_some();
-        // Of ten thousand pools none is looked at while nobody waits.
+        // There can be ten thousand pools, so skip the scan when no request is queued.
         let names = state.names.iter().take_while(|_| !waiters.is_empty()).filter(|(_, id)| is_waited_for(**id));
         let names: BTreeMap<PoolId, Arc<str>> = names.map(|(name, id)| (*id, name.clone())).collect();
         drop(state);

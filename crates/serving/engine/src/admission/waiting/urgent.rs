@@ -6,7 +6,8 @@ use ledger::time::Boot;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Holds urgent messages back until it is dropped, so that the leader receives everything that happened in between in one message.
+/// A guard that defers urgent messages until it is dropped, so that the leader receives all changes made in the
+/// meantime in one message.
 pub(crate) struct Batch<'a>(&'a SharedAdmission);
 
 impl Drop for Batch<'_> {

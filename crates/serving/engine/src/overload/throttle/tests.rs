@@ -160,3 +160,19 @@ fn disconnected_clients_use_no_credit() {
     assert!(!throttle.end_round(1_000));
     assert_eq!(count(&mut waiting, Verdict::Start), 100);
 }
+
+#[test]
+fn only_a_key_that_is_being_shed_is_served_newest_first() {
+    let mut throttle = paused();
+    let _shed = enqueue(&mut throttle, 5, 10_000);
+    while throttle.shed.is_empty() {
+        throttle.end_round(20_000);
+    }
+    let mut flood = enqueue(&mut throttle, 5, 100);
+    let mut other = enqueue(&mut throttle, 4, 100);
+    throttle.end_round(100);
+    assert_eq!([count(&mut other[..1], Verdict::Start), count(&mut other[1..], Verdict::Start)], [1, 0]);
+    drop(other);
+    throttle.end_round(100);
+    assert_eq!([count(&mut flood[..98], Verdict::Start), count(&mut flood[98..], Verdict::Start)], [0, 2]);
+}

@@ -1,8 +1,9 @@
-//! A guardrail of Bedrock. What it blocks is refused; what it masks gets a stand-in of ours, so that it comes back.
+//! A client for Amazon Bedrock Guardrails. Content that Bedrock blocks is rejected. Content that it masks gets a
+//! gateway placeholder, so that the value can be restored in the response.
 //!
 //! Source: botocore 1.45, `ApplyGuardrail` in `data/bedrock-runtime/2023-09-30/service-2.json`.
 
-use super::pieces::{answers, blocking, packed};
+use super::chunking::{answers, blocking, packed};
 use super::{Failure, Line, Match, Verdict};
 use futures_util::FutureExt;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -10,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Characters of one question. What an account may send at once is a quota, in units of 1,000.
+/// The maximum number of characters in one request. The actual limit is an account quota, in units of 1,000 characters.
 const MOST: usize = 25_000;
 
 #[derive(Deserialize)]
@@ -30,15 +31,17 @@ pub(super) async fn ask(line: Line<'_>, texts: &[&str], is_answer: bool) -> Resu
     let [guardrail, version] = [&line.service.guardrail, &line.service.guardrail_version];
     let guardrail = utf8_percent_encode(guardrail, NON_ALPHANUMERIC).to_string().replace("%2D", "-");
     let path = &format!("/guardrail/{guardrail}/version/{version}/apply");
-    let (pieces, source) = (packed(texts, MOST), if is_answer { "OUTPUT" } else { "INPUT" });
+    let pieces = packed(texts, MOST);
+    let source = if is_answer { "OUTPUT" } else { "INPUT" };
     let questions =
         pieces.iter().map(|piece| json!({ "source": source, "content": [{ "text": { "text": piece.text } }] }));
     let asked = questions.map(|question| async move { line.post::<Said>(path, &question).await }.boxed());
     let said = answers(asked.collect()).await?;
-    let (mut masked, mut blocked) = (BTreeMap::new(), Vec::new());
+    let mut masked = BTreeMap::new();
+    let mut blocked = Vec::new();
     for (piece, said) in pieces.iter().zip(&said).filter(|(_, said)| said.action == Action::GuardrailIntervened) {
         let own: Vec<_> = said.assessments.iter().flat_map(masks).collect();
-        // What cannot be shown in a text cannot be taken out of it.
+        // A masked value that does not occur in any text cannot be redacted, so the text is blocked instead.
         let is_shown = |(value, _): &(&str, _)| !value.is_empty() && texts.iter().any(|text| text.contains(value));
         if own.is_empty() || !own.iter().all(is_shown) || said.assessments.iter().any(blocks) {
             blocked.push(piece.first);
@@ -50,7 +53,7 @@ pub(super) async fn ask(line: Line<'_>, texts: &[&str], is_answer: bool) -> Resu
     Ok(verdicts.map(|(verdict, text)| if verdict == Verdict::Clean { found(text, &masked) } else { verdict }).collect())
 }
 
-/// Whether any of its policies blocks, those that are added later too.
+/// Returns whether any policy in an assessment blocks the content, including policy types that are added later.
 fn blocks(assessment: &Value) -> bool {
     match assessment {
         Value::Object(members) => assessment["action"] == "BLOCKED" || members.values().any(blocks),
@@ -59,7 +62,7 @@ fn blocks(assessment: &Value) -> bool {
     }
 }
 
-/// What it masks, and the kind of each.
+/// Returns the values that an assessment masks, each with its entity type.
 fn masks(assessment: &Value) -> impl Iterator<Item = (&str, &str)> {
     let lists = ["piiEntities", "regexes"].map(|list| assessment["sensitiveInformationPolicy"][list].as_array());
     let is_kind = |kind: &&str| {
@@ -71,7 +74,8 @@ fn masks(assessment: &Value) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// It names values and no places: each is found wherever it stands as a word, or else wherever it stands.
+/// Locates the masked values in a text, because Bedrock reports values without positions. Matches whole words if there
+/// are any, and otherwise every occurrence.
 fn found(text: &str, masked: &BTreeMap<&str, &str>) -> Verdict {
     let mut matches = Vec::new();
     for (value, kind) in masked {

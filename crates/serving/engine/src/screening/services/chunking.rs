@@ -1,26 +1,27 @@
-//! Texts in pieces of a size that a cloud's guard takes: many short ones in one, since each question costs, and a long one in several.
+//! Packs texts into chunks of a size that a cloud guardrail accepts. Short texts are combined, because each request is
+//! billed, and long texts are split.
 
 use super::{Failure, Verdict};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 
-/// What two pieces of one text share, so that no phrase is torn.
-///
-/// Units: bytes.
+/// The overlap in bytes between consecutive chunks of a text, so that no phrase is split.
 const SHARED: usize = 400;
-/// Questions that are on their way for one request.
+/// The maximum number of concurrent guardrail calls for one request.
 const AT_ONCE: usize = 8;
 
-/// One question's text.
+/// The text of one guardrail call.
 pub(super) struct Piece {
-    /// The first of the texts that it has.
+    /// The index of the first text in this chunk.
     pub(super) first: usize,
     pub(super) text: String,
 }
 
-/// One text in parts of at most so many bytes, and so of at most so many characters, however a service counts those.
+/// Splits a text into overlapping parts of at most `most` bytes. Each part then also has at most `most` characters,
+/// however a service counts them.
 pub(super) fn parts(text: &str, most: usize) -> Vec<&str> {
-    let (mut all, mut rest) = (Vec::new(), text);
+    let mut all = Vec::new();
+    let mut rest = text;
     while rest.len() > most {
         all.push(&rest[..rest.floor_char_boundary(most)]);
         rest = &rest[rest.floor_char_boundary(most - SHARED)..];
@@ -29,7 +30,7 @@ pub(super) fn parts(text: &str, most: usize) -> Vec<&str> {
     all
 }
 
-/// All texts in such pieces, with an empty line between two.
+/// Packs all texts into chunks of at most `most` bytes, separated by blank lines.
 pub(super) fn packed(texts: &[&str], most: usize) -> Vec<Piece> {
     let mut all: Vec<Piece> = Vec::new();
     for (number, text) in texts.iter().enumerate() {
@@ -43,12 +44,12 @@ pub(super) fn packed(texts: &[&str], most: usize) -> Vec<Piece> {
     all
 }
 
-/// The answers to questions, in their order.
+/// Runs the calls with bounded concurrency and returns their results in order.
 pub(super) async fn answers<T>(asked: Vec<BoxFuture<'_, Result<T, Failure>>>) -> Result<Vec<T>, Failure> {
     futures_util::stream::iter(asked).buffered(AT_ONCE).try_collect().await
 }
 
-/// The verdicts on so many texts of which these must not pass.
+/// Returns a verdict for each of `texts` texts: blocked for the indexes in `blocked`, and clean otherwise.
 pub(super) fn blocking(texts: usize, blocked: impl Iterator<Item = usize>) -> Vec<Verdict> {
     let mut verdicts = vec![Verdict::Clean; texts];
     blocked.for_each(|at| verdicts[at] = Verdict::Blocked);

@@ -1,7 +1,8 @@
-//! The generic guardrail interface of LiteLLM, so that a filter that was written for it works here as it is.
+//! A client for LiteLLM's generic guardrail API, so that guardrails written for LiteLLM work unchanged.
 //!
 //! Source: <https://docs.litellm.ai/docs/adding_provider/generic_guardrail_api>, 2026-10, and BerriAI/litellm,
-//! `litellm/types/proxy/guardrails/guardrail_hooks/generic_guardrail_api.py`: all members are sent, as null where there is nothing.
+//! `litellm/types/proxy/guardrails/guardrail_hooks/generic_guardrail_api.py`. All fields are sent, with null for
+//! missing values.
 
 use super::{Failure, Line, Source, Verdict};
 use serde::{Deserialize, Serialize};
@@ -23,10 +24,10 @@ struct Question<'a> {
     additional_provider_specific_params: Map<String, Value>,
 }
 
-/// Who calls; members are left out that are not sent.
+/// The caller's identity. Fields without a value are omitted.
 #[derive(Default, Serialize)]
 struct Whose {
-    /// Our keys have an id, which says no more than LiteLLM's hash.
+    /// The API key's ID, which reveals no more than LiteLLM's key hash.
     #[serde(skip_serializing_if = "Option::is_none")]
     user_api_key_hash: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -49,7 +50,7 @@ impl Whose {
     }
 }
 
-/// What it says. Its reason is not read, since it may repeat the text.
+/// The guardrail's response. Its reason field is ignored, because it can repeat the screened text.
 #[derive(Deserialize)]
 struct Said {
     action: Action,
@@ -83,10 +84,10 @@ pub(super) async fn ask(line: Line<'_>, texts: &[&str], source: Source<'_>) -> R
             let others = texts.iter().skip(1).map(|_| Verdict::Clean);
             std::iter::once(Verdict::Blocked).chain(others).collect()
         }
-        // LiteLLM takes changed texts with either of them, and no texts for unchanged ones.
+        // LiteLLM accepts modified texts with either action, and treats missing texts as unchanged.
         Action::None | Action::GuardrailIntervened => match said.texts.filter(|said| !said.is_empty()) {
             None => vec![Verdict::Clean; texts.len()],
-            // Other lengths are refused for all services alike.
+            // A list of the wrong length is rejected later, in the same way for all services.
             Some(said) => said.into_iter().enumerate().map(|(at, said)| changed(texts.get(at), said)).collect(),
         },
     })

@@ -1,18 +1,19 @@
-//! Whether a service is asked: after some failures in a row it is left alone for a while, and then tried by one request.
+//! A circuit breaker for external guardrails. After several consecutive failures, a service is skipped for a while and
+//! then probed by one request.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Failures in a row after which a service is left alone.
+/// The number of consecutive failures that opens the circuit breaker.
 const FAILURES_MAX: u32 = 5;
-/// For how long.
+/// The time for which the circuit breaker stays open.
 const REST_US: u64 = 10_000_000;
 
-/// How a service is.
+/// The health state of one service.
 #[derive(Debug, Default)]
 pub(super) struct Health {
     state: Mutex<State>,
-    /// Until then it is asked for one text at a time, since it took no lists.
+    /// The time until which texts are sent one at a time, because the service rejected a list.
     pub(super) takes_one_until_us: AtomicU64,
 }
 
@@ -21,7 +22,7 @@ struct State {
     failures: u32,
     rests_until_us: u64,
     is_tried: bool,
-    /// It did not take the texts of some request since its last verdict.
+    /// Whether the service has rejected the texts of a request since its last verdict.
     has_refused: bool,
 }
 
@@ -31,7 +32,7 @@ impl Health {
     }
 }
 
-/// The right to ask a service once. Dropped without an end, it says nothing of the service.
+/// A permit to call a service once. Dropping it without an outcome does not affect the service's health.
 #[derive(Debug)]
 pub(super) struct Turn {
     health: Arc<Health>,
@@ -39,7 +40,7 @@ pub(super) struct Turn {
 }
 
 impl Turn {
-    /// None while the service is left alone.
+    /// Acquires a permit. Returns `None` while the circuit breaker is open.
     pub(super) fn take(health: &Arc<Health>, now_us: u64) -> Option<Self> {
         let mut state = health.state();
         let is_trial = state.failures >= FAILURES_MAX;
@@ -50,7 +51,8 @@ impl Turn {
         Some(Self { health: health.clone(), is_trial })
     }
 
-    /// Notes how it went; says whether that is news: the first failure, the one that has it left alone, and the first answer after failures.
+    /// Records the outcome. Returns `true` if it is worth logging: the first failure, the failure that opens the
+    /// circuit breaker, or the first success after failures.
     pub(super) fn end(self, is_ok: bool, now_us: u64) -> bool {
         let mut state = self.health.state();
         if is_ok {
@@ -62,7 +64,8 @@ impl Turn {
         state.failures == 1 || state.failures == FAILURES_MAX
     }
 
-    /// Notes that it did not take these texts, which says nothing of how it is; says whether that is news.
+    /// Records that the service rejected these particular texts, which does not affect its health. Returns `true` for
+    /// the first such rejection since the last verdict.
     pub(super) fn refuse(self) -> bool {
         !std::mem::replace(&mut self.health.state().has_refused, true)
     }
@@ -81,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_left_alone_after_five_failures_and_then_tried_once() {
+    fn a_service_is_skipped_after_five_failures_and_then_probed_once() {
         let health = Arc::new(Health::default());
         let fail = |now_us| Turn::take(&health, now_us).map(|turn| turn.end(false, now_us));
         assert_eq!([0; 4].map(fail), [Some(true), Some(false), Some(false), Some(false)]);

@@ -1,29 +1,29 @@
-//! Filters outside the gateway: asked over HTTP what they say of texts. Whom the gateway asks, and with which key, is in its rules; nothing
-//! that a client sends decides it.
+//! HTTP clients for external guardrail services.
+//!
+//! The rules alone determine which service is called and with which key. Client input never does.
 
 mod bedrock;
+mod chunking;
 mod guardrail;
 mod health;
-mod kept;
-mod line;
 mod moderation;
-mod names;
-mod pieces;
+mod name_finder;
 mod presidio;
 mod prompt_shields;
+mod service_client;
 #[cfg(test)]
 mod tests;
+mod verdict_cache;
 
-pub use names::NamesModel;
+pub use name_finder::NamesModel;
 
 use crate::cloud::CloudIdentity;
 use crate::upstream::Client;
 use base::clock::boot_us;
 use firewall::rules::{Finds, Service};
 use health::{Health, Turn};
-use kept::Kept;
-use line::Line;
 use reqwest::{Method, Url};
+use service_client::Line;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::fmt;
@@ -33,79 +33,81 @@ use std::time::Duration;
 use store::config::{Auth, CloudVariables};
 use store::identity::Caller;
 use store::usage::RequestId;
+use verdict_cache::Kept;
 
-/// Services of which it is remembered how they are.
+/// The maximum number of services whose health is tracked.
 const SERVICES_MAX: usize = 1_000;
-/// The maximum time that `tokligence-names` can take to describe its model. A new TLS connection and the request take three round trips, 1.2 s
-/// at 400 ms.
+/// The maximum time that `tokligence-names` can take to describe its model. A new TLS connection and the request take
+/// three round trips, 1.2 s at 400 ms.
 const ABOUT_WITHIN: Duration = Duration::from_secs(2);
 
-/// What a service speaks.
+/// An external guardrail service and the API that it uses.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Filter<'a> {
-    /// The generic guardrail interface of LiteLLM.
+    /// LiteLLM's generic guardrail API.
     Guardrail(&'a Service),
-    /// That of Presidio's analyzer.
+    /// The Presidio analyzer API.
     Presidio(&'a Service),
-    /// That of `tokligence-names`.
+    /// The `tokligence-names` API.
     Names(&'a Service),
     PromptShields(&'a Service),
     Bedrock(&'a Service),
     Moderation(&'a Service),
 }
 
-/// A text, with the name of the member whose value it is.
+/// A text and the name of the JSON field that contains it.
 #[derive(Clone, Copy)]
 pub(crate) struct Text<'a> {
     pub(crate) text: &'a str,
     pub(crate) member: &'a str,
 }
 
-/// Where texts are from.
+/// The origin of the texts that are screened.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Source<'a> {
-    /// Of whose request. Services get this only where `send_identity` is set.
+    /// The caller that made the request. Its identity is sent to a service only if `send_identity` is set.
     pub(crate) caller: &'a Caller,
     pub(crate) request: RequestId,
-    /// Whether a model wrote them.
+    /// Whether the texts are model output.
     pub(crate) is_answer: bool,
 }
 
-/// What a service says of a text. `Debug` does not show the text.
+/// A service's verdict on a text. `Debug` does not show the text.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nothing is wrong with it.
+    /// The text has no matches.
     Clean,
-    /// This is in it, by where it begins. Some may lie within others.
+    /// The text has these matches, sorted by start position. Matches can be nested.
     Found(Arc<[Match]>),
-    /// This is to stand in its place.
+    /// The text must be replaced with this text.
     Changed(Arc<str>),
-    /// It must not pass, nor may those that were asked for with it: the service does not say which of them it is, so that the first has this.
+    /// The text is blocked, along with the others in the same call. The service does not identify the offending text,
+    /// so the first text gets this verdict.
     Blocked,
-    /// Too much of its request was new to read all of it; this holds for what was read.
+    /// The request had too much new text to check completely. The inner verdict applies to the part that was checked.
     InPart(Box<Verdict>),
 }
 
-/// A place in a text.
+/// A match in a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Match {
-    /// Units: bytes.
+    /// The byte range of the match.
     pub range: Range<usize>,
-    /// As `PERSON`: up to 64 letters, digits and `_`.
+    /// The entity type, e.g. `PERSON`. It has up to 64 letters, digits and underscores.
     pub kind: Arc<str>,
     pub(crate) score_percent: u8,
 }
 
-/// A service did not say what it was asked, in time or at all. Whether texts may pass then is for the rule's mode to say.
+/// An error for a service that failed or timed out. The rule's mode decides whether the texts can still pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NoAnswer;
 
-/// Why a service gives no answer. Holds nothing that it said.
+/// The reason that a service returned no verdict. It never contains content from the service's response.
 #[derive(Debug)]
 enum Failure {
-    /// It is not well, or not what it should be.
+    /// The service is unavailable or misbehaving.
     Service(String),
-    /// It answered with this status.
+    /// The service returned this HTTP status.
     Status(u16),
 }
 
@@ -119,7 +121,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Service(cause) => f.write_str(cause),
-            Self::Status(status) => write!(f, "it answers with status {status}"),
+            Self::Status(status) => write!(f, "the service returned HTTP status {status}"),
         }
     }
 }
@@ -137,7 +139,7 @@ impl fmt::Debug for Verdict {
 }
 
 impl<'a> Filter<'a> {
-    /// The service that a rule asks, if it does.
+    /// Returns the external service that a rule uses, if any.
     pub(crate) fn of(finds: &'a Finds) -> Option<Self> {
         match finds {
             Finds::Guardrail(service) => Some(Self::Guardrail(service)),
@@ -161,13 +163,14 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// The beginning of the hash under which a verdict is kept: all that decides it beside the text.
+    /// Returns the initial hash state for verdict cache keys. It covers everything except the text that affects a
+    /// verdict.
     fn hash(self, source: Source<'_>) -> Sha256 {
         let service = self.service();
         let (name, is_answer) = match self {
             Self::Guardrail(_) => ("guardrail", source.is_answer),
             Self::Bedrock(_) => ("bedrock", source.is_answer),
-            // These do not ask who wrote a text.
+            // These services do not distinguish requests from responses.
             Self::Names(_) => ("names", false),
             Self::PromptShields(_) => ("prompt_shields", false),
             Self::Moderation(_) => ("moderation", false),
@@ -175,41 +178,44 @@ impl<'a> Filter<'a> {
         };
         let caller =
             service.send_identity.then_some([Some(source.caller.key_id), source.caller.user, source.caller.team]);
-        // Each part ends where the next begins, whatever is in it.
+        // JSON encoding keeps the boundaries between the parts unambiguous, whatever they contain.
         let settings = serde_json::json!([name, service, is_answer, caller]).to_string();
         Sha256::new_with_prefix(Sha256::digest(settings))
     }
 }
 
-/// All services that rules ask.
+/// The client for all external guardrail services.
 #[derive(Debug)]
 pub struct Services {
     client: Client,
-    /// By their settings: a rule with a deadline that is too short takes no service from another.
+    /// The health of each service, keyed by its settings. A rule whose timeout is too short therefore cannot disable
+    /// the service for other rules.
     health: Mutex<HashMap<String, Arc<Health>>>,
     kept: Mutex<Kept>,
     variables: CloudVariables,
-    /// Who this machine is at the clouds whose guards are asked without a key: at Azure by the scope, at AWS by the region.
+    /// This machine's cloud identities for guardrails without an API key, keyed by scope for Azure and by region for
+    /// AWS.
     identities: Mutex<HashMap<String, Arc<CloudIdentity>>>,
 }
 
 impl Services {
-    /// Asks over connections like those to upstreams, which are kept, and follow no redirects.
+    /// Creates the client. Like upstream requests, guardrail calls use pooled connections and do not follow redirects.
     pub(crate) fn new(client: Client, variables: CloudVariables) -> Self {
         Self { client, health: Mutex::default(), kept: Mutex::default(), variables, identities: Mutex::default() }
     }
 
-    /// What `tokligence-names` says of itself; none where it does not answer.
+    /// Returns the model information from `tokligence-names`, or `None` if it does not respond.
     pub async fn names_model(&self, service: &Service) -> Option<NamesModel> {
         let asked =
             Line::new(&self.client, Filter::Names(service), None).send(Method::GET, "/about", bytes::Bytes::new());
         tokio::time::timeout(ABOUT_WITHIN, asked).await.ok()?.ok()
     }
 
-    /// What it finds in a text that somebody tries; none where it does not read all of it in time.
+    /// Returns the matches that `tokligence-names` finds in a test text, or `None` if it does not check the whole text
+    /// in time.
     pub async fn names_in(&self, service: &Service, text: &str) -> Option<Arc<[Match]>> {
         let texts = [Text { text, member: "" }];
-        let asked = names::ask(Line::new(&self.client, Filter::Names(service), None), &texts);
+        let asked = name_finder::ask(Line::new(&self.client, Filter::Names(service), None), &texts);
         match tokio::time::timeout(Duration::from_millis(service.deadline_ms), asked).await.ok()?.ok()?.pop()? {
             Verdict::Clean => Some(Arc::default()),
             Verdict::Found(found) => Some(found),
@@ -217,11 +223,12 @@ impl Services {
         }
     }
 
-    /// Asks a service for its verdict on each of these texts, in their order. What it said of a text within the last minutes is not asked
-    /// again. The service's deadline holds for all of it.
+    /// Returns a service's verdict for each text, in order. Recent verdicts are served from the cache. The service's
+    /// timeout applies to the whole call.
     ///
     /// # Errors
-    /// When there is a text without a verdict.
+    ///
+    /// Returns an error if any text has no verdict.
     pub(crate) async fn ask(
         &self,
         filter: Filter<'_>,
@@ -240,7 +247,8 @@ impl Services {
         };
         let hashes: Vec<[u8; 32]> = texts.iter().map(hash).collect();
         let mut verdicts = {
-            let (mut kept, now_us) = (self.kept(), boot_us());
+            let mut kept = self.kept();
+            let now_us = boot_us();
             let known = |(one, hash): (&Text<'_>, _)| {
                 if one.text.is_empty() { Some(Verdict::Clean) } else { kept.get(hash, now_us) }
             };
@@ -250,9 +258,10 @@ impl Services {
         if !open.is_empty() {
             let asked: Vec<Text<'_>> = open.iter().map(|&at| texts[at]).collect();
             let said = self.call(filter, &asked, source).await?;
-            // Of one that is blocked with others nothing is known.
+            // If several texts were blocked together, the offending text is unknown, so no verdict can be cached.
             let is_known = open.len() == 1 || !said.contains(&Verdict::Blocked);
-            let (mut kept, now_us) = (self.kept(), boot_us());
+            let mut kept = self.kept();
+            let now_us = boot_us();
             for (&at, verdict) in open.iter().zip(said) {
                 if is_known && !matches!(verdict, Verdict::InPart(_)) {
                     kept.put(hashes[at], verdict.clone(), now_us);
@@ -263,14 +272,15 @@ impl Services {
         verdicts.into_iter().collect::<Option<_>>().ok_or(NoAnswer)
     }
 
-    /// Asks the service, if it is well.
+    /// Calls the service, unless its circuit breaker is open.
     async fn call(
         &self,
         filter: Filter<'_>,
         placed: &[Text<'_>],
         source: Source<'_>,
     ) -> Result<Vec<Verdict>, NoAnswer> {
-        let (service, texts) = (filter.service(), &placed.iter().map(|one| one.text).collect::<Vec<_>>());
+        let service = filter.service();
+        let texts = &placed.iter().map(|one| one.text).collect::<Vec<_>>();
         let health = self.health_of(service);
         let turn = Turn::take(&health, boot_us()).ok_or(NoAnswer)?;
         let identity = self.identity(filter);
@@ -279,7 +289,7 @@ impl Services {
             match filter {
                 Filter::Guardrail(_) => guardrail::ask(line, texts, source).await,
                 Filter::Presidio(_) => presidio::ask(line, &health, texts).await,
-                Filter::Names(_) => names::ask(line, placed).await,
+                Filter::Names(_) => name_finder::ask(line, placed).await,
                 Filter::PromptShields(_) => prompt_shields::ask(line, texts).await,
                 Filter::Bedrock(_) => bedrock::ask(line, texts, source.is_answer).await,
                 Filter::Moderation(_) => moderation::ask(line, texts).await,
@@ -288,31 +298,31 @@ impl Services {
         let said = match tokio::time::timeout(Duration::from_millis(service.deadline_ms), asked).await {
             Ok(said) => said.and_then(|said| match said.len() == texts.len() {
                 true => Ok(said),
-                false => Err(Failure::Service("it says something of another number of texts".to_owned())),
+                false => Err(Failure::Service("the service returned the wrong number of results".to_owned())),
             }),
-            Err(_) => Err(Failure::Service(format!("no answer within {} ms", service.deadline_ms))),
+            Err(_) => Err(Failure::Service(format!("the service timed out after {} ms", service.deadline_ms))),
         };
         let host =
             || Url::parse(&service.url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default();
         match said {
             Ok(said) => {
                 if turn.end(true, boot_us()) {
-                    tracing::info!(service = host(), "an external filter answers again");
+                    tracing::info!(service = host(), "an external guardrail has recovered");
                 }
                 Ok(said)
             }
             Err(failure) => {
-                // One that takes no texts of this request may well take others.
+                // A service that rejects this request's texts may still accept others.
                 let is_news = if failure.is_of_texts() { turn.refuse() } else { turn.end(false, boot_us()) };
                 if is_news {
-                    tracing::warn!(service = host(), cause = %failure, "an external filter gives no verdict");
+                    tracing::warn!(service = host(), cause = %failure, "an external guardrail is unavailable");
                 }
                 Err(NoAnswer)
             }
         }
     }
 
-    /// Who this machine is to a cloud's guard for which its rule names no key.
+    /// Returns this machine's cloud identity for a cloud guardrail whose rule specifies no key.
     fn identity(&self, filter: Filter<'_>) -> Option<Arc<CloudIdentity>> {
         let (auth, within) = match filter {
             Filter::PromptShields(service) if service.key.is_empty() => (Auth::Azure, prompt_shields::SCOPE),
@@ -328,7 +338,7 @@ impl Services {
         let settings = serde_json::json!(service).to_string();
         let mut known = self.health.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= SERVICES_MAX && !known.contains_key(&settings) {
-            // Rules had others before.
+            // Discard the entries that earlier versions of the rules left behind.
             known.clear();
         }
         known.entry(settings).or_default().clone()

@@ -1,8 +1,8 @@
-//! OpenAI's moderation, which flags harmful texts.
+//! A client for OpenAI's moderation API, which flags harmful text.
 //!
 //! Source: openai-python 3.76, `resources/moderations.py` and `types/moderation_create_params.py`.
 
-use super::pieces::{answers, blocking, parts};
+use super::chunking::{answers, blocking, parts};
 use super::{Failure, Line, Verdict};
 use futures_util::FutureExt;
 use serde::Deserialize;
@@ -10,7 +10,8 @@ use serde_json::json;
 
 const PATH: &str = "/moderations";
 const MODEL: &str = "omni-moderation-latest";
-/// Bytes of one input, and inputs of one question. The SDK names no limits; these keep questions small.
+/// The maximum bytes per input, and the maximum inputs per request. The SDK documents no limits, so these values just
+/// keep requests small.
 const MOST: usize = 10_000;
 const INPUTS_MAX: usize = 32;
 
@@ -32,7 +33,7 @@ pub(super) async fn ask(line: Line<'_>, texts: &[&str]) -> Result<Vec<Verdict>, 
     let asked = questions.map(|question| async move { line.post::<Said>(PATH, &question).await }.boxed());
     let results: Vec<Moderation> = answers(asked.collect()).await?.into_iter().flat_map(|said| said.results).collect();
     if results.len() != inputs.len() {
-        return Err(Failure::Service("it says something of another number of texts".to_owned()));
+        return Err(Failure::Service("the service returned the wrong number of results".to_owned()));
     }
     Ok(blocking(texts.len(), of.into_iter().zip(results).filter(|(_, result)| result.flagged).map(|(at, _)| at)))
 }

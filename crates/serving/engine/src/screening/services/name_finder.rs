@@ -1,5 +1,7 @@
-//! `tokligence-names`, the program of the folder `names`. It speaks as Presidio's analyzer does, and knows which passages it has read before, so
-//! that the limit of what is new is for it to hold.
+//! A client for `tokligence-names`, the program in the `names` folder.
+//!
+//! It uses the Presidio analyzer's API. It remembers the passages that it has already checked, so it is the one that
+//! enforces the limit on new text.
 
 use super::presidio::{self, Found};
 use super::{Failure, Line, Text, Verdict};
@@ -7,15 +9,15 @@ use firewall::rules::{NEW_CHARACTERS_MAX, Unreadable};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-/// What it says of a text that it has read in part.
+/// The entity type with which the service marks a text that it checked only in part.
 const NOT_READ: &str = "NOT_READ";
 
-/// What it says of itself.
+/// The description of the model that `tokligence-names` runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NamesModel {
-    /// Its name at the hub, or its folder.
+    /// The model's name on the hub, or its folder.
     pub model: String,
-    /// How quickly it read a letter when it started.
+    /// The throughput that the service measured at startup.
     pub characters_per_second: u64,
 }
 

@@ -1,7 +1,8 @@
-//! Presidio's analyzer.
+//! A client for the Presidio analyzer.
 //!
 //! Source: <https://github.com/microsoft/presidio/blob/main/presidio-analyzer/app.py>. Since December 2025
-//! (<https://github.com/microsoft/presidio/pull/1806>) `/analyze` takes a list of texts; earlier ones refuse it, and are asked for each.
+//! (<https://github.com/microsoft/presidio/pull/1806>), `/analyze` accepts a list of texts. Earlier versions reject a
+//! list and are called once per text.
 
 use super::health::Health;
 use super::{Failure, Line, Match, Verdict};
@@ -14,9 +15,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 pub(super) const PATH: &str = "/analyze";
-/// Texts that are on their way to a service that takes one at a time.
+/// The maximum number of concurrent requests to a service that accepts one text at a time.
 const AT_ONCE: usize = 8;
-/// How long one that took no list is given none: it may be replaced by a later one.
+/// The time for which no list is sent to a service that rejected one. Lists are then tried again, because the service
+/// may have been upgraded.
 const TAKES_ONE_US: u64 = 3_600_000_000;
 
 #[derive(Serialize)]
@@ -24,12 +26,12 @@ struct Question<'a, T> {
     text: T,
     language: &'a str,
     score_threshold: f64,
-    /// None would be taken for a wish to find nothing.
+    /// The entity types to find. An empty list is omitted, because it would be read as a request to find nothing.
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     entities: &'a [String],
 }
 
-/// Units: characters, as Python counts them.
+/// A match as Presidio reports it. Positions are in characters, as Python counts them.
 #[derive(Deserialize)]
 pub(super) struct Found {
     pub(super) entity_type: String,
@@ -47,7 +49,7 @@ pub(super) async fn ask(line: Line<'_>, health: &Health, texts: &[&str]) -> Resu
             let found = found.into_iter().enumerate();
             found.map(|(at, found)| verdict(line.service, texts.get(at), found)).collect()
         }
-        // Maybe an earlier one: that answers when it is asked for each.
+        // This may be an older version, which accepts only one text per request.
         Err(Failure::Status(400 | 500)) => {
             let said = one_by_one(line, texts).await?;
             health.takes_one_until_us.store(boot_us() + TAKES_ONE_US, Ordering::Relaxed);
@@ -74,9 +76,11 @@ fn question<T>(service: &Service, text: T) -> Question<'_, T> {
     Question { text, language: &service.language, score_threshold, entities: &service.entities }
 }
 
-/// What counts of what was found, with its places in bytes.
+/// Builds a verdict from the matches that meet the service's entity and score filters, converting their positions to
+/// bytes.
 pub(super) fn verdict(service: &Service, text: Option<&&str>, found: Vec<Found>) -> Result<Verdict, Failure> {
-    let wrong = || Failure::Service("it found something where there is no text, or of no kind".to_owned());
+    let wrong =
+        || Failure::Service("the service returned a match with an invalid position or no entity type".to_owned());
     let text = text.ok_or_else(wrong)?;
     let mut places: BTreeMap<usize, Option<usize>> =
         found.iter().flat_map(|it| [(it.start, None), (it.end, None)]).collect();

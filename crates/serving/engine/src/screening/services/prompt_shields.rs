@@ -1,9 +1,10 @@
-//! Azure's Prompt Shields, which find attacks on a model in prompts and in documents.
+//! A client for Azure Prompt Shields, which detects prompt injection in prompts and documents.
 //!
 //! Source: <https://learn.microsoft.com/en-us/rest/api/contentsafety/text-operations/shield-prompt?view=rest-contentsafety-2024-09-01>; the sizes
-//! from <https://learn.microsoft.com/en-us/azure/ai-services/content-safety/overview#input-requirements>, 2026-12.
+//! are from
+//! <https://learn.microsoft.com/en-us/azure/ai-services/content-safety/overview#input-requirements>, 2026-12.
 
-use super::pieces::{answers, blocking, packed};
+use super::chunking::{answers, blocking, packed};
 use super::{Failure, Line, Verdict};
 use futures_util::FutureExt;
 use serde::Deserialize;
@@ -12,7 +13,7 @@ use serde_json::json;
 const PATH: &str = "/contentsafety/text:shieldPrompt?api-version=2024-09-01";
 pub(super) const KEY: &str = "ocp-apim-subscription-key";
 pub(super) const SCOPE: &str = "https://cognitiveservices.azure.com/.default";
-/// Characters of a prompt, and of all documents.
+/// The maximum number of characters in a prompt, and in all documents combined.
 const MOST: usize = 10_000;
 
 #[derive(Deserialize)]
@@ -30,7 +31,7 @@ struct Analysis {
 
 pub(super) async fn ask(line: Line<'_>, texts: &[&str]) -> Result<Vec<Verdict>, Failure> {
     let pieces = packed(texts, MOST);
-    // People paste documents into prompts, and tools bring prompts: each piece is looked at as both.
+    // Users paste documents into prompts, and tool results can contain prompts, so each chunk is checked as both.
     let questions = pieces.iter().map(|piece| json!({ "userPrompt": piece.text, "documents": [piece.text] }));
     let asked = questions.map(|question| async move { line.post::<Said>(PATH, &question).await }.boxed());
     let said = answers(asked.collect()).await?;

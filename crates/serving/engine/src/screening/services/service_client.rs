@@ -1,4 +1,4 @@
-//! The way to a service: its address, and who the gateway is to it.
+//! Sends authenticated HTTP requests to an external guardrail service.
 
 use super::{Failure, Filter, prompt_shields};
 use crate::cloud::{CloudIdentity, Signed, body_hash};
@@ -12,24 +12,24 @@ use reqwest::{Method, Url};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The longest answer that is read.
+/// The maximum size of a service's response, in bytes.
 pub(super) const ANSWER_MAX: usize = 8 << 20;
 
 #[derive(Clone, Copy)]
 pub(super) struct Line<'a> {
     client: &'a Client,
     pub(super) service: &'a Service,
-    /// The header with its key, and what stands before that in it.
+    /// The name of the API key header and the prefix of its value.
     key: (&'static str, &'static str),
-    /// Who this machine is at the service's cloud, where the rule names no key.
+    /// This machine's identity at the service's cloud, which is used if the rule specifies no key.
     identity: Option<&'a CloudIdentity>,
 }
 
 impl<'a> Line<'a> {
     pub(super) fn new(client: &'a Client, filter: Filter<'a>, identity: Option<&'a CloudIdentity>) -> Self {
         let key = match filter {
-            // Source: <https://docs.litellm.ai/docs/adding_provider/generic_guardrail_api>; Presidio itself knows no keys, and what stands
-            // before it is given the same.
+            // Source: <https://docs.litellm.ai/docs/adding_provider/generic_guardrail_api>. Presidio has no
+            // authentication, so a proxy in front of it gets the same header.
             Filter::Guardrail(_) | Filter::Presidio(_) | Filter::Names(_) => ("x-api-key", ""),
             Filter::PromptShields(_) => (prompt_shields::KEY, ""),
             Filter::Bedrock(_) | Filter::Moderation(_) => ("authorization", "Bearer "),
@@ -37,7 +37,8 @@ impl<'a> Line<'a> {
         Self { client, service: filter.service(), key, identity }
     }
 
-    /// Posts a question to a path behind the service's address, which may have it already, and reads the answer.
+    /// Posts a JSON request and parses the response. `path` is appended to the service's URL unless the URL already
+    /// ends with it.
     pub(super) async fn post<T: DeserializeOwned>(self, path: &str, question: &impl Serialize) -> Result<T, Failure> {
         let body = serde_json::to_vec(question).map_err(|cause| Failure::Service(cause.to_string()))?;
         self.send(Method::POST, path, body.into()).await
@@ -45,7 +46,8 @@ impl<'a> Line<'a> {
 
     pub(super) async fn send<T: DeserializeOwned>(self, method: Method, path: &str, body: Bytes) -> Result<T, Failure> {
         let failed = |cause: String| Failure::Service(cause);
-        let mut url = Url::parse(&self.service.url).map_err(|cause| failed(format!("its address: {cause}")))?;
+        let mut url =
+            Url::parse(&self.service.url).map_err(|cause| failed(format!("the service's URL is invalid: {cause}")))?;
         let (path, query) = path.split_once('?').map_or((path, None), |(path, query)| (path, Some(query)));
         let base = url.path().trim_end_matches('/').to_owned();
         if !base.ends_with(path) {
@@ -61,7 +63,7 @@ impl<'a> Line<'a> {
             request
         };
         let answer = match self.client.ask(request()).await {
-            // A connection that was kept may have been closed just now; to ask again changes nothing.
+            // A pooled connection may have just been closed. The request has no side effects, so a retry is safe.
             Err(cause) if !cause.is_connect() => self.client.ask(request()).await,
             answer => answer,
         };
@@ -70,23 +72,34 @@ impl<'a> Line<'a> {
             return Err(Failure::Status(answer.status().as_u16()));
         }
         let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
-        let body = body.map_err(|_| failed("its answer breaks off, or is longer than 8 MB".to_owned()))?;
-        // What serde says of a wrong answer may have a part of it.
-        serde_json::from_slice(&body.to_bytes()).map_err(|_| failed("its answer is not what it should be".to_owned()))
+        let body =
+            body.map_err(|_| failed("the service's response was interrupted or is larger than 8 MB".to_owned()))?;
+        // The serde error is discarded, because it can quote part of the response.
+        serde_json::from_slice(&body.to_bytes())
+            .map_err(|_| failed("the service's response has an unexpected format".to_owned()))
     }
 
     async fn headers(self, url: &Url, body: &[u8]) -> Result<HeaderMap, Failure> {
-        let unfit = || Failure::Service("its key cannot stand in a header".to_owned());
+        let unfit = || {
+            Failure::Service(
+                "the service's API key contains characters that are not allowed in an HTTP header".to_owned(),
+            )
+        };
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         if let Some(identity) = self.identity {
-            let none = || Failure::Service(format!("the rule names no key, and {} gives no token", identity.name()));
+            let none = || {
+                Failure::Service(format!(
+                    "the guardrail has no API key, and the cloud identity ({}) provided no access token",
+                    identity.name()
+                ))
+            };
             let token = identity.token().await.ok_or_else(none)?;
             let signed = Signed { url, region: self.service.region(), service: "bedrock", body_hash: &body_hash(body) };
             token.proof.put(&signed, &mut headers).ok_or_else(unfit)?;
             return Ok(headers);
         }
         let key = store::config::Secret::new(&*self.service.key).fetch().await;
-        let key = key.map_err(|cause| Failure::Service(format!("its key: {cause}")))?;
+        let key = key.map_err(|cause| Failure::Service(format!("cannot read the service's API key: {cause}")))?;
         if !key.is_empty() {
             let (name, before) = self.key;
             let mut key = HeaderValue::from_str(&format!("{before}{key}")).map_err(|_| unfit())?;

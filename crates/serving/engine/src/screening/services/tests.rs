@@ -1,4 +1,4 @@
-//! The filters against real servers on loopback.
+//! Tests the external guardrail clients against real HTTP servers on loopback.
 
 mod clouds;
 
@@ -14,7 +14,7 @@ use store::identity::{Actor, Identity, NewKey};
 
 const GUARDRAIL: &str = "/beta/litellm_basic_guardrail_api";
 
-/// A question that a filter was asked.
+/// A request that the mock guardrail received.
 #[derive(Clone, Debug)]
 struct Asked {
     path: String,
@@ -27,7 +27,7 @@ struct Asked {
 
 type Answers = fn(&Asked) -> Response;
 
-/// A filter that notes what it is asked.
+/// A mock guardrail server that records its requests.
 #[derive(Clone)]
 struct Server {
     url: String,
@@ -46,11 +46,11 @@ impl Server {
     }
 
     fn service(&self) -> Service {
-        // Long, so that a slow machine changes nothing.
+        // The timeout is long, so that a slow machine does not affect the result.
         Service { url: self.url.clone(), deadline_ms: 30_000, ..Service::default() }
     }
 
-    /// What it was asked since the last time.
+    /// Returns the requests received since the last call.
     fn asked(&self) -> Vec<Asked> {
         std::mem::take(&mut *self.asked.lock().unwrap())
     }
@@ -74,7 +74,7 @@ async fn note(
     answer(&asked)
 }
 
-/// All services, and somebody whose texts they see.
+/// The guardrail client and the caller whose texts are screened.
 struct Gateway {
     services: Services,
     caller: Arc<Caller>,
@@ -85,7 +85,7 @@ impl Gateway {
         Self::with(&[]).await
     }
 
-    /// With these variables of the clouds.
+    /// Creates the fixture with the given cloud environment variables.
     async fn with(variables: &[(&str, &str)]) -> Self {
         let variables: Vec<_> = variables.iter().map(|(name, value)| (name.into(), value.into())).collect();
         let dir = tempfile::tempdir().unwrap();
@@ -112,7 +112,7 @@ fn said(value: Value) -> Response {
     axum::Json(value).into_response()
 }
 
-/// Blocks what is bad, changes names, and repeats its reasons.
+/// A mock guardrail that blocks texts containing "bad", replaces names, and echoes the texts in its block reason.
 fn guardrail(asked: &Asked) -> Response {
     let texts: Vec<&str> = asked.question["texts"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
     if texts.iter().any(|text| text.contains("bad")) {
@@ -126,8 +126,9 @@ fn guardrail(asked: &Asked) -> Response {
 }
 
 #[tokio::test]
-async fn a_filter_for_litellm_is_asked_as_litellm_does_and_once_for_each_text() {
-    let (server, gateway) = (Server::start(guardrail).await, Gateway::new().await);
+async fn a_litellm_filter_is_called_in_litellm_format_and_once_per_text() {
+    let server = Server::start(guardrail).await;
+    let gateway = Gateway::new().await;
     let service = server.service();
     let filter = Filter::Guardrail(&service);
     let changed = Verdict::Changed("I am somebody".into());
@@ -144,7 +145,7 @@ async fn a_filter_for_litellm_is_asked_as_litellm_does_and_once_for_each_text() 
         "request_data": {}, "additional_provider_specific_params": {},
     });
     assert_eq!(question, &expected);
-    // An agent says all of it again, with one text more.
+    // An agent resends the whole history with one new text.
     let history = gateway.ask(filter, &["hi", "", "I am Ann", "and so on"]).await;
     assert_eq!(history, Ok(vec![Verdict::Clean, Verdict::Clean, changed, Verdict::Clean]));
     let second = server.asked();
@@ -152,7 +153,7 @@ async fn a_filter_for_litellm_is_asked_as_litellm_does_and_once_for_each_text() 
     assert_eq!(second[0].connection, first[0].connection, "the connection was not kept");
     gateway.ask(filter, &["and so on", "hi"]).await.unwrap();
     assert!(server.asked().is_empty());
-    // With other settings it may say something else.
+    // Different settings can give a different verdict, so the cache must not be used.
     let other = Service { url: format!("{}/at{GUARDRAIL}", server.url), send_identity: true, ..service.clone() };
     gateway.ask(Filter::Guardrail(&other), &["hi"]).await.unwrap();
     let asked = server.asked();
@@ -162,8 +163,9 @@ async fn a_filter_for_litellm_is_asked_as_litellm_does_and_once_for_each_text() 
 }
 
 #[tokio::test]
-async fn what_is_blocked_is_told_once_and_its_reason_to_nobody() {
-    let (server, gateway) = (Server::start(guardrail).await, Gateway::new().await);
+async fn a_block_is_reported_once_and_its_reason_is_not_disclosed() {
+    let server = Server::start(guardrail).await;
+    let gateway = Gateway::new().await;
     let service = server.service();
     for expected_calls in [1, 1] {
         let verdicts = gateway.ask(Filter::Guardrail(&service), &["hi", "bad word"]).await;
@@ -177,19 +179,22 @@ async fn what_is_blocked_is_told_once_and_its_reason_to_nobody() {
 }
 
 #[tokio::test]
-async fn a_filter_that_does_not_say_what_it_should_gives_no_answer() {
+async fn a_malformed_filter_response_gives_no_verdict() {
     let answers: [(&str, Answers); 8] = [
         ("another status", |_| (StatusCode::UNAUTHORIZED, "").into_response()),
         ("a redirect", |_| (StatusCode::TEMPORARY_REDIRECT, [("location", "/elsewhere")]).into_response()),
         ("no action", |_| said(json!({ "status": "ok" }))),
         ("an unknown action", |_| said(json!({ "action": "MAYBE" }))),
         ("another number of texts", |_| said(json!({ "action": "NONE", "texts": ["a", "b"] }))),
-        ("more than 8 MB", |_| said(json!({ "action": "NONE", "blocked_reason": "x".repeat(line::ANSWER_MAX) }))),
+        ("more than 8 MB", |_| {
+            said(json!({ "action": "NONE", "blocked_reason": "x".repeat(service_client::ANSWER_MAX) }))
+        }),
         ("a page", |_| "<html>".into_response()),
         ("texts that it does not take", |_| StatusCode::UNPROCESSABLE_ENTITY.into_response()),
     ];
     for (what, answer) in answers {
-        let (server, gateway) = (Server::start(answer).await, Gateway::new().await);
+        let server = Server::start(answer).await;
+        let gateway = Gateway::new().await;
         let service = server.service();
         assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(NoAnswer), "{what}");
         let asked = server.asked();
@@ -198,19 +203,21 @@ async fn a_filter_that_does_not_say_what_it_should_gives_no_answer() {
 }
 
 #[tokio::test]
-async fn a_deadline_holds_for_all_of_it() {
-    let (server, gateway) = (Server::start(guardrail).await, Gateway::new().await);
+async fn the_deadline_covers_the_whole_check() {
+    let server = Server::start(guardrail).await;
+    let gateway = Gateway::new().await;
     let service = Service { deadline_ms: 20, ..server.service() };
     assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hang"]).await, Err(NoAnswer));
 }
 
 #[tokio::test]
-async fn a_filter_that_fails_five_times_is_left_alone_by_the_rule_that_asks_it() {
+async fn a_filter_that_fails_five_times_is_skipped_by_the_rule_that_calls_it() {
     let answer: Answers = |asked| match asked.question["texts"][0].as_str() {
         Some("fail") => StatusCode::BAD_GATEWAY.into_response(),
         _ => said(json!({ "action": "NONE" })),
     };
-    let (server, gateway) = (Server::start(answer).await, Gateway::new().await);
+    let server = Server::start(answer).await;
+    let gateway = Gateway::new().await;
     let service = server.service();
     for expected_calls in [1, 1, 1, 1, 1, 0, 0] {
         assert_eq!(gateway.ask(Filter::Guardrail(&service), &["fail"]).await, Err(NoAnswer));
@@ -222,8 +229,9 @@ async fn a_filter_that_fails_five_times_is_left_alone_by_the_rule_that_asks_it()
 }
 
 #[tokio::test]
-async fn texts_that_a_filter_does_not_take_say_nothing_of_the_filter() {
-    let (server, gateway) = (Server::start(|_| StatusCode::BAD_REQUEST.into_response()).await, Gateway::new().await);
+async fn texts_that_a_filter_rejects_do_not_affect_its_health() {
+    let server = Server::start(|_| StatusCode::BAD_REQUEST.into_response()).await;
+    let gateway = Gateway::new().await;
     let service = server.service();
     for _ in 0..7 {
         assert_eq!(gateway.ask(Filter::Guardrail(&service), &["hi"]).await, Err(NoAnswer));
@@ -232,8 +240,9 @@ async fn texts_that_a_filter_does_not_take_say_nothing_of_the_filter() {
 }
 
 #[tokio::test]
-async fn a_key_is_read_where_the_rule_says() {
-    let (server, gateway) = (Server::start(guardrail).await, Gateway::new().await);
+async fn a_key_is_read_from_the_source_that_the_rule_specifies() {
+    let server = Server::start(guardrail).await;
+    let gateway = Gateway::new().await;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("key");
     let service = Service { key: format!("file:{}", path.display()), ..server.service() };
@@ -244,7 +253,7 @@ async fn a_key_is_read_where_the_rule_says() {
     assert_eq!(server.asked()[0].key.as_deref(), Some("secret"));
 }
 
-/// Finds names and cities, as Presidio does: by characters.
+/// Finds names and cities, and reports their positions in characters as Presidio does.
 fn analyze(text: &Value) -> Value {
     let text = text.as_str().unwrap();
     let found = [("Zoë", "PERSON", 0.85), ("Köln", "LOCATION", 0.4)].into_iter().filter_map(|(name, kind, score)| {
@@ -260,12 +269,13 @@ fn found(range: Range<usize>, kind: &str, score_percent: u8) -> Match {
 }
 
 #[tokio::test]
-async fn presidio_is_asked_for_all_texts_at_once_and_its_places_are_bytes() {
+async fn presidio_gets_all_texts_in_one_call_and_its_offsets_become_bytes() {
     let analyzer: Answers = |asked| match &asked.question["text"] {
         Value::Array(texts) => said(texts.iter().map(analyze).collect()),
         text => said(analyze(text)),
     };
-    let (server, gateway) = (Server::start(analyzer).await, Gateway::new().await);
+    let server = Server::start(analyzer).await;
+    let gateway = Gateway::new().await;
     let service = Service { score_percent_min: 40, ..server.service() };
     let text = "für Zoë in Köln";
     let both = vec![found(5..9, "PERSON", 85), found(13..18, "LOCATION", 40)];
@@ -283,12 +293,13 @@ async fn presidio_is_asked_for_all_texts_at_once_and_its_places_are_bytes() {
 }
 
 #[tokio::test]
-async fn an_earlier_presidio_is_asked_for_one_text_at_a_time() {
+async fn an_older_presidio_is_called_with_one_text_at_a_time() {
     let analyzer: Answers = |asked| match &asked.question["text"] {
         Value::Array(_) => (StatusCode::INTERNAL_SERVER_ERROR, axum::Json(json!({ "error": "" }))).into_response(),
         text => said(analyze(text)),
     };
-    let (server, gateway) = (Server::start(analyzer).await, Gateway::new().await);
+    let server = Server::start(analyzer).await;
+    let gateway = Gateway::new().await;
     let service = server.service();
     for (texts, expected_calls) in [(["a", "Zoë"], 3), (["b", "Zoë!"], 2)] {
         let expected = vec![Verdict::Clean, Verdict::Found([found(0..4, "PERSON", 85)].into())];
@@ -298,14 +309,15 @@ async fn an_earlier_presidio_is_asked_for_one_text_at_a_time() {
 }
 
 #[tokio::test]
-async fn places_outside_a_text_and_kinds_that_are_none_are_no_answer() {
+async fn out_of_range_offsets_and_invalid_kinds_give_no_verdict() {
     let wrong: [Answers; 3] = [
         |_| said(json!([{ "entity_type": "PERSON", "start": 0, "end": 3, "score": 1.0 }])),
         |_| said(json!([{ "entity_type": "PERSON", "start": 1, "end": 1, "score": 1.0 }])),
         |_| said(json!([{ "entity_type": "ann@example.com", "start": 0, "end": 1, "score": 1.0 }])),
     ];
     for analyzer in wrong {
-        let (server, gateway) = (Server::start(analyzer).await, Gateway::new().await);
+        let server = Server::start(analyzer).await;
+        let gateway = Gateway::new().await;
         assert_eq!(gateway.ask(Filter::Presidio(&server.service()), &["hi"]).await, Err(NoAnswer));
     }
 }

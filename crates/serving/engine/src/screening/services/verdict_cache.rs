@@ -1,16 +1,16 @@
-//! Verdicts that were given already, by the hash of the text and of all that decides them.
+//! A cache of guardrail verdicts, keyed by a hash of the text and of everything else that affects the verdict.
 
 use super::Verdict;
 use lru::LruCache;
 
-/// For how long a verdict holds.
+/// The time for which a cached verdict is valid.
 const HOLDS_US: u64 = 600_000_000;
-/// What all of them take in memory at most.
+/// The maximum memory size of the cache.
 const BYTES_MAX: usize = 32 << 20;
-/// What one takes beside what it says.
+/// The memory overhead of one entry in bytes, excluding its content.
 const ENTRY: usize = 160;
 
-/// The verdicts, those that nobody asked for longest going first.
+/// The cached verdicts. The least recently used verdict is evicted first.
 #[derive(Debug)]
 pub(super) struct Kept {
     verdicts: LruCache<[u8; 32], (Verdict, u64)>,
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn verdicts_end_after_ten_minutes_and_take_so_many_bytes_at_most() {
+    fn verdicts_expire_after_ten_minutes_and_stay_within_a_byte_limit() {
         let mut kept = Kept::default();
         kept.put([1; 32], Verdict::Clean, 5);
         assert_eq!(kept.get(&[1; 32], 4 + HOLDS_US), Some(Verdict::Clean));

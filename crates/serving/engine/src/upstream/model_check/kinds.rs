@@ -1,9 +1,10 @@
-//! Tries a model that neither chats nor embeds with the kinds of calls that cost next to nothing. No picture is made for a trial.
+//! Tests a model that supports neither chat nor embeddings, using only endpoint types that cost almost nothing. Images
+//! are never generated for a test.
 
 use super::{Client, ModelTrial, WITHIN, read};
 use crate::routing::Target;
 use bytes::Bytes;
-use dialects::kinds::{KINDS, Kind};
+use dialects::endpoints::{KINDS, Kind};
 use http::HeaderValue;
 use serde_json::json;
 use tokio::time::Instant;
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 const BOUNDARY: &str = "tokligence-trial";
 
 impl Client {
-    /// The first kind that the model answers.
+    /// Returns the result for the first endpoint type that the model supports.
     pub(super) async fn try_kinds(&self, target: &Target, model: &str) -> Option<ModelTrial> {
         for kind in KINDS {
             let (Some(path), Some((media_type, body))) = (target.path_of(kind, model), request(kind, model)) else {
@@ -44,7 +45,7 @@ fn request(kind: &Kind, model: &str) -> Option<(HeaderValue, Bytes)> {
     Some((HeaderValue::from_static("application/json"), body.to_string().into()))
 }
 
-/// A form with half a second of silence: WAV, one channel of 16 bits at 16 kHz.
+/// Builds a multipart form with half a second of silence as 16-bit mono WAV at 16 kHz.
 fn silence(model: &str) -> Option<(HeaderValue, Bytes)> {
     const BYTES: u32 = 16_000;
     let part = |name: &str| format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name={name}\r\n\r\n");

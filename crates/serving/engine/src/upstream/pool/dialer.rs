@@ -1,4 +1,5 @@
-//! Opens one upstream connection: DNS, TCP, the proxy tunnel, TLS and the HTTP handshake, all within the connect timeout.
+//! Opens one upstream connection: DNS, TCP, the proxy tunnel, TLS and the HTTP handshake, all within the connect
+//! timeout.
 
 use super::http1::Http1;
 use super::http2::Http2;
@@ -68,7 +69,7 @@ fn without_brackets(host: &str) -> &str {
 /// The settings for new connections.
 pub(super) struct Dialer {
     tls: TlsConnector,
-    /// Offers only HTTP/1.1, which the CONNECT request uses.
+    /// The TLS connector for proxies. It offers only HTTP/1.1, which the CONNECT request uses.
     proxy_tls: TlsConnector,
     proxies: ProxyRules,
     supplier_networks: Vec<IpNet>,

@@ -1,5 +1,6 @@
-//! An HTTP/1.1 connection. It has no task: the request that uses it drives it. The request head is therefore written in the same poll
-//! in which the request's admission was last checked.
+//! An HTTP/1.1 connection that is driven by the request that uses it, not by a separate task.
+//!
+//! The request head is therefore written in the same poll in which the request's admission was last checked.
 
 use super::dialer::Socket;
 use super::origin::Transport;
@@ -22,12 +23,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A server does not close a connection as idle this soon after accepting it. The time is measured locally, from the end of the handshake.
+/// The time for which a connection counts as new. A server does not close a connection as idle this soon after
+/// accepting it.
+///
+/// The time is measured locally, from the end of the handshake.
 const NEW_FOR: Duration = Duration::from_millis(500);
 
 pub(super) struct Http1 {
     sender: http1::SendRequest<reqwest::Body>,
-    /// `None` once the connection is closed.
+    /// The future that performs the connection's I/O, or `None` once the connection is closed.
     driver: Option<http1::Connection<TokioIo<Box<dyn Socket>>, reqwest::Body>>,
     /// The core whose reactor watches the socket.
     core: usize,
@@ -52,7 +56,7 @@ impl Http1 {
         }))
     }
 
-    /// Whether the connection is open and its last exchange is complete.
+    /// Returns whether the connection is open and its last exchange is complete.
     pub(super) fn is_ready(&mut self) -> bool {
         poll_now(|cx| {
             self.drive(cx);
@@ -61,7 +65,7 @@ impl Http1 {
         self.driver.is_some() && self.sender.is_ready()
     }
 
-    /// Whether the connection was just opened and has carried no request.
+    /// Returns whether the connection was just opened and has carried no request.
     pub(super) fn is_new(&self) -> bool {
         !self.was_used && self.opened.elapsed() < NEW_FOR
     }
@@ -128,7 +132,7 @@ pub(super) async fn send(
     }
 }
 
-/// Whether the server closed the connection without responding.
+/// Returns whether the server closed the connection without responding.
 fn is_close(error: &hyper::Error) -> bool {
     let socket_error = error.source().and_then(|cause| cause.downcast_ref::<io::Error>()).map(io::Error::kind);
     error.is_incomplete_message()
@@ -138,7 +142,8 @@ fn is_close(error: &hyper::Error) -> bool {
 
 /// A response body that drives its connection, and releases the connection at its end.
 struct ResponseBody {
-    /// Dropped before the connection, so that hyper either finishes an abandoned body or closes the connection.
+    /// The response body. It is dropped before the connection, so that hyper either finishes an abandoned body or
+    /// closes the connection.
     body: Incoming,
     connection: Option<Connection>,
 }

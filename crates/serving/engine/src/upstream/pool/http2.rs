@@ -1,4 +1,5 @@
-//! An HTTP/2 connection that many requests share: its stream limit, its flow control, and what its errors mean for a request.
+//! An HTTP/2 connection that many requests share: its stream limit, its flow control, and what its errors mean for a
+//! request.
 
 mod keepalive;
 mod stream;
@@ -19,16 +20,20 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The most streams on one connection, even if the server allows more. It limits how many requests one broken connection can fail.
+/// The maximum number of streams on one connection, even if the server allows more. It limits how many requests one
+/// broken connection can fail.
 const STREAMS_MAX: u32 = 100;
 
-/// The bytes of a response that the server may send ahead of its reader. This is the most that a paused client keeps in memory.
+/// The number of response bytes that the server can send ahead of the reader. This bounds the memory that a paused
+/// client uses.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
-/// Larger than all stream windows together, so that paused streams can never use up the window that they share with the others.
+/// The connection's flow control window. It is larger than all stream windows combined, so that paused streams can
+/// never exhaust it.
 const CONNECTION_WINDOW_BYTES: u32 = 2 * STREAMS_MAX * STREAM_WINDOW_BYTES;
 
-/// The time for which frames are ignored that were in flight when a stream was canceled. Far longer than any supported round trip.
+/// The time for which in-flight frames of a canceled stream are ignored. It is far longer than any supported round
+/// trip.
 const CANCELED_STREAM_GRACE: Duration = Duration::from_secs(10);
 
 pub(super) struct Http2 {
@@ -38,12 +43,13 @@ pub(super) struct Http2 {
     /// The time at which a stream was last released, by the boot clock.
     released_us: AtomicU64,
     was_used: AtomicBool,
-    /// Set by the first request that sees the connection break.
+    /// Whether a failure of this connection has been counted. The first request that sees the connection break sets it.
     is_failure_counted: AtomicBool,
 }
 
 impl Http2 {
-    /// Starts HTTP/2 on a socket, and waits for the server's settings so that its stream limit is known before the first request.
+    /// Starts HTTP/2 on a socket, and waits for the server's settings so that its stream limit is known before the
+    /// first request.
     pub(super) async fn handshake(socket: Box<dyn Socket>, started: Instant) -> io::Result<Arc<Self>> {
         let liveness = Arc::new(Liveness::default());
         let (sender, mut driver) = h2::client::Builder::new()
@@ -76,13 +82,13 @@ impl Http2 {
         }))
     }
 
-    /// Whether the connection accepts new streams: it is not closed, and the server has not sent GOAWAY.
+    /// Returns whether the connection accepts new streams: it is not closed, and the server has not sent GOAWAY.
     pub(super) fn is_open(&self) -> bool {
         let mut sender = self.sender.clone();
         matches!(poll_now(|cx| sender.poll_ready(cx)), Some(Ok(())))
     }
 
-    /// The number of concurrent streams that the connection carries at most. The server can change it at any time.
+    /// Returns the maximum number of concurrent streams. The server can change the limit at any time.
     pub(super) fn stream_limit(&self) -> usize {
         self.sender.current_max_send_streams().min(STREAMS_MAX as usize)
     }
@@ -112,7 +118,8 @@ impl Http2 {
         }
     }
 
-    /// Whether `error` is a failure of the whole connection that another request has already counted toward the circuit breaker.
+    /// Returns whether `error` is a failure of the whole connection that another request has already counted toward the
+    /// circuit breaker.
     fn is_duplicate_failure(&self, error: &h2::Error) -> bool {
         (error.is_io() || error.is_go_away()) && self.is_failure_counted.swap(true, Ordering::Relaxed)
     }

@@ -19,7 +19,7 @@ pub(super) enum Transport {
 }
 
 impl Transport {
-    /// Whether a new request can be sent on it.
+    /// Returns whether a new request can be sent on the connection.
     pub(super) fn is_usable(&mut self) -> bool {
         match self {
             Self::Http1(connection) => connection.is_ready(),
@@ -30,7 +30,7 @@ impl Transport {
 
 type Waiter = oneshot::Sender<Result<Connection, CallFailure>>;
 
-/// One scheme, host and port.
+/// The connection pool for one scheme, host and port.
 pub(super) struct Origin {
     endpoint: Endpoint,
     dialer: Arc<Dialer>,
@@ -45,10 +45,11 @@ struct State {
     /// Idle HTTP/1.1 connections by the core that opened them, oldest first.
     idle: Vec<VecDeque<Box<Http1>>>,
     multiplexed: Vec<Arc<Http2>>,
-    /// The connections being opened are always enough for all waiters.
+    /// The requests that wait for a connection. Enough connections are always being opened to serve all of them.
     waiters: VecDeque<Waiter>,
     connecting: usize,
-    /// The number of requests that the last new connection could carry. Until TLS has negotiated a protocol, one connection is assumed to carry all.
+    /// The number of requests that the last new connection could carry. Until TLS has negotiated a protocol, one
+    /// connection is assumed to carry all.
     requests_per_connection: usize,
 }
 
@@ -85,13 +86,15 @@ impl Origin {
         connection.await.unwrap_or_else(|dropped| Err(CallFailure::connect(dropped)))
     }
 
-    /// Whether the pool has an idle or shared connection. One that the server has just closed may still be counted.
+    /// Returns whether the pool has an idle or shared connection. A connection that the server has just closed may
+    /// still be counted.
     pub(super) fn is_warm(&self) -> bool {
         let state = self.lock();
         !state.multiplexed.is_empty() || state.idle.iter().any(|idle| !idle.is_empty())
     }
 
-    /// Waits until one more connection has been opened, or has failed to open. All callers share one attempt, and none reserves it.
+    /// Waits until one more connection has been opened, or has failed to open. All callers share one attempt, and none
+    /// reserves it.
     pub(super) async fn warm_up(self: Arc<Self>) {
         let attempt_ended = self.attempt_ended.notified();
         let is_first = {
@@ -106,7 +109,7 @@ impl Origin {
         attempt_ended.await;
     }
 
-    /// Takes a connection back after a request, or unused.
+    /// Returns a connection to the pool, whether or not it was used.
     pub(super) fn release(self: &Arc<Self>, transport: Transport) {
         let state = match transport {
             Transport::Http1(mut connection) => {
@@ -191,7 +194,8 @@ impl Origin {
 }
 
 impl State {
-    /// Reserves a free HTTP/2 stream, or else takes the most recently used idle connection, preferably one from this core.
+    /// Reserves a free HTTP/2 stream, or else takes the most recently used idle connection, preferably one from this
+    /// core.
     fn take_free(&mut self, idle_timeout: Duration) -> Option<Transport> {
         if let Some(connection) = self.multiplexed.iter().find(|connection| connection.try_reserve_stream()) {
             return Some(Transport::Http2(connection.clone()));
@@ -218,12 +222,13 @@ impl State {
         }
     }
 
-    /// The number of waiters that the connections being opened cannot carry.
+    /// Returns the number of waiters that the connections being opened cannot carry.
     fn uncovered_waiters(&self) -> usize {
         self.waiters.len().saturating_sub(self.connecting.saturating_mul(self.requests_per_connection))
     }
 
-    /// Fails the waiters that depended on a connection which could not be opened. Only the first failure counts toward the circuit breaker.
+    /// Fails the waiters that depended on a connection which could not be opened. Only the first failure counts toward
+    /// the circuit breaker.
     fn fail_uncovered_waiters(&mut self, mut failure: CallFailure) {
         for waiter in self.waiters.drain(..self.uncovered_waiters()) {
             failure.is_duplicate |= waiter.send(Err(failure.clone())).is_ok();

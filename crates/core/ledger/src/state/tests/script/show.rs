@@ -1,14 +1,16 @@
-//! What a script prints: rows of the ledger and outcomes, in words that people compare.
+//! Human-readable formatting of ledger rows and outcomes for the output of golden scripts.
 
 use super::*;
 
 impl Script {
-    /// Prints rows as they are at the present stamp; in the ledger they are brought there when next touched.
+    /// Prints rows as of the current ledger time. The ledger itself advances a row only when the row is next used.
     pub(super) fn show(&self, what: Option<&str>, output: &mut String) {
         let all = what.is_none();
         let mut state = self.state.clone();
         state.pools.values_mut().for_each(|pool| pool.advance(state.stamp, Rules::ALL));
-        let (windows, now, mark) = (state.windows, state.stamp, state.reserved);
+        let windows = state.windows;
+        let now = state.stamp;
+        let mark = state.reserved;
         state.tenants.values_mut().for_each(|tenant| tenant.touch(None, windows, now, mark, Rules::ALL));
         if all || what == Some("pools") {
             for pool in state.pools.values() {
@@ -40,7 +42,9 @@ impl Script {
                     .iter()
                     .map(|(seq, open)| format!("#{seq}{}", if open.attached { "" } else { "*" }))
                     .collect();
-                let (up, epoch, renewed) = (row.incarnation.0, row.epoch.0, ms(row.renewed));
+                let up = row.incarnation.0;
+                let epoch = row.epoch.0;
+                let renewed = ms(row.renewed);
                 let part = state.node_status(id).filter(|part| *part != NodeStatus::Active);
                 let part = part.map_or(String::new(), |part| format!(" {part:?}").to_lowercase());
                 let open = open.join(" ");
@@ -53,8 +57,10 @@ impl Script {
         if what == Some("losses") {
             for (id, _) in state.nodes() {
                 for loss in state.losses(id) {
-                    let (up, epoch) = (loss.incarnation.0, loss.epoch.0);
-                    let (node, pool) = (id.0, &loss.pool);
+                    let up = loss.incarnation.0;
+                    let epoch = loss.epoch.0;
+                    let node = id.0;
+                    let pool = &loss.pool;
                     writeln!(output, "node {node}: up {up} epoch {epoch} {pool} spent {} out {}", loss.spent, loss.out)
                         .unwrap();
                 }
@@ -81,8 +87,11 @@ impl Script {
         }
         if what == Some("claims") {
             for (key, claim) in state.claims() {
-                let (key, request, asked) = (text(key), text(&claim.request), text(&claim.asked));
-                let (node, until) = (claim.node.0, ms(claim.until));
+                let key = text(key);
+                let request = text(&claim.request);
+                let asked = text(&claim.asked);
+                let node = claim.node.0;
+                let until = ms(claim.until);
                 writeln!(output, "claim {key}: {request} of node {node} asks {asked} until {until}").unwrap();
             }
         }
@@ -95,7 +104,9 @@ impl Script {
                 };
                 write!(output, "circuit {target}: {phase}, {} failures", circuit.failures()).unwrap();
                 if let Some(probe) = circuit.probe() {
-                    let (node, number, by) = (probe.id.node.0, probe.id.number, ms(probe.ends_by));
+                    let node = probe.id.node.0;
+                    let number = probe.id.number;
+                    let by = ms(probe.ends_by);
                     write!(output, ", probe #{number} of node {node} ends by {by}").unwrap();
                 }
                 output.push('\n');
@@ -112,7 +123,9 @@ impl Script {
                     write!(line, " permits {}+{lost} of {most}", tenant.permits).unwrap();
                 }
                 for (quota, limit) in tenant.quotas_in_force() {
-                    let (name, window, most) = (quota_name(quota.kind), quota.now, limit.most);
+                    let name = quota_name(quota.kind);
+                    let window = quota.now;
+                    let most = limit.most;
                     write!(line, " {name} {} used {} pending {} of", window.index, window.used, window.pending)
                         .unwrap();
                     write!(line, " {}{most}", if limit.soft { "soft " } else { "" }).unwrap();
@@ -172,7 +185,7 @@ pub(super) fn show_bucket(line: &mut String, name: &str, bucket: Option<&Bucket>
     line.push(';');
 }
 
-/// What a node owns: tokens each second and in all, calls each second and in all, permits.
+/// Formats a node's share as the rate per second and burst size for tokens and requests, followed by the permits.
 pub(super) fn show_share(owned: Option<PoolLimits>) -> String {
     let Some(owned) = owned else { return "nothing".to_owned() };
     let mut parts = Vec::new();

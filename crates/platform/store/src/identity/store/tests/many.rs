@@ -1,4 +1,4 @@
-//! Suspension, profiles, and what comes from elsewhere.
+//! Tests of suspension, profiles and imports.
 
 use super::*;
 use crate::identity::{SoftQuotas, Source};
@@ -13,11 +13,10 @@ pub(super) async fn who_is_suspended_is_refused_until_it_is_resumed(store: &Stor
     let user = store.create_owner(NewOwner::named(ScopeKind::User, "away"), None, &actor()).await.unwrap();
     let new = NewKey { user: Some(user.scope.id), ..NewKey::named("of away") };
     let (key, secret) = store.create(&new, None, &actor()).await.unwrap();
-    let (hash, id) = (secret.hash(), KeyRef::Id(key.caller.key_id));
-    let (key_is, owner_is) = (
-        |on| KeyChange { suspended: Some(on), ..KeyChange::default() },
-        |on| OwnerChange { suspended: Some(on), ..OwnerChange::default() },
-    );
+    let hash = secret.hash();
+    let id = KeyRef::Id(key.caller.key_id);
+    let key_is = |on| KeyChange { suspended: Some(on), ..KeyChange::default() };
+    let owner_is = |on| OwnerChange { suspended: Some(on), ..OwnerChange::default() };
     assert_eq!(ends_at(store, &hash).await, None);
     let (key, _) = store.update(&id, &key_is(true), &actor()).await.unwrap();
     assert!(key.suspended_at.is_some() && key.caller.expires_at.is_none());
@@ -52,23 +51,23 @@ pub(super) async fn a_profile_sets_the_limits_of_all_who_have_it(store: &Store) 
     let user = store.create_owner(NewOwner::named(ScopeKind::User, "q"), None, &actor()).await.unwrap();
     let change = OwnerChange { profile: with.clone(), ..OwnerChange::default() };
     store.update_owner(ScopeKind::User, &OwnerRef::Id(user.scope.id), &change, &actor()).await.unwrap();
-    // A quota of any window may only warn.
+    // A quota with any window can be soft.
     let soft = SoftQuotas::parse(["budget_total_nano_usd", "tokens_per_day"]).unwrap();
     let mut total = limits(&[("budget_total_nano_usd", 5)]);
     total.soft_quotas = Some(soft);
     let (key, _) = store.update(&id, &KeyChange { limits: total, ..KeyChange::default() }, &actor()).await.unwrap();
     assert!(key.limits.soft_quotas.has(QuotaWindow::Total.money()));
     assert!(!key.limits.soft_quotas.has(QuotaWindow::Day.tokens()), "that is the profile's to say");
-    // What it sets is changed there, and nowhere else.
+    // A limit that the profile sets can be changed only in the profile.
     let other = KeyChange { limits: limits(&[("rps", 5)]), ..KeyChange::default() };
     let clash = store.update(&id, &other, &actor()).await.unwrap_err().to_string();
-    assert!(clash.contains("set by the profile `basic`"), "{clash}");
+    assert!(clash.contains("set by profile \"basic\""), "{clash}");
     store
         .set_profile("basic", &limits(&[("rps", 2), ("tokens_per_day", 0), ("budget_nano_usd", 7)]), None, &actor())
         .await
         .unwrap();
-    let (key, user) =
-        (store.get(&id).await.unwrap(), store.owner(ScopeKind::User, &OwnerRef::Id(user.scope.id)).await.unwrap());
+    let key = store.get(&id).await.unwrap();
+    let user = store.owner(ScopeKind::User, &OwnerRef::Id(user.scope.id)).await.unwrap();
     for limits in [key.limits, user.limits] {
         assert_eq!((limits.rps, limits.rpm, limits.quota(QuotaWindow::Day.tokens())), (2, 0, 0));
         assert_eq!(limits.quota(QuotaWindow::Month.money()), 7);

@@ -1,7 +1,7 @@
-//! The limit on a user's sign-ins.
+//! Tests the limit on a user's sign-ins.
 
 use super::*;
-use crate::identity::vouched::SignInRejection;
+use crate::identity::federated::SignInRejection;
 use base::clock::agreed_us;
 
 pub(super) async fn unexpired_sign_ins_have_a_limit(store: &Store) {

@@ -1,10 +1,10 @@
-//! The clouds' guards, against servers that refuse what the documents of those say they refuse.
+//! Tests the cloud guardrail clients against mock servers that enforce the providers' documented restrictions.
 
 use super::*;
 
 const ARN: &str = "arn:aws:bedrock:eu-central-1:123456789012:guardrail/abc123";
 
-/// A service whose key stands in a file.
+/// Returns a service whose API key is stored in a file.
 fn with_key(server: &Server, dir: &tempfile::TempDir) -> Service {
     let file = dir.path().join("key");
     std::fs::write(&file, "made-up").unwrap();
@@ -18,7 +18,8 @@ fn shields(asked: &Asked) -> Response {
         );
         return said(json!({ "access_token": "of-entra", "expires_in": 3_600 }));
     }
-    let (prompt, documents) = (asked.question["userPrompt"].as_str().unwrap(), &asked.question["documents"]);
+    let prompt = asked.question["userPrompt"].as_str().unwrap();
+    let documents = &asked.question["documents"];
     let documents: Vec<&str> = documents.as_array().unwrap().iter().map(|one| one.as_str().unwrap()).collect();
     let is_known = (&*asked.path, &*asked.query) == ("/contentsafety/text:shieldPrompt", "api-version=2024-09-01");
     if !is_known
@@ -36,7 +37,9 @@ fn shields(asked: &Asked) -> Response {
 
 #[tokio::test]
 async fn prompt_shields_find_attacks_in_prompts_and_anywhere_in_long_documents() {
-    let (server, gateway, dir) = (Server::start(shields).await, Gateway::new().await, tempfile::tempdir().unwrap());
+    let server = Server::start(shields).await;
+    let gateway = Gateway::new().await;
+    let dir = tempfile::tempdir().unwrap();
     let service = with_key(&server, &dir);
     let filter = Filter::PromptShields(&service);
     assert_eq!(gateway.ask(filter, &["one", "two"]).await, Ok(vec![Verdict::Clean; 2]));
@@ -50,7 +53,7 @@ async fn prompt_shields_find_attacks_in_prompts_and_anywhere_in_long_documents()
 }
 
 #[tokio::test]
-async fn without_a_key_prompt_shields_get_the_token_of_the_machine() {
+async fn without_a_key_prompt_shields_use_the_machine_token() {
     let server = Server::start(shields).await;
     let variables = [("AZURE_TENANT_ID", "tenant"), ("AZURE_CLIENT_ID", "app"), ("AZURE_CLIENT_SECRET", "made-up")];
     let gateway = Gateway::with(&[&variables[..], &[("AZURE_AUTHORITY_HOST", &server.url)]].concat()).await;
@@ -59,7 +62,7 @@ async fn without_a_key_prompt_shields_get_the_token_of_the_machine() {
 }
 
 fn bedrock(asked: &Asked) -> Response {
-    // As botocore writes it.
+    // The path is encoded as botocore encodes it.
     let path = "/guardrail/arn%3Aaws%3Abedrock%3Aeu-central-1%3A123456789012%3Aguardrail%2Fabc123/version/3/apply";
     assert_eq!((&*asked.path, &asked.question["source"]), (path, &json!("INPUT")));
     let text = asked.question["content"][0]["text"]["text"].as_str().unwrap();
@@ -82,8 +85,9 @@ fn bedrock(asked: &Asked) -> Response {
 }
 
 #[tokio::test]
-async fn a_guardrail_of_bedrock_blocks_or_has_its_masks_replaced_and_is_asked_with_a_signature() {
-    let (server, dir) = (Server::start(bedrock).await, tempfile::tempdir().unwrap());
+async fn a_bedrock_guardrail_call_is_signed_and_blocks_or_has_its_masks_replaced() {
+    let server = Server::start(bedrock).await;
+    let dir = tempfile::tempdir().unwrap();
     let gateway = Gateway::with(&[("AWS_ACCESS_KEY_ID", "AKIDEXAMPLE"), ("AWS_SECRET_ACCESS_KEY", "made-up")]).await;
     let service = Service { guardrail: ARN.to_owned(), guardrail_version: "3".to_owned(), ..server.service() };
     let filter = Filter::Bedrock(&service);
@@ -114,8 +118,10 @@ fn moderation(asked: &Asked) -> Response {
 }
 
 #[tokio::test]
-async fn moderation_flags_the_text_that_it_means_among_many() {
-    let (server, gateway, dir) = (Server::start(moderation).await, Gateway::new().await, tempfile::tempdir().unwrap());
+async fn moderation_flags_the_correct_text_among_many() {
+    let server = Server::start(moderation).await;
+    let gateway = Gateway::new().await;
+    let dir = tempfile::tempdir().unwrap();
     let service = Service { url: format!("{}/v1", server.url), ..with_key(&server, &dir) };
     let mut texts: Vec<String> = (0..70).map(|number| format!("text {number}")).collect();
     (texts[3], texts[66]) = ("long ".repeat(5_000), "I will hurt them".to_owned());

@@ -13,22 +13,25 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Silence is counted in ticks instead of read from a clock, so that a pause of this process is not blamed on the server.
+/// The length of a tick. Inactivity is counted in ticks instead of read from a clock, so that a pause of this process
+/// is not blamed on the server.
 const TICK: Duration = Duration::from_secs(1);
 
-/// After this many silent ticks, a PING is sent.
+/// The number of ticks without incoming data after which a PING is sent.
 const PING_AFTER_TICKS: u32 = 3;
 
-/// After this many, new requests use another connection. At a longer round trip than 2 s, this only opens an extra connection.
+/// The number of ticks without incoming data after which new requests use another connection. With a round trip above 2
+/// s, this only opens an extra connection.
 const OVERDUE_AFTER_TICKS: u32 = 5;
 
-/// After this many, the connection is closed. The PING has had 5 s by then, and the last byte arrived at most 9 s ago.
+/// The number of ticks without incoming data after which the connection is closed. The PING has had 5 s by then, and
+/// the last byte arrived at most 9 s ago.
 const DEAD_AFTER_TICKS: u32 = 8;
 
 /// The state that the pool shares with the connection's task.
 #[derive(Default)]
 pub(super) struct Liveness {
-    /// Reserved streams.
+    /// The number of reserved streams.
     pub(super) streams: AtomicUsize,
     pub(super) is_ping_overdue: AtomicBool,
     /// Whether bytes arrived since the last tick. Any byte counts, because a PING can wait behind a large upload.

@@ -1,8 +1,8 @@
 //! One request and its response on an HTTP/2 connection.
 
 use super::Http2;
-use crate::gate::Gate;
 use crate::routing::{CallFailure, FailureKind, Unprocessed};
+use crate::send_gate::Gate;
 use crate::upstream::Answer;
 use crate::upstream::pool::dialer::Endpoint;
 use crate::upstream::pool::{Connection, idle_close_window};
@@ -21,7 +21,8 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use tokio::time::Instant;
 
-/// The bytes of a request body that are queued before the upload waits for flow control. Most requests are smaller, and leave with their headers.
+/// The number of request body bytes that are queued before the upload waits for flow control. Most requests are smaller
+/// and are sent together with their headers.
 const UPLOAD_AHEAD_BYTES: usize = 1 << 20;
 
 /// Headers that HTTP/2 forbids (RFC 9113, section 8.2.2).
@@ -97,7 +98,7 @@ fn http2_head(
     Ok(Request::from_parts(head, ()))
 }
 
-/// Decides what an error before the response head says about the request (RFC 9113, section 8.7).
+/// Classifies an error that occurred before the response head (RFC 9113, section 8.7).
 fn classify(error: &h2::Error, idle_close_until: Option<Instant>) -> FailureKind {
     let is_close = error.get_io().is_some_and(|error| {
         matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::UnexpectedEof)
@@ -117,7 +118,7 @@ fn classify(error: &h2::Error, idle_close_until: Option<Instant>) -> FailureKind
 /// The part of a request body that is still to be sent.
 struct Upload {
     pending: Option<(reqwest::Body, SendStream<Bytes>)>,
-    /// Bytes queued since flow control last had capacity to spare.
+    /// The number of bytes queued since flow control last had spare capacity.
     queued_bytes: usize,
 }
 
@@ -169,7 +170,7 @@ struct ResponseBody {
     remaining_bytes: Option<u64>,
     shared: Arc<Http2>,
     gate: Option<Gate>,
-    /// Dropped last, so that the stream is closed before another request takes its place.
+    /// The stream reservation. It is dropped last, so that the stream is closed before another request takes its place.
     reservation: Option<Connection>,
 }
 

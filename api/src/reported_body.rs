@@ -1,0 +1,83 @@
+//! Delays the end of a bought or sold response until its marketplace report is on disk, so that a crash cannot leave it unpaid.
+
+use axum::body::Body;
+use bytes::Bytes;
+use engine::marketplace::Deal;
+use http_body::{Frame, SizeHint};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::sync::oneshot::Receiver;
+use tokio::time::Timeout;
+
+/// A stalled or full disk delays a response by at most this long. The report stays queued and is written later.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+
+type Next = Option<Result<Frame<Bytes>, axum::Error>>;
+type Write = Pin<Box<Timeout<Receiver<()>>>>;
+
+/// A body that holds back everything after the end of its deal until the report is written.
+pub(crate) struct ReportedBody {
+    body: Body,
+    /// A function that returns the pending report write once the deal has ended.
+    take_write: Box<dyn Fn() -> Option<Receiver<()>> + Send>,
+    held: Option<(Next, Write)>,
+}
+
+impl ReportedBody {
+    pub(crate) fn new(body: Body, deal: Deal) -> Self {
+        Self { body, take_write: Box::new(move || deal.take_report_write()), held: None }
+    }
+}
+
+impl http_body::Body for ReportedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Next> {
+        if self.held.is_none() {
+            // Reading the last frame of a stream is what ends its deal.
+            let next = ready!(Pin::new(&mut self.body).poll_frame(context));
+            let Some(write) = (self.take_write)() else { return Poll::Ready(next) };
+            self.held = Some((next, Box::pin(tokio::time::timeout(WRITE_TIMEOUT, write))));
+        }
+        if let Some((_, write)) = &mut self.held {
+            let _ = ready!(write.as_mut().poll(context));
+        }
+        Poll::Ready(self.held.take().and_then(|(next, _)| next))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.held.is_none() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        if self.held.is_some() { SizeHint::default() } else { self.body.size_hint() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+    use std::sync::Mutex;
+    use tokio::sync::oneshot;
+
+    #[tokio::test]
+    async fn a_response_waits_for_its_report_but_not_for_a_stalled_disk() {
+        for is_stalled in [false, true] {
+            let (written, write) = oneshot::channel();
+            let write = Mutex::new(Some(write));
+            let take_write = Box::new(move || write.lock().unwrap().take());
+            let body = Body::new(ReportedBody { body: Body::from("paid"), take_write, held: None });
+            let mut read = Box::pin(axum::body::to_bytes(body, 100));
+            assert!((&mut read).now_or_never().is_none());
+            if is_stalled {
+                assert_eq!(read.await.unwrap(), "paid");
+            } else {
+                written.send(()).unwrap();
+                assert_eq!(read.now_or_never().unwrap().unwrap(), "paid");
+            }
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Reports that are computed from recorded requests: explanations, replays, invoice reconciliation and spreadsheets.
+
+pub(crate) mod decision_reader;
+pub(crate) mod explain;
+pub(crate) mod reconcile;
+pub(crate) mod replays;
+pub mod workbook;

@@ -1,0 +1,44 @@
+//! The `title` field of a guardrail in the admin API. Its released values never change; `description` has the current wording.
+
+use firewall::rules::Finds;
+
+/// The built-in rules whose released title differs from their description.
+const BUILT_IN: [(&str, &str); 21] = [
+    ("api_key_named", "API key without a begin of its own, after a word such as `API_KEY`"),
+    ("au_tfn", "Australian tax file number, after its name"),
+    ("br_cpf", "Brazilian tax id (CPF)"),
+    ("ca_sin", "Canadian social insurance number, after its name"),
+    ("cn_resident_id", "Chinese resident id"),
+    ("de_tax_id", "German tax id (Steuer-ID)"),
+    ("email", "e-mail address"),
+    ("end_user", "who asks: `user`, `user_id`, `safety_identifier`"),
+    ("es_dni", "Spanish id (DNI, NIE)"),
+    ("iban", "bank account (IBAN)"),
+    ("in_aadhaar", "Indian id (Aadhaar), after its name"),
+    ("nl_bsn", "Dutch citizen number (BSN), after its name"),
+    ("phone_digits", "phone number in mere digits, after a word such as `phone`"),
+    ("pl_pesel", "Polish id (PESEL), after its name"),
+    ("prompt_injection", "phrases of prompt injection (to monitor)"),
+    ("se_personnummer", "Swedish personal number"),
+    ("sg_nric", "Singaporean id (NRIC, FIN)"),
+    ("ssn", "US social security number"),
+    ("ssn_digits", "US social security number without dashes, after its name"),
+    ("uk_nhs", "British health service number (NHS), after its name"),
+    ("uk_nino", "British national insurance number"),
+];
+
+/// Returns the released title of a rule, or `None` if it equals the rule's description.
+pub(super) fn released_title(name: &str, finds: &Finds, url: &str) -> Option<String> {
+    Some(match finds {
+        Finds::BuiltIn => BUILT_IN.iter().find(|(rule, _)| *rule == name)?.1.to_owned(),
+        Finds::Pattern { .. } => "a pattern".to_owned(),
+        Finds::Guardrail(_) => format!("guardrail at {url}"),
+        Finds::Names(_) => format!("names, places, addresses, birth dates and document numbers, by {url}"),
+        Finds::PromptShields(_) => format!("Azure's Prompt Shields at {url}"),
+        Finds::BedrockGuardrail(service) => {
+            format!("Bedrock's {}, version {}", service.guardrail, service.guardrail_version)
+        }
+        Finds::OpenaiModeration(_) => format!("OpenAI's moderation at {url}"),
+        Finds::Words { .. } | Finds::Presidio(_) => return None,
+    })
+}

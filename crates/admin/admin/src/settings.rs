@@ -1,0 +1,9 @@
+//! Settings that operators change at runtime, and that nodes replicate as documents: added models and guardrail rules.
+
+pub(crate) mod documents;
+pub(crate) mod model_documents;
+pub(crate) mod model_edits;
+pub(crate) mod model_history;
+pub(crate) mod model_validation;
+pub(crate) mod redacted_settings;
+pub(crate) mod rule_documents;

@@ -1,0 +1,85 @@
+//! Validates a change to the models, and describes its problems to the admin who made it.
+
+use crate::error::AdminError;
+use crate::format::{capitalized, terminated};
+use store::config::{AddedModels, Config, Problem};
+
+/// The first words of problems that continue a sentence whose subject is the setting.
+const VERBS: [&str; 8] = ["must ", "is ", "can ", "cannot ", "requires ", "contains ", "uses ", "refers "];
+
+/// Rejects a change that a node would reject in its configuration file. Problems that existed before the change are ignored.
+pub(crate) fn check(file: &Config, before: &AddedModels, after: &AddedModels) -> Result<(), AdminError> {
+    let problems = |added: &AddedModels| {
+        let (served, mut problems) = file.with(added);
+        problems.extend(served.validate());
+        // A file may be halfway through an edit, so an alias without a model is only a warning there.
+        problems.extend(served.advice().into_iter().filter(|advice| advice.key.starts_with("aliases.")));
+        problems
+    };
+    let known = problems(before);
+    let Some(problem) = problems(after).into_iter().find(|problem| !known.contains(problem)) else { return Ok(()) };
+    let mut deleted = before.models.keys().filter(|name| !after.models.contains_key(*name));
+    let in_use = deleted.find(|name| problem.message.starts_with(&format!("refers to model \"{name}\"")));
+    Err(AdminError::invalid(&problem.key, describe(&problem, in_use.map(String::as_str))))
+}
+
+/// Describes a problem using the name of the model or alias instead of its configuration key. This may be a different
+/// model or alias than the admin changed.
+///
+/// `in_use` is the model that the change deletes, if the problem is a reference to it.
+fn describe(Problem { key, message }: &Problem, in_use: Option<&str>) -> String {
+    let tables = [("provider.local.", "model"), ("aliases.", "alias")];
+    let Some((kind, path)) = tables.into_iter().find_map(|(table, kind)| Some((kind, key.strip_prefix(table)?))) else {
+        return message.clone();
+    };
+    let (name, setting) = match path.strip_prefix('"') {
+        Some(quoted) => quoted.rsplit_once('"').map(|(name, rest)| (name, rest.trim_start_matches('.'))),
+        None => path.split_once('.').filter(|_| kind == "model"),
+    }
+    .unwrap_or((path, ""));
+    if let Some(deleted) = in_use {
+        let place = if setting.is_empty() { String::new() } else { format!(" in `{setting}`") };
+        return format!(
+            "Cannot delete model \"{deleted}\", because {kind} \"{name}\" refers to it{place}. Update or delete that \
+             {kind} first."
+        );
+    }
+    let cause = match (setting, VERBS.iter().any(|verb| message.starts_with(verb))) {
+        ("", true) => format!("It {message}"),
+        ("", false) => capitalized(message),
+        (_, true) => format!("`{setting}` {message}"),
+        (_, false) => format!("Check `{setting}`: {message}"),
+    };
+    terminated(&format!("This change would make {kind} \"{name}\" invalid, so it was not saved. {cause}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_names_its_model_or_alias() {
+        for (key, message, expected) in [
+            (
+                "provider.local.big.fallback",
+                "refers to x",
+                "model \"big\" invalid, so it was not saved. `fallback` refers to x.",
+            ),
+            (
+                "provider.local.\"gpt-4.1\".targets[2].weight",
+                "must be 1",
+                "model \"gpt-4.1\" invalid, so it was not saved. `targets[2].weight` must be 1.",
+            ),
+            (
+                "provider.local.a.api_key",
+                "the file is empty",
+                "model \"a\" invalid, so it was not saved. Check `api_key`: the file is empty.",
+            ),
+            ("aliases.best", "refers to x", "alias \"best\" invalid, so it was not saved. It refers to x."),
+        ] {
+            let described = describe(&Problem::new(key, message), None);
+            assert_eq!(described, format!("This change would make {expected}"));
+        }
+        assert_eq!(describe(&Problem::new("http.listen", "is required"), None), "is required");
+    }
+}

@@ -1,0 +1,55 @@
+//! Verifies a copied table by comparing row counts and checksums in both databases.
+
+use super::{NotMoved, cells, selected};
+use crate::db::sql::{Row, Value};
+use crate::db::tables::Column;
+use crate::db::transaction::Change;
+use sha2::{Digest, Sha256};
+
+/// Verifies that a table is identical in both databases, and returns its row count.
+pub(super) async fn verify_table(
+    from: &mut Change,
+    to: &mut Change,
+    table: &'static str,
+    columns: &[Column],
+) -> Result<u64, NotMoved> {
+    let ((sent, sum), (arrived, other)) =
+        tokio::try_join!(checksum(from, table, columns), checksum(to, table, columns))?;
+    if (sent, sum) == (arrived, other) { Ok(sent) } else { Err(NotMoved::Differs { table, sent, arrived }) }
+}
+
+/// Returns the row count of a table and the sum of its row hashes, which does not depend on row order.
+async fn checksum(change: &mut Change, table: &str, columns: &[Column]) -> Result<(u64, u128), sqlx::Error> {
+    let mut count = 0;
+    let mut sum = 0_u128;
+    let mut unreadable = None;
+    let each = |row: Row| match cells(&row, columns) {
+        Ok(cells) => {
+            count += 1;
+            sum = sum.wrapping_add(hash(&cells));
+        }
+        Err(error) => unreadable = Some(error),
+    };
+    change.each(selected(table, columns, None), each).await?;
+    unreadable.map_or(Ok((count, sum)), Err)
+}
+
+fn hash(cells: &[Value]) -> u128 {
+    let mut hash = Sha256::new();
+    let mut part = |kind: u8, bytes: &[u8]| {
+        hash.update([kind]);
+        hash.update((bytes.len() as u64).to_le_bytes());
+        hash.update(bytes);
+    };
+    for cell in cells {
+        match cell {
+            Value::Whole(Some(number)) => part(1, &number.to_le_bytes()),
+            Value::Text(Some(text)) => part(2, text.as_bytes()),
+            Value::Bytes(Some(bytes)) => part(3, bytes),
+            Value::Whole(None) | Value::Text(None) | Value::Bytes(None) => part(0, &[]),
+        }
+    }
+    let mut first = [0; 16];
+    first.copy_from_slice(&hash.finalize()[..16]);
+    u128::from_le_bytes(first)
+}

@@ -1,0 +1,350 @@
+//! The messages for requests that a rate limit, budget, quota or queue rejected.
+
+use super::{capitalized, short};
+use crate::rejection::{FREE_TIER, LimitOwner, Refusal, Shortfall};
+use base::clock::wall_us;
+use base::format::{self, money, plural};
+use ledger::model::{BucketLimit, Dimension, QuotaKind, QuotaUnit, QuotaWindow, Scope, ScopeKind, TenantLimits};
+use std::time::Duration;
+
+const SECOND_US: u64 = 1_000_000;
+const MINUTE_US: u64 = 60 * SECOND_US;
+
+/// OpenAI's opening words, by which clients tell an exhausted quota from a rate limit.
+const QUOTA_EXCEEDED: &str = "You exceeded your current quota.";
+
+/// The names and limits that a message can show to the client that sent the request.
+#[derive(Debug, Default)]
+pub struct Subject<'a> {
+    pub(crate) key: Option<&'a str>,
+    pub(crate) model: Option<&'a str>,
+    /// The limits of the key, user or team that caused the rejection.
+    pub(crate) limits: Option<TenantLimits>,
+}
+
+impl Subject<'_> {
+    pub(super) fn model(&self) -> String {
+        self.model.map_or_else(|| "this model".to_owned(), |name| format!("model \"{}\"", short(name)))
+    }
+
+    /// Names the owner of a limit, e.g. `API key "ci"` or `your team (on model "gpt-5")`.
+    fn owner(&self, scope: Scope) -> String {
+        let owner = match (scope.kind, self.key) {
+            _ if scope == FREE_TIER => "the marketplace free tier (`provider.marketplace.free_tier_limit`)".to_owned(),
+            (ScopeKind::Key, Some(name)) => format!("API key \"{}\"", short(name)),
+            (ScopeKind::Key, None) => "this API key".to_owned(),
+            (ScopeKind::User, _) => "your user account".to_owned(),
+            (ScopeKind::Team, _) => "your team".to_owned(),
+            (ScopeKind::Session, _) => "this session".to_owned(),
+        };
+        if scope.is_of_models() { format!("{owner} (on {})", self.model()) } else { owner }
+    }
+}
+
+/// Returns the message for a rejected request.
+pub(super) fn rejection(refusal: &Refusal, subject: &Subject<'_>) -> String {
+    match *refusal {
+        Refusal::QueueFull { retry_after, .. } => {
+            format!("{} is at capacity and its queue is full. {}", capitalized(&subject.model()), retry_in(retry_after))
+        }
+        Refusal::QueueTimeout { retry_after, .. } => format!(
+            "{} is at capacity, and the request timed out in the queue. {}",
+            capitalized(&subject.model()),
+            retry_in(retry_after)
+        ),
+        Refusal::Held { scope, .. } if scope.is_named_person() => {
+            "The rest of your usage limit is reserved for responses that are still being generated. Try again when \
+             they finish."
+                .to_owned()
+        }
+        Refusal::Held { scope, dimension, retry_after } => {
+            let limit = match dimension {
+                Dimension::Quota(kind) => noun(kind),
+                _ => "capacity",
+            };
+            format!(
+                "The remaining {limit} of {} is reserved for requests in progress. {}",
+                subject.owner(scope),
+                retry_in(retry_after)
+            )
+        }
+        Refusal::SessionEnded { ref name, ref why } => format!("Session \"{}\" {why}", short(name)),
+        Refusal::Tenant { dimension: Dimension::Quota(kind), scope, retry_after, most, shortfall } => {
+            let in_effect = subject.limits.as_ref().and_then(|limits| limits.quotas.get(kind));
+            let quota = Exhausted { kind, most: in_effect.map(|limit| limit.most).or(most), shortfall, retry_after };
+            if scope.is_named_person() { quota.for_end_user() } else { quota.for_developer(&subject.owner(scope)) }
+        }
+        Refusal::Tenant { scope, retry_after, .. } if scope.is_named_person() => {
+            format!("You are sending messages too quickly. Try again in {} s.", retry_after.as_secs() + 1)
+        }
+        Refusal::Tenant { scope, dimension, retry_after, .. } => format!(
+            "Rate limit reached for {}: {}. {}",
+            subject.owner(scope),
+            rate_limit(dimension, subject.limits.as_ref()),
+            retry_in(retry_after)
+        ),
+        Refusal::NeverFits { dimension, most, of } => too_large(dimension, most, of, subject),
+        Refusal::UpgradePending => {
+            "This API key has a limit that the cluster cannot enforce until its upgrade is finalized. Ask an \
+             administrator to run `gateway cluster upgrade finalize`."
+                .to_owned()
+        }
+        Refusal::Unavailable { .. } => {
+            "This gateway node cannot check limits right now because it is starting or has no contact with the \
+             cluster leader. Try again in 1 s."
+                .to_owned()
+        }
+    }
+}
+
+/// Returns `Try again in 1.2 s.` Clients parse only milliseconds and seconds, so long delays stay in seconds.
+pub(super) fn retry_in(delay: Duration) -> String {
+    match micros(delay) {
+        us if us < 2 * MINUTE_US => format!("Try again in {}.", format::duration(us)),
+        us => format!("Try again in {} s.", us.div_ceil(SECOND_US)),
+    }
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Describes the rate or concurrency limit that was reached, with its numbers if they are known.
+fn rate_limit(dimension: Dimension, limits: Option<&TenantLimits>) -> String {
+    let (unit, bucket) = match dimension {
+        Dimension::Requests => ("request", limits.and_then(|limits| limits.requests)),
+        Dimension::Tokens => ("token", limits.and_then(|limits| limits.tokens)),
+        Dimension::InputTokens => ("input token", limits.and_then(|limits| limits.input_tokens)),
+        Dimension::OutputTokens => ("output token", limits.and_then(|limits| limits.output_tokens)),
+        Dimension::Concurrent | Dimension::Quota(_) => {
+            return limits.and_then(|limits| limits.concurrent).map_or_else(
+                || "too many concurrent requests".to_owned(),
+                |most| format!("the limit is {}", plural(most, "concurrent request")),
+            );
+        }
+    };
+    bucket.map_or_else(|| format!("too many {unit}s"), |bucket| bucket_limit(bucket, unit))
+}
+
+/// Describes a rate limit. A burst allowance below the rate runs out before the client has used the full rate, so the
+/// message names it.
+fn bucket_limit(BucketLimit { rate, burst }: BucketLimit, unit: &str) -> String {
+    let period = match rate.per_us {
+        SECOND_US => "second".to_owned(),
+        MINUTE_US => "minute".to_owned(),
+        other => format::duration(other),
+    };
+    let per_period = format!("{} per {period}", plural(rate.units, unit));
+    if burst < rate.units {
+        format!("the burst allowance of {} is exhausted, and it refills at {per_period}", plural(burst, unit))
+    } else {
+        format!("the limit is {per_period}")
+    }
+}
+
+/// Returns the message for a request that is larger than a limit can ever admit.
+fn too_large(dimension: Dimension, most: u64, of: LimitOwner, subject: &Subject<'_>) -> String {
+    let owner = match of {
+        LimitOwner::Caller(scope) => subject.owner(scope),
+        LimitOwner::Model => subject.model(),
+        LimitOwner::UncheckedKeys => {
+            return format!(
+                "The request is too large. While the gateway cannot verify API keys, a request can use at most {}. \
+                 Shorten the request, or try again later.",
+                plural(most, "token")
+            );
+        }
+    };
+    let setting = setting(dimension, of != LimitOwner::Model);
+    let (unit, fix) = match dimension {
+        Dimension::Tokens => ("token", "Shorten the prompt or lower `max_tokens`"),
+        Dimension::InputTokens => ("input token", "Shorten the prompt"),
+        Dimension::OutputTokens => ("output token", "Lower `max_tokens`"),
+        Dimension::Requests | Dimension::Concurrent => {
+            return format!("The limit for {owner} allows no requests. Ask an administrator to raise {setting}.");
+        }
+        Dimension::Quota(kind) => {
+            return format!(
+                "{QUOTA_EXCEEDED} {} has a {}, and this request alone needs more than that. Shorten the request, or \
+                 ask an administrator to raise the {setting}.",
+                capitalized(&owner),
+                allowance(kind, Some(most))
+            );
+        }
+    };
+    format!(
+        "The request is too large for the rate limit of {owner}, which allows at most {} in one request. {fix}, or \
+         ask an administrator to raise {setting}.",
+        plural(most, unit)
+    )
+}
+
+/// Returns the setting that admits larger requests, either of a model or of a key, user or team.
+fn setting(dimension: Dimension, is_of_caller: bool) -> &'static str {
+    match (dimension, is_of_caller) {
+        (Dimension::Tokens, false) => "`max_tokens_per_min` or `burst_tokens`",
+        (Dimension::Tokens, true) => "`tpm` or `burst_tokens`",
+        (Dimension::InputTokens, false) => "`max_input_tokens_per_min`",
+        (Dimension::InputTokens, true) => "`input_tpm`",
+        (Dimension::OutputTokens, false) => "`max_output_tokens_per_min`",
+        (Dimension::OutputTokens, true) => "`output_tpm`",
+        (Dimension::Requests, _) => "`burst_requests`",
+        (Dimension::Concurrent, false) => "`max_concurrent`",
+        (Dimension::Concurrent, true) => "`concurrency`",
+        (Dimension::Quota(kind), _) => noun(kind),
+    }
+}
+
+/// A budget or quota that has too little left for a request.
+struct Exhausted {
+    kind: QuotaKind,
+    most: Option<u64>,
+    shortfall: Option<Shortfall>,
+    /// The time until the window resets.
+    retry_after: Duration,
+}
+
+impl Exhausted {
+    fn for_developer(&self, owner: &str) -> String {
+        let owner = capitalized(owner);
+        let allowance = allowance(self.kind, self.most);
+        let noun = noun(self.kind);
+        if let Some(needed) = self.needs_more_than_all() {
+            return format!(
+                "{QUOTA_EXCEEDED} {owner} has a {allowance}, but this request alone needs {needed}. Shorten the \
+                 request, or ask an administrator to raise the {noun}."
+            );
+        }
+        let state = match self.left_and_needed() {
+            Some((left, needed)) => format!("has {left} left of its {allowance}, but this request needs {needed}"),
+            None => format!("has exhausted its {allowance}"),
+        };
+        let fix = match self.resets_at() {
+            Some(time) => format!("The {noun} resets at {time}. To continue sooner, ask an administrator to raise it."),
+            None => format!("To continue, ask an administrator to raise the {noun}."),
+        };
+        format!("{QUOTA_EXCEEDED} {owner} {state}. {fix}")
+    }
+
+    /// Returns the message for an end user. Chat applications show it to users who do not know about the gateway.
+    fn for_end_user(&self) -> String {
+        const MORE: &str = "If you need more, contact your administrator.";
+        let allowance = allowance(self.kind, self.most);
+        if let Some(needed) = self.needs_more_than_all() {
+            return format!(
+                "You have a {allowance}, but this conversation needs {needed}. Start a shorter conversation, or \
+                 choose another model. {MORE}"
+            );
+        }
+        let state = match self.left_and_needed() {
+            Some((left, needed)) => format!("{left} left of your {allowance}, but this conversation needs {needed}"),
+            None => format!("exhausted your {allowance}"),
+        };
+        match self.resets_at() {
+            Some(time) => format!("You have {state}. Your {} resets at {time}. {MORE}", noun(self.kind)),
+            None => format!("You have {state}. {MORE}"),
+        }
+    }
+
+    /// Returns what the request needs if that exceeds the whole limit, so that waiting for the reset does not help.
+    fn needs_more_than_all(&self) -> Option<String> {
+        let (shortfall, most) = self.shortfall.zip(self.most)?;
+        (shortfall.needed > most).then(|| self.needed(shortfall.needed, most))
+    }
+
+    fn left_and_needed(&self) -> Option<(String, String)> {
+        let Shortfall { left, needed } = self.shortfall.filter(|shortfall| shortfall.left > 0)?;
+        Some((amount(self.kind, left), self.needed(needed, left)))
+    }
+
+    /// Formats `needed` so that it reads as more than `available`, even if both round to the same amount.
+    fn needed(&self, needed: u64, available: u64) -> String {
+        let needed = amount(self.kind, needed);
+        if needed == amount(self.kind, available) { "slightly more".to_owned() } else { format!("at least {needed}") }
+    }
+
+    /// Returns the time at which the window resets. Windows start on a full minute, so the time is rounded to the
+    /// nearest minute.
+    fn resets_at(&self) -> Option<String> {
+        let at_us = wall_us().saturating_add(micros(self.retry_after)).saturating_add(MINUTE_US / 2);
+        (!self.kind.is_total()).then(|| format::time(at_us / MINUTE_US * MINUTE_US))
+    }
+}
+
+fn noun(kind: QuotaKind) -> &'static str {
+    if kind.is_money() { "budget" } else { "quota" }
+}
+
+/// Formats an amount in the unit of a budget or quota: `$3.00`, `1,000 tokens` or `12 requests`.
+pub(crate) fn amount(kind: QuotaKind, amount: u64) -> String {
+    match kind.unit() {
+        QuotaUnit::Money => money(amount),
+        QuotaUnit::Tokens => plural(amount, "token"),
+        QuotaUnit::Requests => plural(amount, "request"),
+    }
+}
+
+/// Names a budget or quota, e.g. `monthly budget of $3.00` or `daily quota of 1,000 tokens`.
+pub(crate) fn allowance(kind: QuotaKind, most: Option<u64>) -> String {
+    let window = match kind.window() {
+        QuotaWindow::Hour => "per-hour",
+        QuotaWindow::Day => "daily",
+        QuotaWindow::Week => "weekly",
+        QuotaWindow::Month => "monthly",
+        QuotaWindow::Total => "total",
+    };
+    match most {
+        Some(most) => format!("{window} {} of {}", noun(kind), amount(kind, most)),
+        None => format!("{window} {}", noun(kind)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::Error;
+    use ledger::model::Rate;
+
+    const KEY: Scope = Scope { kind: ScopeKind::Key, id: [0; 16] };
+
+    fn over_budget(left: u64, needed: u64) -> String {
+        let refusal = Refusal::Tenant {
+            scope: KEY,
+            dimension: Dimension::Quota(QuotaWindow::Total.money()),
+            retry_after: Duration::from_secs(1),
+            most: Some(3_000_000_000),
+            shortfall: Some(Shortfall { left, needed }),
+        };
+        rejection(&refusal, &Subject { key: Some("ci"), ..Subject::default() })
+    }
+
+    #[test]
+    fn a_budget_rejection_names_the_key_and_the_amounts() {
+        assert_eq!(
+            over_budget(69_219_500, 77_260_000),
+            "You exceeded your current quota. API key \"ci\" has $0.07 left of its total budget of $3.00, but this \
+             request needs at least $0.08. To continue, ask an administrator to raise the budget."
+        );
+        assert!(over_budget(69_219_500, 70_000_000).contains("this request needs slightly more."));
+        assert!(over_budget(1, 4_000_000_000).contains("this request alone needs at least $4.00."));
+    }
+
+    #[test]
+    fn a_burst_allowance_is_named_only_when_it_is_below_the_rate() {
+        let described = |burst| bucket_limit(BucketLimit { rate: Rate::per_min(60), burst }, "request");
+        assert_eq!(described(60), "the limit is 60 requests per minute");
+        assert_eq!(
+            described(5),
+            "the burst allowance of 5 requests is exhausted, and it refills at 60 requests per minute"
+        );
+    }
+
+    #[test]
+    fn provider_errors_name_the_model() {
+        let error = Error::CircuitOpen { retry_after: Duration::from_millis(29_979) };
+        assert_eq!(
+            error.describe(&Subject { model: Some("acme"), ..Subject::default() }),
+            "Model \"acme\" is unavailable after repeated provider errors (circuit breaker open). Try again in 30 s."
+        );
+    }
+}

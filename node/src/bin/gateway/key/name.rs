@@ -1,0 +1,28 @@
+//! The name argument of `create` commands.
+
+use clap::Args;
+use serde::{Serialize, Serializer};
+
+/// The name of a new key, user or team. It is positional; the hidden `--name` keeps existing scripts working.
+#[derive(Debug, Args)]
+pub(crate) struct NewName {
+    /// Name to assign. You use this name in other commands, and it appears in usage reports.
+    #[arg(value_name = "NAME", required = true, conflicts_with = "name_option")]
+    name: Option<String>,
+    /// Former spelling of the NAME argument.
+    #[arg(long = "name", value_name = "NAME", hide = true)]
+    name_option: Option<String>,
+}
+
+impl NewName {
+    /// Returns the name, whichever way it was given.
+    pub(crate) fn as_str(&self) -> &str {
+        self.name.as_deref().or(self.name_option.as_deref()).unwrap_or_default()
+    }
+}
+
+impl Serialize for NewName {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}

@@ -1,0 +1,150 @@
+//! `gateway status`: a one-screen summary of the cluster, its models and its active issues.
+
+use super::client::Call;
+use super::failure::Failure;
+use super::output::{cell, pairs, table};
+use super::time_range::entries;
+use super::{Context, circuit, cluster, doctor};
+use admin::{CircuitView, ClusterStatus};
+use base::format::plural;
+use serde::Serialize;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// The number of models that fit on the screen.
+const MODELS_MAX: usize = 15;
+
+#[derive(Debug, Serialize)]
+struct Status {
+    endpoint: String,
+    /// The versions that the nodes run: more than one during a rolling upgrade.
+    versions: BTreeSet<String>,
+    cluster: Cluster,
+    models: Vec<Model>,
+    active_issues: usize,
+    next_step: Option<&'static str>,
+}
+
+#[derive(Debug, Serialize)]
+struct Cluster {
+    /// `healthy`, `degraded` or `no_quorum`.
+    state: &'static str,
+    nodes: usize,
+    nodes_up: usize,
+    leader_id: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+struct Model {
+    name: String,
+    /// `available`, `degraded` or `unavailable`, according to the circuit breakers of the model's own targets.
+    state: &'static str,
+    targets: usize,
+    targets_available: usize,
+    fallback: Value,
+}
+
+/// Prints the summary. It succeeds whenever the gateway responds; `gateway doctor` is the check for scripts.
+pub(super) async fn run(context: &Context) -> Result<(), Failure> {
+    let cluster = cluster::status(context).await?;
+    let listed: Value = context.client.json(Call::get(&["models"])).await?;
+    let circuits = circuit::all(context).await?;
+    let active_issues = doctor::findings(context).await?.len();
+    let mut targets = entries(&listed, "models").flat_map(|model| entries(model, "targets"));
+    let next_step = if active_issues > 0 {
+        Some("Run `gateway doctor` to see the active issues and how to fix them.")
+    } else if targets.all(|target| target["dialect"] == "loopback") {
+        Some(
+            "No provider is connected yet. Add a model with \
+             `gateway model create NAME --base-url URL --key-file PATH`.",
+        )
+    } else {
+        None
+    };
+    let status = Status {
+        endpoint: context.client.shown(),
+        versions: cluster.nodes.iter().filter_map(|node| node.version.clone()).collect(),
+        cluster: Cluster::new(&cluster),
+        models: entries(&listed, "models").map(|model| Model::new(model, &circuits)).collect(),
+        active_issues,
+        next_step,
+    };
+    context.output.show(&status, Status::text)
+}
+
+impl Cluster {
+    fn new(status: &ClusterStatus) -> Self {
+        let state = match cluster::health(status) {
+            Ok(()) => "healthy",
+            Err(Failure::NoQuorum(_)) => "no_quorum",
+            Err(_) => "degraded",
+        };
+        let nodes_up = status.nodes.iter().filter(|node| node.alive).count();
+        Self { state, nodes: status.nodes.len(), nodes_up, leader_id: status.leader_id }
+    }
+
+    fn text(&self) -> String {
+        let leader = self.leader_id.map_or_else(|| "no leader".to_owned(), |id| format!("node {id} is the leader"));
+        let nodes = plural(self.nodes as u64, "node");
+        format!("{} ({} of {nodes} up, {leader})", self.state.replace('_', " "), self.nodes_up)
+    }
+}
+
+impl Model {
+    fn new(model: &Value, circuits: &[CircuitView]) -> Self {
+        let is_available = |target: &&Value| {
+            circuits.iter().all(|circuit| target["name"] != circuit.target.as_str() || circuit.state == "closed")
+        };
+        let targets = entries(model, "targets").count();
+        let targets_available = entries(model, "targets").filter(is_available).count();
+        let state = match targets_available {
+            0 => "unavailable",
+            available if available < targets => "degraded",
+            _ => "available",
+        };
+        Self { name: cell(&model["name"]), state, targets, targets_available, fallback: model["fallback"].clone() }
+    }
+}
+
+impl Status {
+    fn text(&self) -> String {
+        let mut parts = vec![pairs([
+            ("Endpoint", self.endpoint.clone()),
+            ("Version", self.versions.iter().cloned().collect::<Vec<_>>().join(", ")),
+            ("Cluster", self.cluster.text()),
+            ("Models", self.models.len().to_string()),
+            ("Active issues", self.active_issues.to_string()),
+        ])];
+        // Models with problems come first, so that they are always on the screen.
+        let mut models: Vec<&Model> = self.models.iter().collect();
+        models.sort_by_key(|model| model.state == "available");
+        let rows = models.iter().take(MODELS_MAX).map(|model| {
+            let targets = format!("{} of {}", model.targets_available, model.targets);
+            [model.name.clone(), model.state.to_owned(), targets, cell(&model.fallback)]
+        });
+        if !models.is_empty() {
+            parts.push(table(&["MODEL", "STATE", "TARGETS AVAILABLE", "FALLBACK"], rows));
+        }
+        if models.len() > MODELS_MAX {
+            parts
+                .push(format!("Showing {MODELS_MAX} of {} models. Run `gateway model list` to see all.", models.len()));
+        }
+        parts.extend(self.next_step.map(str::to_owned));
+        parts.join("\n\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_state_of_a_model_follows_its_circuit_breakers() {
+        let model = json!({ "name": "m", "targets": [{ "name": "east" }, { "name": "west" }] });
+        let open = |target: &str| CircuitView { target: target.into(), state: "open".into(), ..Default::default() };
+        assert_eq!(Model::new(&model, &[open("other")]).state, "available");
+        assert_eq!(Model::new(&model, &[open("east")]).state, "degraded");
+        assert_eq!(Model::new(&model, &[open("east"), open("west")]).state, "unavailable");
+    }
+}

@@ -1,0 +1,88 @@
+//! `gateway status`, the one-step `gateway model create`, and the former names of commands and options.
+
+use crate::command::{done, gateway, run, said};
+use crate::rig::app;
+use serde_json::json;
+
+#[tokio::test]
+async fn status_summarizes_the_cluster_its_models_and_its_issues() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let status = done(&app.gateway, &["status"]).await;
+    assert_eq!(status["endpoint"], app.gateway.base_url());
+    assert_eq!(status["versions"], json!([env!("CARGO_PKG_VERSION")]));
+    assert_eq!(status["cluster"]["state"], "healthy", "{status}");
+    let state_of_m = |status: &serde_json::Value| {
+        status["models"].as_array().unwrap().iter().find(|model| model["name"] == "m").unwrap()["state"].clone()
+    };
+    assert_eq!(state_of_m(&status), "available");
+
+    let targets = done(&app.gateway, &["model", "target", "list", "m"]).await;
+    done(&app.gateway, &["model", "circuit", "open", targets[0]["name"].as_str().unwrap()]).await;
+    let status = done(&app.gateway, &["status"]).await;
+    assert_eq!(state_of_m(&status), "unavailable");
+    assert!(status["active_issues"].as_u64().unwrap() > 0, "{status}");
+    let text = said(&gateway(&app.gateway, &["status"]).await);
+    assert!(text.contains("healthy (1 of 1 node up") && text.contains("`gateway doctor`"), "{text}");
+
+    let wrong = run(&["status", "--endpoint", &app.gateway.base_url(), "--admin-key", "wrong"]).await;
+    assert_eq!(wrong.status.code(), Some(7));
+    assert!(said(&wrong).contains("rejected the key as invalid"), "{}", said(&wrong));
+}
+
+#[tokio::test]
+async fn one_command_creates_a_model_with_its_price_limits_and_fallback() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let url = app.upstream.base_url();
+    let create = ["model", "create", "acme", "--base-url", &url, "--input-price", "3", "--output-price", "15"];
+
+    // A rejected model leaves neither a model nor a price behind.
+    let rejected = gateway(&app.gateway, &[&create[..], &["--fallback", "missing"]].concat()).await;
+    assert_eq!(rejected.status.code(), Some(1), "{}", said(&rejected));
+    assert!(said(&rejected).contains("The price was not set."), "{}", said(&rejected));
+    for list in [&["model", "list"][..], &["model", "price", "list"]] {
+        assert!(!done(&app.gateway, list).await.to_string().contains("acme"), "{list:?}");
+    }
+    let without_url = said(&gateway(&app.gateway, &["model", "create", "foo"]).await);
+    assert!(without_url.contains("`--base-url` is required"), "{without_url}");
+    assert_eq!(gateway(&app.gateway, &create[..7]).await.status.code(), Some(2), "an output price is required");
+
+    let options = ["--rpm", "600", "--tpm", "2M", "--fallback", "m"];
+    let created = done(&app.gateway, &[&create[..], &options].concat()).await;
+    assert_eq!(created["fallback"], json!(["m"]));
+    assert_eq!(created["price"]["output_nano_usd_per_1k"], 15_000_000);
+    let limits = done(&app.gateway, &["model", "limits", "show", "acme"]).await;
+    assert_eq!(limits["limits"]["rpm"], 600);
+    assert_eq!(limits["limits"]["tokens_per_min"], 2_000_000);
+    let shown = said(&gateway(&app.gateway, &["model", "show", "acme"]).await);
+    assert!(shown.contains("$3 input, $15 output") && shown.contains("acme: closed"), "{shown}");
+
+    // A model from the configuration file gets a price without being overridden.
+    let priced = done(&app.gateway, &["model", "update", "m", "--input-price", "1", "--output-price", "2"]).await;
+    assert_eq!(priced["from"], "file");
+    assert_eq!(priced["price"]["input_nano_usd_per_1k"], 1_000_000);
+}
+
+#[tokio::test]
+async fn old_commands_and_options_still_work() {
+    let app = app().pool("m", |pool| pool).start().await.unwrap();
+    let json_of = async |line: &str| done(&app.gateway, &line.split(' ').collect::<Vec<_>>()).await;
+    let added = json_of("model add old --dialect loopback --tokens-per-min 6000 --concurrent 4").await;
+    assert_eq!(added["set"]["max_tokens_per_min"], 6_000);
+    assert_eq!(json_of("pool set old --concurrent 5").await["limits"]["concurrent"], 5);
+    json_of("price set old --input-usd-per-million 1 --output-usd-per-million 2").await;
+    json_of("alias set best old").await;
+    for (old, new) in [
+        ("price list", "model price list"),
+        ("circuit list", "model circuit list"),
+        ("route explain best", "model explain best"),
+        ("refusals", "rejections"),
+    ] {
+        assert_eq!(json_of(old).await, json_of(new).await, "{old}");
+    }
+    for command in ["pool set old --tokens-per-min 1M", "model limits update old --tpm 1M"] {
+        assert_eq!(done(&app.gateway, &["preview", command]).await["commands"], json!([command]));
+    }
+    for line in ["alias remove best", "price rm old", "pool rm old --confirm old", "--yes model remove old"] {
+        json_of(line).await;
+    }
+}

@@ -1,0 +1,71 @@
+//! Runs the `sh` code blocks of the main guides against a dev node. Blocks that cannot run here are marked `bash`.
+
+use super::{parse, root};
+use crate::command::{GATEWAY, said};
+use crate::rig::{GATEWAYD, PATIENCE};
+use pulldown_cmark::{CodeBlockKind, Event, Tag, TagEnd};
+use std::path::Path;
+use std::process::Stdio;
+use support::{GatewayBuilder, Upstream};
+
+const GUIDES: [&str; 11] = [
+    "README.md",
+    "docs/getting-started/quick-start.md",
+    "docs/routing/models.md",
+    "docs/routing/retries-and-fallbacks.md",
+    "docs/routing/load-balancing.md",
+    "docs/access/api-keys.md",
+    "docs/access/teams-and-users.md",
+    "docs/limits/rate-limits.md",
+    "docs/limits/budgets.md",
+    "docs/limits/cost-tracking.md",
+    "docs/guardrails/pii-redaction.md",
+];
+
+/// The addresses in the guides that the scripted provider replaces.
+const PROVIDERS: [&str; 2] = ["https://api.openai.com/v1", "http://127.0.0.1:8000/v1"];
+
+fn shell_blocks(page: &str) -> String {
+    let mut script = String::new();
+    let mut is_shell = false;
+    for event in parse(page) {
+        match event {
+            Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(language))) => is_shell = &*language == "sh",
+            Event::End(TagEnd::CodeBlock) => is_shell = false,
+            Event::Text(text) if is_shell => script.push_str(&text),
+            _ => {}
+        }
+    }
+    script
+}
+
+async fn follow(guide: &str) -> Result<(), String> {
+    let folder = tempfile::tempdir().unwrap();
+    let provider = Upstream::start().await;
+    let node = GatewayBuilder::dev(GATEWAYD).data_dir(folder.path().join("data/dev"));
+    let node = node.env("OPENAI_API_KEY", "provider-key").start().await.unwrap();
+    let mut script = shell_blocks(&std::fs::read_to_string(root().join(guide)).unwrap());
+    assert!(script.contains("gateway "), "{guide} has no commands");
+    for address in PROVIDERS {
+        script = script.replace(address, &provider.base_url());
+    }
+    let script = script.replace("http://127.0.0.1:8081", &node.base_url());
+    // A guide can demonstrate a rate limit. Any other HTTP error fails it.
+    let curl = r#"curl() { command curl --dump-header headers "$@" && grep -Eq '^HTTP/[0-9.]+ (2..|429)' headers; }"#;
+    let programs = Path::new(GATEWAY).parent().unwrap().display();
+    let mut shell = tokio::process::Command::new("sh");
+    shell.args(["-exc", &format!("{curl}\n{script}")]).current_dir(folder.path()).stdin(Stdio::null());
+    shell.env_clear().env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap())).env("HOME", folder.path());
+    shell.env("TOKLIGENCE_ENDPOINT", node.base_url()).env("OPENAI_API_KEY", "provider-key");
+    let ran = tokio::time::timeout(4 * PATIENCE, shell.kill_on_drop(true).output()).await.unwrap().unwrap();
+    if ran.status.success() { Ok(()) } else { Err(format!("{guide} failed:\n{}", said(&ran))) }
+}
+
+#[tokio::test]
+async fn the_commands_in_the_guides_succeed() {
+    let mut problems = Vec::new();
+    for guide in GUIDES {
+        problems.extend(follow(guide).await.err());
+    }
+    super::assert_none(&problems);
+}

@@ -1,0 +1,101 @@
+//! Every link to a page, a heading or a file of the repository has a target, and every page is in the table of contents.
+
+use super::{assert_none, pages, parse, root};
+use crate::tidy::files;
+use pulldown_cmark::{Event, Tag, TagEnd};
+use regex::Regex;
+use std::collections::{BTreeMap, BTreeSet};
+
+fn destinations(page: &str) -> Vec<String> {
+    let destination = |event| match event {
+        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => Some(dest_url.to_string()),
+        _ => None,
+    };
+    parse(page).filter_map(destination).filter(|url| !url.contains(':')).collect()
+}
+
+/// Returns the anchors that GitHub and mdBook give to a page's headings.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let mut anchors = BTreeSet::new();
+    let mut text = String::new();
+    for event in parse(page) {
+        match event {
+            Event::Start(Tag::Heading { .. }) => text.clear(),
+            Event::Text(part) | Event::Code(part) => text.push_str(&part),
+            Event::End(TagEnd::Heading(_)) => {
+                let kept = text.chars().filter(|letter| letter.is_alphanumeric() || " -_".contains(*letter));
+                anchors.insert(kept.collect::<String>().to_lowercase().replace(' ', "-"));
+            }
+            _ => {}
+        }
+    }
+    anchors
+}
+
+/// Resolves a link on a page to a path from the repository's root.
+fn resolve(page: &str, link: &str) -> String {
+    if link.is_empty() {
+        return page.to_owned();
+    }
+    let mut parts: Vec<&str> = page.split('/').collect();
+    parts.pop();
+    for part in link.split('/').filter(|part| !["", "."].contains(part)) {
+        if part != ".." || parts.pop().is_none() {
+            parts.push(part);
+        }
+    }
+    parts.join("/")
+}
+
+fn exists(pages: &BTreeMap<String, String>, path: &str, anchor: &str) -> bool {
+    match pages.get(path) {
+        Some(page) => anchor.is_empty() || anchors(page).contains(anchor),
+        None => root().join(path).exists(),
+    }
+}
+
+#[test]
+fn no_link_is_broken() {
+    let pages = pages();
+    let mut problems = Vec::new();
+    for (path, page) in &pages {
+        for link in destinations(page) {
+            let (file, anchor) = link.split_once('#').unwrap_or((&link, ""));
+            let target = resolve(path, file);
+            if !exists(&pages, &target, anchor) {
+                problems.push(format!("{path}: the link to {link} is broken"));
+            } else if path.starts_with("docs/") && !target.starts_with("docs/") {
+                problems.push(format!("{path}: {link} is outside docs/, so it would be broken on the site"));
+            }
+        }
+    }
+    assert_none(&problems);
+}
+
+#[test]
+fn pages_that_messages_and_comments_mention_exist() {
+    let pages = pages();
+    // A path that continues a URL or another project's name belongs to that project.
+    let mention = Regex::new(r#"(?:^|[ (`"])(docs/[a-z/-]+\.md)(?:#([a-z0-9-]+))?"#).unwrap();
+    let foreign = Regex::new(r"(?i)github\.com|litellm|vllm|opentelemetry|semantic.conventions").unwrap();
+    let mut problems = Vec::new();
+    for (path, text) in files(&[".rs", ".toml", ".yml", ".yaml", ".service", "Makefile", "Dockerfile"]) {
+        for line in text.lines().filter(|line| line.contains("docs/") && !foreign.is_match(line)) {
+            for found in mention.captures_iter(line) {
+                if !exists(&pages, &found[1], found.get(2).map_or("", |anchor| anchor.as_str())) {
+                    problems.push(format!("{path}: {} does not exist", found[0].trim()));
+                }
+            }
+        }
+    }
+    assert_none(&problems);
+}
+
+#[test]
+fn every_page_is_in_the_table_of_contents() {
+    let pages = pages();
+    let contents = "docs/SUMMARY.md";
+    let listed: BTreeSet<String> = destinations(&pages[contents]).iter().map(|link| resolve(contents, link)).collect();
+    let missing = pages.keys().filter(|path| path.starts_with("docs/") && *path != contents && !listed.contains(*path));
+    assert_none(&missing.map(|path| format!("{path} is not listed in {contents}")).collect::<Vec<_>>());
+}

@@ -1,0 +1,27 @@
+#!/bin/sh
+# Runs ruff, mypy and shellcheck on every script that is not listed in unlinted.txt.
+set -eu
+cd "$(dirname "$0")/../.."
+
+if ! command -v shellcheck >/dev/null; then
+    echo "This needs ShellCheck. Run 'make services', or install it with your package manager." >&2
+    exit 2
+fi
+tools=$PWD/target/lint
+[ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
+"$tools/bin/pip" install --quiet --disable-pip-version-check ruff==0.17.8 mypy==2.5.0
+
+# Prints the scripts with the given file extension.
+scripts() {
+    find . \( -name target -o -name data -o -name .git -o -name node_modules \) -prune -o -name "*.$1" -print |
+        sed 's|^\./||' | grep -vxF -f tests/lint/unlinted.txt | sort
+}
+
+scripts sh | xargs shellcheck
+scripts py | xargs "$tools/bin/ruff" check --quiet --no-cache --line-length 120
+# Scripts import their neighbors by file name, so each folder is checked separately. Third-party packages are not
+# installed here; the make target that runs a folder's scripts checks their use.
+scripts py | xargs -n 1 dirname | sort -u | while read -r folder; do
+    scripts py | grep "^$folder/[^/]*$" |
+        xargs "$tools/bin/mypy" --strict --ignore-missing-imports --no-error-summary --cache-dir "$tools/mypy"
+done
