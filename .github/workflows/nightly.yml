@@ -1,0 +1,28 @@
+# Tests the gateway against the latest releases of the official SDKs, coding agents and client frameworks.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  clients:
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [sdk, agents, frameworks, clouds]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - name: Run the suite, and fail if it was skipped
+        shell: bash
+        env:
+          SUITE: ${{ matrix.suite }}
+        run: |
+          make "$SUITE" 2>&1 | tee suite.log
+          if grep "^make $SUITE: skipped" suite.log; then exit 1; fi
