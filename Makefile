@@ -222,12 +222,8 @@ clippy: ## Lint the Rust code
 lint-scripts: ## Lint and type-check the Python and shell scripts
 	@sh tests/lint/run.sh
 
-deny: ## Check dependency bans, licenses and sources, and advisories if their database is reachable
-	@$(CARGO) deny --version >/dev/null 2>&1 || { echo "make deny needs cargo-deny: cargo install --locked cargo-deny"; exit 1; }
-	$(CARGO) deny --workspace check bans licenses sources
-	@if $(CARGO) deny fetch db >/dev/null 2>&1; then \
-		echo "$(CARGO) deny --workspace check advisories"; $(CARGO) deny --workspace check advisories; \
-	else echo "advisories not checked: their database cannot be reached"; fi
+deny: ## Check dependency bans, licenses and sources (ADVISORIES=1 also downloads and checks security advisories)
+	@sh tests/lint/dependencies.sh bans licenses sources $(if $(ADVISORIES),advisories)
 
 # The simulator is a test module of the ledger crate, so only that crate needs to be built.
 sim: ## Simulate the cluster with SEEDS (200) seeds, starting at SEED
