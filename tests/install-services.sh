@@ -1,7 +1,7 @@
 #!/bin/sh
-# Sees to what tests may start: PostgreSQL, Redis and nginx, a Chromium for the console, and the tools by which the fault injection connects nodes (network
-# namespaces, nftables, slow links). Installs what is missing through apt when it may, else says what to install and goes on:
-# a test that needs one of them says so by itself.
+# Installs the programs that the tests start: PostgreSQL, Redis, nginx, Chromium, and the network tools for fault injection.
+# Without root or apt, it only lists the missing packages. A test fails if it needs one of them, unless
+# optional-prerequisites.txt lists that prerequisite.
 set -u
 
 have() {

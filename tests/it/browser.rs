@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD as STANDARD;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -22,17 +22,11 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// Starts a browser. Reports the skip and returns `None` if Chromium is not installed.
-    pub(crate) async fn start(is_dark: bool) -> Option<Self> {
+    /// Starts a browser.
+    pub(crate) async fn start(is_dark: bool) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let driver = Command::new("chromedriver").arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
-        let Ok(mut driver) = driver else {
-            let _ = writeln!(
-                std::io::stderr(),
-                "skipped: no chromedriver here; `apt-get install chromium-driver` brings one"
-            );
-            return None;
-        };
+        let mut driver = driver.expect("This test needs chromedriver. Run `make services` to install it");
         let mut lines = BufReader::new(driver.stdout.take().unwrap()).lines().map_while(Result::ok);
         let port = lines.find_map(|line| {
             let port = line.split_once("successfully on port ")?.1.trim_end_matches('.');
@@ -48,7 +42,7 @@ impl Browser {
         let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": { "args": args } } } });
         let made = browser.ask(Method::POST, "/session", wanted).await.unwrap();
         browser.session = format!("{}/session/{}", browser.session, made["sessionId"].as_str().unwrap());
-        Some(browser)
+        browser
     }
 
     async fn ask(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {

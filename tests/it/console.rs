@@ -156,7 +156,7 @@ async fn pages_render_without_the_database() {
 
 #[tokio::test]
 async fn each_page_does_its_task_in_a_browser() {
-    let Some(browser) = Browser::start(false).await else { return };
+    let browser = Browser::start(false).await;
     let mut app = app().pool("m", |pool| pool).start().await.unwrap();
     let console = format!("{}/console", app.gateway.base_url());
     browser.open(&format!("{console}/people")).await;
@@ -239,7 +239,7 @@ async fn each_page_does_its_task_in_a_browser() {
 
 #[tokio::test]
 async fn granting_extra_quota_and_restoring_a_price_each_take_one_click() {
-    let Some(browser) = Browser::start(false).await else { return };
+    let browser = Browser::start(false).await;
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     let admin = async |method, path: &str, body: Value| {
         let (status, said) = app.client.admin(method, path, Some(&body).filter(|body| !body.is_null())).await.unwrap();
@@ -300,7 +300,7 @@ async fn every_page_fits_its_window() {
     let refused = app.client.admin(Method::GET, "/why?key=research-prod", None).await.unwrap().1;
     let story = format!("requests/{}", refused["id"].as_str().unwrap());
     for is_dark in [false, true] {
-        let Some(browser) = Browser::start(is_dark).await else { return };
+        let browser = Browser::start(is_dark).await;
         let console = format!("{}/console", app.gateway.base_url());
         browser.open(&console).await;
         browser.fill("Key", &app.gateway.admin_key().unwrap()).await;

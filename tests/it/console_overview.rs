@@ -6,21 +6,21 @@ use reqwest::Method;
 use serde_json::json;
 use support::{ClusterBuilder, GatewayProcess, Reply};
 
-pub(crate) async fn signed_in(node: &GatewayProcess) -> Option<(Browser, String)> {
-    let browser = Browser::start(false).await?;
+pub(crate) async fn signed_in(node: &GatewayProcess) -> (Browser, String) {
+    let browser = Browser::start(false).await;
     let console = format!("{}/console", node.base_url());
     browser.open(&console).await;
     browser.fill("Key", &node.admin_key().unwrap()).await;
     browser.press("Sign in").await;
     browser.read("Budgets and quotas near their limit").await;
-    Some((browser, console))
+    (browser, console)
 }
 
 #[tokio::test]
 async fn requests_queued_on_any_node_are_visible_on_every_other_node() {
     let cluster = ClusterBuilder::new(GATEWAYD, 3).pool("m", |pool| pool.concurrent(1)).script(Reply::tokens(1).held());
     let cluster = cluster.start().await.unwrap();
-    let signed_in = signed_in(&cluster.nodes[0]).await;
+    let (browser, _) = signed_in(&cluster.nodes[0]).await;
     let admin = &cluster.clients[0];
     let key = admin.create_key(&json!({ "name": "batch" })).await.unwrap();
     let mut pending = vec![begin(admin, sized("m", "first", 50), &[])];
@@ -36,15 +36,12 @@ async fn requests_queued_on_any_node_are_visible_on_every_other_node() {
         all["waiting"][0]["key"] == "batch" && all["waiting"][0]["waiting"] == 2 && all["running"][0]["running"] == 1
     })
     .await;
-    if let Some((browser, _)) = &signed_in {
-        browser.read("batch\tm\t2\t").await;
-        browser.press("m").await;
-        let page = browser.read("Queue time").await;
-        assert!(page.contains("Limits: 1 concurrent") && page.contains("Healthy"), "{page}");
-    }
+    browser.read("batch\tm\t2\t").await;
+    browser.press("m").await;
+    let page = browser.read("Queue time").await;
+    assert!(page.contains("Limits: 1 concurrent") && page.contains("Healthy"), "{page}");
     cluster.upstream.open();
     assert!(replies(pending).await.iter().all(|reply| reply.status == 200));
-    let Some((browser, _)) = signed_in else { return };
     browser.read("Last 3 requests: p50").await;
     browser.close().await;
 }
@@ -52,7 +49,7 @@ async fn requests_queued_on_any_node_are_visible_on_every_other_node() {
 #[tokio::test]
 async fn one_search_finds_everything_lists_show_the_nearest_limit_and_a_column_opens_its_month() {
     let app = app().pool("search-model", |pool| pool).start().await.unwrap();
-    let Some((browser, console)) = signed_in(&app.gateway).await else { return };
+    let (browser, console) = signed_in(&app.gateway).await;
     let team = json!({ "name": "search", "requests_per_day": 50 });
     app.client.admin(Method::POST, "/teams", Some(&team)).await.unwrap();
     let key = json!({ "name": "search-prod", "team": "search", "requests_per_day": 4, "tokens_per_day": 900_000 });

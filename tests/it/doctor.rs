@@ -1,7 +1,7 @@
 //! Tests which issue `gateway doctor` reports first when something is wrong.
 
 use crate::command::{gateway, said};
-use crate::rig::{GATEWAYD, PATIENCE, app, begin, client_with, report, sized};
+use crate::rig::{GATEWAYD, PATIENCE, app, begin, client_with, sized};
 use crate::stores::{Stores, new_key};
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt;
@@ -179,7 +179,7 @@ async fn a_full_disk_is_reported_by_the_affected_node() {
     std::fs::set_permissions(&start, std::fs::Permissions::from_mode(0o755)).unwrap();
     let mount = ["--map-root-user", "--mount", "mount", "-t", "tmpfs", "tmpfs"];
     if !Command::new("unshare").args(mount).arg(&data).output().is_ok_and(|ran| ran.status.success()) {
-        return report("not run: this machine lets nobody mount a small disk");
+        return support::skip_without("mount privileges");
     }
     let config = Config::one_node(&data, "adm_full").pool(Pool::new("m", "").set("dialect", "loopback"));
     let node = GatewayBuilder::serve(&start, &data, config).start().await.unwrap();

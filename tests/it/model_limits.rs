@@ -71,11 +71,10 @@ async fn the_last_command_sets_a_limit_and_every_view_shows_it() {
         let text = printed(node, line).await;
         assert!(text.contains("100/min") && text.contains("override") && !text.contains("differs"), "{line}: {text}");
     }
-    if let Some((browser, console)) = signed_in(node).await {
-        browser.open(&format!("{console}/models/m")).await;
-        browser.read("Requests\t100 per minute\tOverride").await;
-        browser.close().await;
-    }
+    let (browser, console) = signed_in(node).await;
+    browser.open(&format!("{console}/models/m")).await;
+    browser.read("Requests\t100 per minute\tOverride").await;
+    browser.close().await;
     let version = get(client, "/config").await["version"].clone();
     run(node, "model set m --rpm 2000").await;
     run(node, &format!("config rollback {version}")).await;

@@ -40,7 +40,7 @@ async fn admin(app: &TestApp, path: &str) -> Value {
 
 #[tokio::test]
 async fn company_sso_tokens_are_accepted_instead_of_keys() {
-    let Some(mut provider) = OpenIdProvider::start().await.unwrap() else { return };
+    let mut provider = OpenIdProvider::start().await.unwrap();
     let app = believing(&provider).await;
     let now = base::clock::wall_us() / 1_000_000;
     let ann = json!({ "sub": "ann", "email": "ann@example.com", "name": "Ann", "groups": ["unknown", "search"] });
@@ -184,8 +184,8 @@ async fn a_program_signs_in(app: &TestApp, browser: &Browser) {
 
 #[tokio::test]
 async fn users_sign_in_with_a_browser_and_see_their_own_data() {
-    let Some(provider) = OpenIdProvider::start().await.unwrap() else { return };
-    let Some(browser) = Browser::start(false).await else { return };
+    let provider = OpenIdProvider::start().await.unwrap();
+    let browser = Browser::start(false).await;
     let app = believing(&provider).await;
     let console = format!("{}/console", app.gateway.base_url());
     browser.open(&format!("{console}/people")).await;
@@ -223,7 +223,7 @@ async fn users_sign_in_with_a_browser_and_see_their_own_data() {
     browser.close().await;
 
     // An administrator at the identity provider is also an administrator of the gateway.
-    let browser = Browser::start(false).await.unwrap();
+    let browser = Browser::start(false).await;
     app.client.admin(Method::POST, "/teams", Some(&json!({ "name": "platform" }))).await.unwrap();
     browser.open(&console).await;
     browser.press("Sign in with company").await;

@@ -176,7 +176,7 @@ async fn a_binary_stream_that_fails_or_breaks_after_text_ends_with_an_error() {
 async fn the_console_adds_a_cloud_model_without_a_url_or_key() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ONE_OF_EACH, &[]).await;
-    let Some((browser, console)) = crate::console_overview::signed_in(&app.gateway).await else { return };
+    let (browser, console) = crate::console_overview::signed_in(&app.gateway).await;
     browser.open(&format!("{console}/models")).await;
     browser.fill("Name", "claude-opus-5").await;
     browser.run("document.querySelector('[name=\"set.auth\"]').value = 'google'").await;

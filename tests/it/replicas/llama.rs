@@ -14,7 +14,7 @@ use tokio::process::Command;
 #[tokio::test(flavor = "multi_thread")]
 async fn real_engines_stay_within_their_slots_and_keep_conversation_affinity() {
     let (Ok(server), Ok(model)) = (std::env::var("LLAMA_SERVER"), std::env::var("LLAMA_MODEL")) else {
-        return report("skipped: `make replicas` runs this with llama.cpp");
+        return support::skip_without("llama.cpp");
     };
     let addresses = support::free_addresses(2).unwrap();
     let start = |address: &std::net::SocketAddr| {

@@ -3,7 +3,6 @@
 use crate::ports::free_port;
 use anyhow::Context as _;
 use serde_json::{Value, json};
-use std::io::Write as _;
 use std::path::Path;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -17,22 +16,21 @@ pub struct OpenIdProvider {
 }
 
 impl OpenIdProvider {
-    /// Starts the provider, or prints a message and returns `None` if its npm package is not installed.
+    /// Starts the provider.
     ///
     /// The provider needs Node.js. `tests/install-services.sh` installs the package.
     ///
     /// # Errors
-    /// Returns an error if the package is installed but the provider does not start.
-    pub async fn start() -> anyhow::Result<Option<Self>> {
+    /// Returns an error if the package is missing or the provider does not start.
+    pub async fn start() -> anyhow::Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         let folder = root.join("target/npm");
-        if !folder.join("node_modules/oidc-provider").is_dir() {
-            // The test passes without the provider, so report that it was skipped.
-            let _ = writeln!(std::io::stderr(), "skipped: the npm package oidc-provider is not installed");
-            return Ok(None);
-        }
+        anyhow::ensure!(
+            folder.join("node_modules/oidc-provider").is_dir(),
+            "This test needs the npm package oidc-provider. Run `make services` to install it."
+        );
         let port = free_port()?;
-        Ok(Some(Self { port, process: run(&root, &folder, port).await? }))
+        Ok(Self { port, process: run(&root, &folder, port).await? })
     }
 
     /// Stops the provider.
