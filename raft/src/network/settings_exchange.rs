@@ -1,6 +1,9 @@
 //! Exchanges shared settings that must not be stored in the Raft log, primarily secrets.
 //!
 //! Each setting has a name and a version, and the highest version wins on all nodes. The gateway defines the contents.
+//!
+//! The exchange also carries named calls between nodes. [`SettingsMessage::request`] and [`SettingsMessage::response`]
+//! build their envelopes, which must stay compatible with older releases.
 
 use std::fmt;
 use std::sync::Arc;
@@ -61,6 +64,36 @@ pub struct SettingsMessage {
     pub given: Vec<Setting>,
     /// The names and versions of all settings that the sender has.
     pub known: Vec<KnownSetting>,
+}
+
+impl SettingsMessage {
+    /// Builds the request of a call. The name is sent as a known setting, and a non-empty body as a given setting.
+    #[must_use]
+    pub fn request(name: &str, body: Vec<u8>) -> Self {
+        let version = Version::default();
+        Self {
+            given: Vec::from_iter((!body.is_empty()).then(|| Setting { name: name.to_owned(), version, body })),
+            known: vec![KnownSetting { name: name.to_owned(), version, is_overruled: false }],
+        }
+    }
+
+    /// Builds the response to a call. Even an empty body is sent, because it confirms that the call was handled.
+    #[must_use]
+    pub fn response(name: &str, body: Vec<u8>) -> Self {
+        Self { given: vec![Setting { name: name.to_owned(), version: Version::default(), body }], known: Vec::new() }
+    }
+
+    /// Returns the name of the call, assuming that this message is a request.
+    #[must_use]
+    pub fn request_name(&self) -> Option<&str> {
+        self.known.first().map(|known| known.name.as_str())
+    }
+
+    /// Returns the body of the call `name`. A response has none if the node's release does not support the call.
+    #[must_use]
+    pub fn into_body(self, name: &str) -> Option<Vec<u8>> {
+        self.given.into_iter().find(|given| given.name == name).map(|given| given.body)
+    }
 }
 
 /// A node's store of shared settings.
@@ -179,6 +212,27 @@ mod tests {
         let version = |number, node| Version { number, node };
         assert!(version(2, 1) > version(1, 3));
         assert!(version(2, 3) > version(2, 1));
+    }
+
+    #[test]
+    fn calls_keep_their_released_envelopes() {
+        let version = || Some(peer::SettingVersion { number: 0, node: 0 });
+        let known = || vec![peer::KnownSetting { name: "call".into(), version: version(), overruled: false }];
+        let given = |body| vec![peer::Setting { name: "call".into(), version: version(), body }];
+        for (message, given, known) in [
+            (SettingsMessage::request("call", vec![]), vec![], known()),
+            (SettingsMessage::request("call", vec![7]), given(vec![7]), known()),
+            (SettingsMessage::response("call", vec![]), given(vec![]), vec![]),
+            (SettingsMessage::response("call", vec![7]), given(vec![7]), vec![]),
+        ] {
+            assert_eq!(peer::Settings::from(message), peer::Settings { given, known });
+        }
+    }
+
+    #[test]
+    fn only_a_setting_with_the_name_of_the_call_is_its_body() {
+        assert_eq!(SettingsMessage::response("call", vec![7]).into_body("call"), Some(vec![7]));
+        assert_eq!(SettingsMessage::response("other", vec![7]).into_body("call"), None);
     }
 
     #[test]

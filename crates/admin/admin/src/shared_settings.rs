@@ -1,25 +1,16 @@
 //! Settings that nodes replicate outside the log because the log must not contain them, such as provider API keys and
 //! guardrail rules.
 
-use crate::cluster::activity;
-use crate::cluster::cache_sync;
-use crate::cluster::config_drift;
-use crate::cluster::database_check;
-use crate::doctor::cluster_findings;
-use crate::doctor::findings::FINDINGS;
-use crate::doctor::monitor::found_here;
-use crate::doctor::rejections;
+mod dispatch;
+
 use crate::limits::capacity::Capacity;
 use crate::limits::cluster_usage::ClusterUse;
-use crate::peers;
-use crate::settings::documents::{Kind, is_of};
+use crate::settings::documents::Kind;
 use crate::settings::model_documents::{ModelDocuments, Models};
 use crate::settings::rule_documents::{RuleDocuments, Rules};
 use crate::targets::key_rotation::{self, TargetKeys};
 use engine::App;
 use engine::marketplace::Marketplace;
-use futures_util::future::BoxFuture;
-use raft::SettingsMessage;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -94,58 +85,5 @@ impl SharedSettings {
             }
         }
         Ok(files)
-    }
-}
-
-impl raft::Settings for SharedSettings {
-    fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
-        if let Some(looked) = self.marketplace.asked_to_look(&message) {
-            return Box::pin(async {
-                looked.await;
-                Ok(SettingsMessage::default())
-            });
-        }
-        if peers::asked(&message, engine::batch_line::ASKED).is_some() {
-            return match self.app.batch_peer.get() {
-                Some(files) => files.take_up(message),
-                None => Box::pin(async { Err("this node is starting".to_owned()) }),
-            };
-        }
-        if let Some(name) = peers::asked(&message, FINDINGS).map(str::to_owned) {
-            return Box::pin(async move { Ok(peers::answer(&name, &found_here(&self.app).await)) });
-        }
-        if let Some(name) = peers::asked(&message, cluster_findings::REACHED).map(str::to_owned) {
-            return Box::pin(async move { Ok(peers::answer(&name, &cluster_findings::reached(&self.leader).await)) });
-        }
-        if let Some(name) = peers::asked(&message, config_drift::ASKED) {
-            let answer = config_drift::answer(&self.app, name);
-            return Box::pin(async move { Ok(answer) });
-        }
-        if let Some(name) = peers::asked(&message, cache_sync::ASKED).map(str::to_owned) {
-            return Box::pin(async move { Ok(cache_sync::answer(&self.app, &name).await) });
-        }
-        if let Some(name) = peers::asked(&message, database_check::ASKED).map(str::to_owned) {
-            return Box::pin(async move { Ok(database_check::answer(&self.app, &name).await) });
-        }
-        if let Some(name) = peers::asked(&message, rejections::ASKED).map(str::to_owned) {
-            return Box::pin(async move { Ok(rejections::answer(&self.app, &name).await) });
-        }
-        if let Some(name) = peers::asked(&message, crate::settings::rule_documents::EXAMPLES).map(str::to_owned) {
-            return Box::pin(async move { Ok(peers::answer(&name, &self.app.firewall.examples.all())) });
-        }
-        if peers::asked(&message, activity::ASKED).is_some() {
-            return Box::pin(async move { Ok(peers::answer(activity::ASKED, &activity::here(&self.app).await)) });
-        }
-        let answer = self.marketplace.asked_for_room(&message).or_else(|| self.cluster_use.asked(&message));
-        if let Some(answer) = answer {
-            return Box::pin(async { Ok(answer) });
-        }
-        if is_of::<Rules>(&message) {
-            return self.rules.documents().take_up(message);
-        }
-        if is_of::<Models>(&message) {
-            return self.models.documents().take_up(message);
-        }
-        self.target_keys.take_up(message)
     }
 }

@@ -1,6 +1,6 @@
 //! Running, queued and recently rejected requests by API key, for one node or the whole cluster.
 
-use crate::peers;
+use crate::peers::{self, PeerCall};
 use engine::App;
 use futures_util::future::BoxFuture;
 use ledger::model::{Scope, ScopeKind};
@@ -9,8 +9,6 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// The name of the peer request for a node's activity.
-pub(crate) const ASKED: &str = "activity/";
 /// The maximum time that another node can take to report its activity. The exchange adds the measured round trip.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// The maximum number of rows in each list.
@@ -99,7 +97,8 @@ pub(crate) async fn here(app: &App) -> Activity {
 /// Returns the combined activity of all nodes.
 pub(crate) fn everywhere<'a>(app: &'a App, leader: &'a Leader) -> BoxFuture<'a, Activity> {
     Box::pin(async move {
-        let (mut all, others) = tokio::join!(here(app), peers::ask::<Activity>(leader, ASKED, ANSWER_WITHIN));
+        let (mut all, others) =
+            tokio::join!(here(app), peers::ask::<Activity>(leader, PeerCall::Activity, ANSWER_WITHIN));
         for (node, said) in others {
             match said {
                 Some(said) => all.add(said),

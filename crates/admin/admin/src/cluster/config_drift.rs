@@ -1,7 +1,7 @@
 //! Checks that all nodes' configuration files declare the same models. After a mistake in one file, a model is served
 //! by some nodes and returns 404 on others.
 
-use crate::peers;
+use crate::peers::{self, PeerCall};
 use engine::App;
 use jobs::{Job, Schedule};
 use raft::Leader;
@@ -10,11 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use store::config::Config;
-
-/// The prefix of the peer requests for a checksum of all models (`SUM`) and for the individual models (`EACH`).
-pub(crate) const ASKED: &str = "file-models/";
-const SUM: &str = "file-models/sum";
-const EACH: &str = "file-models/each";
 
 /// The finding kind for configuration files with different models.
 pub(crate) const FINDING: &str = "models_differ";
@@ -38,14 +33,14 @@ fn entries(file: &Config) -> Entries {
     models.chain(aliases).collect()
 }
 
-fn sum(entries: &Entries) -> String {
+/// Returns one checksum of all entries.
+pub(crate) fn sum(entries: &Entries) -> String {
     hex::encode(Sha256::digest(serde_json::to_vec(entries).unwrap_or_default()))
 }
 
-/// Responds to a peer request for the models in this node's file.
-pub(crate) fn answer(app: &App, name: &str) -> raft::SettingsMessage {
-    let entries = entries(&app.pools.configured().file);
-    if name == SUM { peers::answer(name, &sum(&entries)) } else { peers::answer(name, &entries) }
+/// Returns the entries of this node's file.
+pub(crate) fn local_entries(app: &App) -> Entries {
+    entries(&app.pools.configured().file)
 }
 
 /// Starts the job that compares this node's configuration file with the files of the other nodes.
@@ -65,13 +60,13 @@ pub(crate) fn start(app: &Arc<App>, leader: Leader) {
 }
 
 async fn look(app: &App, leader: &Leader) -> Vec<String> {
-    let own = entries(&app.pools.configured().file);
+    let own = local_entries(app);
     let own_sum = sum(&own);
-    let sums: Vec<(u64, Option<String>)> = peers::ask(leader, SUM, ANSWER_WITHIN).await;
+    let sums: Vec<(u64, Option<String>)> = peers::ask(leader, PeerCall::ConfigChecksum, ANSWER_WITHIN).await;
     if sums.iter().all(|(_, sum)| sum.as_ref().is_none_or(|sum| *sum == own_sum)) {
         return Vec::new();
     }
-    let others: Vec<(u64, Option<Entries>)> = peers::ask(leader, EACH, ANSWER_WITHIN).await;
+    let others: Vec<(u64, Option<Entries>)> = peers::ask(leader, PeerCall::ConfigModels, ANSWER_WITHIN).await;
     let id = leader.group().identity().node_id;
     let all = others.into_iter().filter_map(|(node, entries)| Some((node, entries?)));
     compared(&std::iter::once((id, own)).chain(all).collect())

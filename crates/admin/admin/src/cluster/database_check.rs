@@ -3,7 +3,7 @@
 //! If a node's `database_url` is changed without moving the data, the node rejects every API key.
 
 use crate::limits::quotas::QuotaLedger;
-use crate::peers;
+use crate::peers::{self, PeerCall};
 use engine::App;
 use jobs::{Job, Reporter};
 use ledger::model::{Scope, ScopeKind};
@@ -13,10 +13,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use store::format;
-
-/// The prefix of peer requests about a node's database.
-pub(crate) const ASKED: &str = "database/";
-const OWN: &str = "database/own";
 
 /// The finding kind for nodes that use different databases. `STRANGERS` is the kind for missing tenants.
 pub(crate) const DIFFERENT: &str = "databases_differ";
@@ -45,21 +41,18 @@ pub(crate) struct Used {
     pub(crate) name: String,
 }
 
-async fn own(app: &App) -> Used {
+/// Returns the database that this node uses.
+pub(crate) async fn own(app: &App) -> Used {
     let database = app.identity.database();
     let id = app.identity.while_up(database.id()).await.ok();
     Used { id, name: database.name().to_owned() }
 }
 
-/// Responds to a peer request with the database that this node uses.
-pub(crate) async fn answer(app: &App, name: &str) -> raft::SettingsMessage {
-    peers::answer(name, &own(app).await)
-}
-
 /// Returns the database of every node. The entry is `None` if the node does not respond or its build does not support
 /// the request.
 pub(crate) async fn of_all(app: &App, leader: &Leader) -> BTreeMap<u64, Option<Used>> {
-    let mut all: BTreeMap<u64, Option<Used>> = peers::ask(leader, OWN, ANSWER_WITHIN).await.into_iter().collect();
+    let mut all: BTreeMap<u64, Option<Used>> =
+        peers::ask(leader, PeerCall::Database, ANSWER_WITHIN).await.into_iter().collect();
     all.insert(leader.group().identity().node_id, Some(own(app).await));
     all
 }

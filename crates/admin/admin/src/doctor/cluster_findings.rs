@@ -6,16 +6,13 @@
 
 use crate::cluster::status::{ClusterNode, ClusterStatus, survey};
 use crate::doctor::findings::{Found, found, merged};
-use crate::peers;
+use crate::peers::{self, PeerCall};
 use engine::active_findings::Finding;
 use raft::Leader;
 use raft::group::membership_check::Contact;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::format::moment;
-
-/// The name of the peer request for the nodes that a peer reaches.
-pub(crate) const REACHED: &str = "doctor/reached";
 
 /// The maximum time that a peer can take to survey the cluster. The exchange adds the measured round trip.
 const REACHED_WITHIN: Duration = Duration::from_secs(2);
@@ -36,7 +33,7 @@ pub(crate) async fn collect(leader: &Leader) -> Vec<Finding> {
     if status.reaches_majority() && status.nodes.iter().any(|node| !node.alive) {
         let witnesses = status.nodes.iter().filter(|node| node.alive && node.id != status.node_id);
         let witnesses = witnesses.map(|node| node.id).collect();
-        let reports = peers::ask_nodes::<Vec<u64>>(leader, witnesses, REACHED, REACHED_WITHIN).await;
+        let reports = peers::ask_nodes::<Vec<u64>>(leader, witnesses, PeerCall::ReachableNodes, REACHED_WITHIN).await;
         reached_by_peers.extend(reports.into_iter().filter_map(|(_, reached)| reached).flatten());
     }
     let now = moment(base::clock::wall_us());

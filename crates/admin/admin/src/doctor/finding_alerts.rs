@@ -5,9 +5,9 @@
 //! sends a heartbeat once a minute, to show that the cluster is healthy enough to send one.
 
 use crate::doctor::cluster_findings;
-use crate::doctor::findings::{FINDINGS, Found, merged};
+use crate::doctor::findings::{Found, merged};
 use crate::doctor::monitor::found_here;
-use crate::peers;
+use crate::peers::{self, PeerCall};
 use base::clock;
 use engine::App;
 use engine::active_findings::Finding;
@@ -135,7 +135,7 @@ async fn run(app: &App, leader: &Leader, webhook: &Webhook, reporter: &Reporter)
 async fn tell(app: &App, leader: &Leader, webhook: &Webhook, watch: &mut Watch, waiting: &mut VecDeque<Value>) {
     let (own, others, nodes) = tokio::join!(
         found_here(app),
-        peers::ask::<Vec<Found>>(leader, FINDINGS, ASKED_WITHIN),
+        peers::ask::<Vec<Found>>(leader, PeerCall::Findings, ASKED_WITHIN),
         cluster_findings::collect(leader)
     );
     let mut found = merged(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());

@@ -45,9 +45,6 @@ pub(crate) fn found(kind: &str, about: &str, is_critical: bool, texts: [String; 
     )
 }
 
-/// The name of the peer request for a node's findings.
-pub(crate) const FINDINGS: &str = "doctor/findings";
-
 /// Formats a scope in the form that CLI commands accept, using its name if known.
 pub(crate) fn named(scope: Scope, name: Option<&String>) -> String {
     name.map_or_else(|| format::scope(scope), |name| format!("{}:{name}", format::kind(scope.kind)))

@@ -1,7 +1,7 @@
 //! Recently rejected requests. Each node keeps its own rejections in memory.
 
 use crate::doctor::findings::named;
-use crate::peers;
+use crate::peers::{self, PeerCall};
 use engine::App;
 use engine::rejected_requests::RefusedRequest;
 use futures_util::future::BoxFuture;
@@ -13,8 +13,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use store::format::moment;
 
-/// The prefix of the peer request for rejections. The filter follows the prefix.
-pub(crate) const ASKED: &str = "refusals/";
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
@@ -56,15 +54,6 @@ pub(crate) async fn here(app: &App, wanted: &Wanted) -> Vec<Value> {
     shown.collect()
 }
 
-/// Responds to a peer request for this node's rejections.
-pub(crate) async fn answer(app: &App, name: &str) -> raft::SettingsMessage {
-    let wanted = name.strip_prefix(ASKED).and_then(|wanted| serde_json::from_str(wanted).ok());
-    match wanted {
-        Some(wanted) => peers::answer(name, &here(app, &wanted).await),
-        None => raft::SettingsMessage::default(),
-    }
-}
-
 /// Returns the matching rejections of all nodes, newest first and each with its node ID. Also returns the nodes that
 /// did not respond.
 pub(crate) fn everywhere<'a>(
@@ -73,13 +62,11 @@ pub(crate) fn everywhere<'a>(
     wanted: &'a Wanted,
 ) -> BoxFuture<'a, (Vec<Value>, Vec<u64>)> {
     Box::pin(async move {
-        let question = format!("{ASKED}{}", serde_json::to_string(wanted).unwrap_or_default());
+        let call = PeerCall::Rejections { filter_json: serde_json::to_string(wanted).unwrap_or_default() };
         let own = (leader.group().identity().node_id, Some(here(app, wanted).await));
         let mut all = Vec::new();
         let mut silent = Vec::new();
-        for (node, refusals) in
-            peers::ask::<Vec<Value>>(leader, &question, ANSWER_WITHIN).await.into_iter().chain([own])
-        {
+        for (node, refusals) in peers::ask::<Vec<Value>>(leader, call, ANSWER_WITHIN).await.into_iter().chain([own]) {
             let Some(refusals) = refusals else {
                 silent.push(node);
                 continue;

@@ -3,20 +3,18 @@
 //! Every copy of the ledger records the capacity that was leased to each node. Nodes report the unspent part of their
 //! leases on request, so that all nodes show the same numbers.
 
-use crate::peers;
+use crate::peers::{self, PeerCall};
 use base::clock;
 use engine::admission::clock_now;
 use engine::admission::waiting::SharedAdmission;
 use ledger::holder::Held;
 use ledger::model::{ByRate, PoolId};
 use ledger::state::{BucketView, PoolView};
-use raft::{Leader, SettingsMessage};
+use raft::Leader;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The name of the peer request for a node's leased capacity. The request is sent through the settings exchange.
-const HELD: &str = "capacity/held";
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
 const WITHIN: Duration = Duration::from_millis(250);
 /// The time for which the other nodes' responses are reused.
@@ -72,7 +70,7 @@ impl ClusterUse {
             return;
         }
         let mut all = ByPool::new();
-        for (id, rows) in peers::ask::<Vec<Vec<u64>>>(&self.leader, HELD, WITHIN).await {
+        for (id, rows) in peers::ask::<Vec<Vec<u64>>>(&self.leader, PeerCall::LeasedCapacity, WITHIN).await {
             // Older builds do not support this request.
             let held = rows.and_then(|rows| read(&rows)).unwrap_or_else(|| self.leased_to(id));
             add(&mut all, &held);
@@ -97,9 +95,9 @@ impl ClusterUse {
         }
     }
 
-    /// Responds to a peer request for this node's capacity. Returns `None` if the message is a different request.
-    pub(crate) fn asked(&self, message: &SettingsMessage) -> Option<SettingsMessage> {
-        peers::asked(message, HELD).map(|name| peers::answer(name, &written(&self.own())))
+    /// Returns the capacity that this node holds, in the format that is sent to peers.
+    pub(crate) fn local_rows(&self) -> Vec<Vec<u64>> {
+        written(&self.own())
     }
 }
 

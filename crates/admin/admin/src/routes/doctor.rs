@@ -5,11 +5,11 @@ use super::Admin;
 use super::fields::Fields;
 use crate::cluster::activity;
 use crate::doctor::cluster_findings;
-use crate::doctor::findings::{FINDINGS, Found, merged};
+use crate::doctor::findings::{Found, merged};
 use crate::doctor::monitor::found_here;
 use crate::doctor::rejections::{self, Wanted};
 use crate::error::{AdminError, json};
-use crate::peers;
+use crate::peers::{self, PeerCall};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use http::StatusCode;
@@ -30,7 +30,7 @@ pub(super) async fn findings(State(admin): State<Admin>) -> Result<Response, Adm
     let (access, prices, others, cluster) = tokio::join!(
         super::access_findings::findings(&admin),
         super::unpriced::findings(&admin),
-        peers::ask::<Vec<Found>>(leader, FINDINGS, ASKED_WITHIN),
+        peers::ask::<Vec<Found>>(leader, PeerCall::Findings, ASKED_WITHIN),
         cluster_findings::collect(leader)
     );
     let mut found = merged(own, others.into_iter().filter_map(|(_, found)| found).flatten().collect());

@@ -5,8 +5,7 @@ use super::Admin;
 use super::fields::Fields;
 use super::period::bound;
 use crate::error::{AdminError, json};
-use crate::peers;
-use crate::settings::rule_documents::EXAMPLES;
+use crate::peers::{self, PeerCall};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use engine::screening::counts::{HOUR_US, RuleCount, found};
@@ -74,7 +73,9 @@ pub(super) async fn stats(State(admin): State<Admin>, request: Request) -> Resul
 async fn examples(admin: &Admin, hours: Range<u64>, by: Option<FoundBy>) -> (Vec<Value>, Vec<u64>) {
     let mut all = admin.app.firewall.examples.all();
     let mut silent = Vec::new();
-    for (node, said) in peers::ask::<Vec<Example>>(admin.capacity.leader(), EXAMPLES, ANSWER_WITHIN).await {
+    for (node, said) in
+        peers::ask::<Vec<Example>>(admin.capacity.leader(), PeerCall::GuardrailExamples, ANSWER_WITHIN).await
+    {
         silent.extend(said.is_none().then_some(node));
         all.extend(said.into_iter().flatten());
     }

@@ -30,9 +30,6 @@ pub(crate) struct KnownRules {
 /// The maximum document size at which the previous rules are still kept.
 const WITH_BEFORE_BYTES_MAX: usize = 4 << 20;
 
-/// The name of the peer request for examples of a node's guardrail matches.
-pub(crate) const EXAMPLES: &str = "firewall-examples";
-
 /// A change to the guardrail rules.
 pub(crate) struct RuleChange {
     /// The function that computes the new rules. It can be slow.

@@ -4,7 +4,7 @@
 use super::{Listing, Pieces};
 use engine::batch_line::ASKED;
 use futures_util::future::BoxFuture;
-use raft::{KnownSetting, Setting, SettingsMessage, Version};
+use raft::SettingsMessage;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::batches::Id;
@@ -58,13 +58,10 @@ impl Pieces {
     /// fails.
     pub(super) async fn ask(&self, node: u64, question: Question, body: Vec<u8>) -> Option<Vec<u8>> {
         let name = question.name();
-        let version = Version::default();
-        let given = Vec::from_iter((!body.is_empty()).then(|| Setting { name: name.clone(), version, body }));
-        let known = vec![KnownSetting { name: name.clone(), version, is_overruled: false }];
-        let answer = self.group.exchange(node, SettingsMessage { given, known }, question.within()).await;
-        let answer = answer
+        let response = self.group.exchange(node, SettingsMessage::request(&name, body), question.within()).await;
+        let response = response
             .inspect_err(|why| tracing::debug!(node, why, name, "a node did not respond to a batch file request"));
-        answer.ok()?.given.into_iter().find(|given| given.name == name).map(|given| given.body)
+        response.ok()?.into_body(&name)
     }
 
     async fn answer(&self, question: Question, body: Vec<u8>) -> std::io::Result<Vec<u8>> {
@@ -84,19 +81,40 @@ impl Pieces {
 }
 
 impl raft::Settings for Pieces {
-    fn take_up(&self, mut message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
+    fn take_up(&self, message: SettingsMessage) -> BoxFuture<'_, Result<SettingsMessage, String>> {
         Box::pin(async move {
-            let name = message.known.pop().map(|known| known.name).unwrap_or_default();
+            let name = message.request_name().unwrap_or_default().to_owned();
             let question = Question::of(&name).ok_or("this node does not support the requested operation")?;
-            let body = message.given.pop().map(|given| given.body).unwrap_or_default();
+            let body = message.into_body(&name).unwrap_or_default();
             let body = self.answer(question, body).await.map_err(|cause| cause.to_string())?;
-            Ok(SettingsMessage { given: vec![Setting { name, version: Version::default(), body }], known: Vec::new() })
+            Ok(SettingsMessage::response(&name, body))
         })
     }
 }
 
 /// Parses the response to [`Question::List`].
-pub(super) fn listing(said: &[u8]) -> Listing {
-    let listed: Vec<(String, BTreeSet<u64>)> = serde_json::from_slice(said).unwrap_or_default();
+pub(super) fn listing(body: &[u8]) -> Listing {
+    let listed: Vec<(String, BTreeSet<u64>)> = serde_json::from_slice(body).unwrap_or_default();
     listed.into_iter().filter_map(|(file, pieces)| Some((parse_id(&file)?, pieces))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_calls_keep_their_released_names() {
+        let file = [0xab; 16];
+        for (call, name) in [
+            (Question::Put(file, 7), "batches/put/abababababababababababababababab/7"),
+            (Question::Get(file, 7), "batches/get/abababababababababababababababab/7"),
+            (Question::Remove(file), "batches/remove/abababababababababababababababab"),
+            (Question::List, "batches/list"),
+            (Question::Look, "batches/look"),
+            (Question::Present, "batches/present"),
+        ] {
+            assert_eq!(call.name(), name);
+            assert_eq!(Question::of(name), Some(call));
+        }
+    }
 }
