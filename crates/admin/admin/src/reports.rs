@@ -1,5 +1,6 @@
 //! Reports that are computed from recorded requests: explanations, replays, invoice reconciliation and spreadsheets.
 
+pub(crate) mod csv_writer;
 pub(crate) mod decision_reader;
 pub(crate) mod explain;
 pub(crate) mod reconcile;

@@ -1,7 +1,8 @@
 //! Usage as a cost and usage file in the FOCUS 1.2 format.
 
 use super::Admin;
-use super::usage_report::{no_report, quoted};
+use super::usage_report::no_report;
+use crate::reports::csv_writer::{Cell, CsvWriter};
 use dialects::endpoints::Unit;
 use engine::price_lookup::first_price;
 use jiff::ToSpan;
@@ -19,7 +20,7 @@ const HEAD: &str = "BilledCost,BillingAccountId,BillingAccountName,BillingCurren
                     ChargeClass,ChargeDescription,ChargeFrequency,ChargePeriodEnd,ChargePeriodStart,ConsumedQuantity,ConsumedUnit,\
                     ContractedCost,EffectiveCost,InvoiceIssuerName,ListCost,PricingQuantity,PricingUnit,ProviderName,PublisherName,\
                     ResourceId,ResourceName,ResourceType,ServiceCategory,ServiceName,ServiceSubcategory,SkuId,SkuPriceId,SubAccountId,\
-                    SubAccountName,SubAccountType,Tags,InvoiceId\n";
+                    SubAccountName,SubAccountType,Tags,InvoiceId";
 
 /// Returns the file for a period, with one row for each day, team, key, model, target and tag.
 pub(super) async fn export(admin: &Admin, only: Only, period: Period) -> Result<String, StoreError> {
@@ -43,11 +44,11 @@ fn as_csv(
     cluster: &str,
     is_priced_by_tokens: impl Fn(&str, Unit) -> bool,
 ) -> String {
-    let mut text = HEAD.to_owned();
+    let mut csv = CsvWriter::new(Some(HEAD));
     let mut periods: HashMap<&str, [String; 4]> = HashMap::new();
     for row in rows.iter().filter(|row| row.sum.has_usage()) {
         let [day, team, key, model, provider, tag] = &row.of[..] else { continue };
-        let name = |place: usize| quoted(row.names[place].as_deref().unwrap_or_default());
+        let name = |place: usize| row.names[place].as_deref().unwrap_or_default();
         let [day, day_end, month, month_end] = &*periods.entry(day).or_insert_with(|| bounds(day, calendar));
         let cost = decimal(row.sum.cost_nano_usd.into(), 9);
         let tags = if tag.is_empty() { "{}".to_owned() } else { json!({ "tag": tag }).to_string() };
@@ -60,49 +61,47 @@ fn as_csv(
         let (consumed, consumed_unit) = quantity(measured.unwrap_or(tokens));
         let (priced, priced_unit) =
             quantity(measured.filter(|(unit, _)| !is_priced_by_tokens(model, *unit)).unwrap_or(tokens));
-        let [model, provider] = [model, provider.as_str()].map(quoted);
-        let cells: [&str; 35] = [
-            &cost,
-            cluster,
-            "Tokligence Gateway",
-            "USD",
-            month_end,
-            month,
-            "Usage",
-            if corrected.is_some() { "Correction" } else { "" },
-            &quoted(&description),
-            "Usage-Based",
-            day_end,
-            day,
-            &consumed,
-            consumed_unit,
-            &cost,
-            &cost,
-            &provider,
-            &cost,
-            &priced,
-            priced_unit,
-            &provider,
-            &provider,
-            key,
-            &name(2),
-            "API key",
-            "AI and Machine Learning",
-            &model,
-            "Generative AI",
-            &model,
-            &model,
-            team,
-            &name(1),
-            if team.is_empty() { "" } else { "Team" },
-            &quoted(&tags),
+        let cells: [Cell<'_>; 35] = [
+            Cell::Plain(&cost),
+            Cell::Plain(cluster),
+            Cell::Plain("Tokligence Gateway"),
+            Cell::Plain("USD"),
+            Cell::Plain(month_end),
+            Cell::Plain(month),
+            Cell::Plain("Usage"),
+            Cell::Plain(if corrected.is_some() { "Correction" } else { "" }),
+            Cell::Text(&description),
+            Cell::Plain("Usage-Based"),
+            Cell::Plain(day_end),
+            Cell::Plain(day),
+            Cell::Plain(&consumed),
+            Cell::Plain(consumed_unit),
+            Cell::Plain(&cost),
+            Cell::Plain(&cost),
+            Cell::Text(provider),
+            Cell::Plain(&cost),
+            Cell::Plain(&priced),
+            Cell::Plain(priced_unit),
+            Cell::Text(provider),
+            Cell::Text(provider),
+            Cell::Plain(key),
+            Cell::Text(name(2)),
+            Cell::Plain("API key"),
+            Cell::Plain("AI and Machine Learning"),
+            Cell::Text(model),
+            Cell::Plain("Generative AI"),
+            Cell::Text(model),
+            Cell::Text(model),
+            Cell::Plain(team),
+            Cell::Text(name(1)),
+            Cell::Plain(if team.is_empty() { "" } else { "Team" }),
+            Cell::Text(&tags),
             // The gateway does not know the provider's invoices, so InvoiceId is null.
-            "",
+            Cell::Plain(""),
         ];
-        text.push_str(&cells.join(","));
-        text.push('\n');
+        csv.write_row(cells);
     }
-    text
+    csv.finish()
 }
 
 /// Returns the start and the end of a day and of its month, in UTC.

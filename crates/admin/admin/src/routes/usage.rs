@@ -4,8 +4,9 @@ use super::Admin;
 use super::fields::Fields;
 use super::period::period;
 use super::principal::Who;
-use super::usage_report::{self as report, COLUMNS, no_report, quoted, sum_cells};
+use super::usage_report::{self as report, COLUMNS, no_report, sum_cells};
 use crate::error::{AdminError, json};
+use crate::reports::csv_writer::{Cell, CsvWriter};
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
@@ -14,7 +15,6 @@ use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use ledger::model::{Scope, ScopeKind};
 use serde_json::{Value, json as value};
-use std::fmt::Write as _;
 use store::db::Database;
 use store::format::{moment, scope as scope_written};
 use store::identity::{Identity, KeyRef, Size, StoreError, quota_name};
@@ -28,7 +28,7 @@ const CSV: &str = "text/csv; charset=utf-8";
 const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 const HEAD: &str = "request_id,status,started_at,key_id,user_id,team_id,pool,model,provider,priority,reserved_tokens,\
                     prompt_tokens,completion_tokens,charged_tokens,cost_nano_usd,http_status,streamed,latency_us,\
-                    queue_wait_us,session_id,incomplete,findings,tag,provider_request_id,kind,units\n";
+                    queue_wait_us,session_id,incomplete,findings,tag,provider_request_id,kind,units";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Format {
@@ -247,14 +247,12 @@ fn shown_difference(difference: &Difference) -> Value {
 }
 
 fn csv_sums(by: By, sums: &[UsageSum]) -> String {
-    let mut text = format!("{},name,{COLUMNS}\n", by.as_str());
+    let mut csv = CsvWriter::new(Some(&format!("{},name,{COLUMNS}", by.as_str())));
     for sum in sums {
-        let of = quoted(&sum.of);
-        let name = quoted(sum.name.as_deref().unwrap_or(""));
-        // Writing to a string cannot fail.
-        let _ = writeln!(text, "{of},{name},{}", sum_cells(sum));
+        let labels = [Cell::Text(&sum.of), Cell::Text(sum.name.as_deref().unwrap_or(""))];
+        csv.write_row(labels.into_iter().chain(sum_cells(sum)));
     }
-    text
+    csv.finish()
 }
 
 fn format(fields: &mut Fields) -> Result<Option<Format>, AdminError> {
@@ -324,39 +322,37 @@ fn json_page(rows: &[UsageRow], is_first: bool, is_last: bool) -> String {
 }
 
 fn csv_page(rows: &[UsageRow], is_first: bool) -> String {
-    let mut text = String::from(if is_first { HEAD } else { "" });
+    let mut csv = CsvWriter::new(is_first.then_some(HEAD));
     for row in rows {
         let cost = row.cost_nano_usd.map(|cost| cost.to_string()).unwrap_or_default();
-        // Writing to a string cannot fail.
-        let _ = writeln!(
-            text,
-            "{},{},{},{},{},{},{},{},{},{},{},{},{},{},{cost},{},{},{},{},{},{},{},{},{},{},{}",
-            row.request_id,
-            row.status,
-            moment(row.started_at),
-            row.key_id,
-            row.user_id.as_deref().unwrap_or(""),
-            row.team_id.as_deref().unwrap_or(""),
-            quoted(&row.pool),
-            quoted(&row.model),
-            quoted(&row.provider),
-            row.priority,
-            row.reserved_tokens,
-            row.prompt_tokens,
-            row.completion_tokens,
-            row.charged_tokens,
-            row.http_status,
-            row.streamed,
-            row.latency_us,
-            row.queue_wait_us,
-            row.session_id.as_deref().unwrap_or(""),
-            row.incomplete.as_deref().unwrap_or(""),
-            quoted(row.findings.as_deref().unwrap_or("")),
-            quoted(row.tag.as_deref().unwrap_or("")),
-            quoted(row.provider_request_id.as_deref().unwrap_or("")),
-            row.kind.as_deref().unwrap_or(""),
-            row.units.as_deref().unwrap_or(""),
-        );
+        csv.write_row([
+            Cell::Plain(&row.request_id),
+            Cell::Plain(&row.status),
+            Cell::Plain(&moment(row.started_at)),
+            Cell::Plain(&row.key_id),
+            Cell::Plain(row.user_id.as_deref().unwrap_or("")),
+            Cell::Plain(row.team_id.as_deref().unwrap_or("")),
+            Cell::Text(&row.pool),
+            Cell::Text(&row.model),
+            Cell::Text(&row.provider),
+            Cell::Scalar(&row.priority),
+            Cell::Scalar(&row.reserved_tokens),
+            Cell::Scalar(&row.prompt_tokens),
+            Cell::Scalar(&row.completion_tokens),
+            Cell::Scalar(&row.charged_tokens),
+            Cell::Plain(&cost),
+            Cell::Scalar(&row.http_status),
+            Cell::Scalar(&row.streamed),
+            Cell::Scalar(&row.latency_us),
+            Cell::Scalar(&row.queue_wait_us),
+            Cell::Plain(row.session_id.as_deref().unwrap_or("")),
+            Cell::Plain(row.incomplete.as_deref().unwrap_or("")),
+            Cell::Text(row.findings.as_deref().unwrap_or("")),
+            Cell::Text(row.tag.as_deref().unwrap_or("")),
+            Cell::Text(row.provider_request_id.as_deref().unwrap_or("")),
+            Cell::Plain(row.kind.as_deref().unwrap_or("")),
+            Cell::Plain(row.units.as_deref().unwrap_or("")),
+        ]);
     }
-    text
+    csv.finish()
 }

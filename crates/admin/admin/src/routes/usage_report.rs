@@ -3,6 +3,7 @@
 use super::Admin;
 use super::fields::Fields;
 use crate::error::AdminError;
+use crate::reports::csv_writer::{Cell, CsvWriter};
 use ledger::model::ScopeKind;
 use serde_json::{Map, Value, json};
 use store::identity::{KeyRef, OwnerRef, StoreError};
@@ -75,16 +76,13 @@ pub(super) fn as_json(by: &[By], rows: &[ReportRow]) -> Vec<Value> {
 
 pub(super) fn as_csv(by: &[By], rows: &[ReportRow]) -> String {
     let names: Vec<&str> = by.iter().map(|by| by.as_str()).collect();
-    let mut text = format!("{},{COLUMNS}\n", names.join(","));
+    let mut csv = CsvWriter::new(Some(&format!("{},{COLUMNS}", names.join(","))));
     for row in rows {
-        for ((by, of), name) in by.iter().zip(&row.of).zip(&row.names) {
-            text.push_str(&quoted(&shown(*by, of, name.as_ref())));
-            text.push(',');
-        }
-        text.push_str(&sum_cells(&row.sum));
-        text.push('\n');
+        let groups = by.iter().zip(&row.of).zip(&row.names);
+        let labels: Vec<String> = groups.map(|((by, id), name)| shown(*by, id, name.as_ref())).collect();
+        csv.write_row(labels.iter().map(|label| Cell::Text(label)).chain(sum_cells(&row.sum)));
     }
-    text
+    csv.finish()
 }
 
 pub(super) async fn as_workbook(by: &[By], rows: &[ReportRow]) -> Result<Vec<u8>, AdminError> {
@@ -98,13 +96,22 @@ pub(super) const COLUMNS: &str = "calls,ok,cut,lost,prompt_tokens,completion_tok
                                   provider_errors,interrupted,rejected,unreachable";
 
 /// Returns the cells under [`COLUMNS`].
-pub(super) fn sum_cells(sum: &UsageSum) -> String {
-    let UsageSum { calls, ok, cut, lost, prompt_tokens, completion_tokens, charged_tokens, cost_nano_usd, .. } = sum;
-    let UsageSum { incomplete, provider_errors, interrupted, rejected, unreachable, .. } = sum;
-    format!(
-        "{calls},{ok},{cut},{lost},{prompt_tokens},{completion_tokens},{charged_tokens},{cost_nano_usd},{incomplete},\
-         {provider_errors},{interrupted},{rejected},{unreachable}"
-    )
+pub(super) fn sum_cells(sum: &UsageSum) -> [Cell<'_>; 13] {
+    [
+        Cell::Scalar(&sum.calls),
+        Cell::Scalar(&sum.ok),
+        Cell::Scalar(&sum.cut),
+        Cell::Scalar(&sum.lost),
+        Cell::Scalar(&sum.prompt_tokens),
+        Cell::Scalar(&sum.completion_tokens),
+        Cell::Scalar(&sum.charged_tokens),
+        Cell::Scalar(&sum.cost_nano_usd),
+        Cell::Scalar(&sum.incomplete),
+        Cell::Scalar(&sum.provider_errors),
+        Cell::Scalar(&sum.interrupted),
+        Cell::Scalar(&sum.rejected),
+        Cell::Scalar(&sum.unreachable),
+    ]
 }
 
 pub(super) fn no_report(error: SummaryError) -> StoreError {
@@ -113,26 +120,5 @@ pub(super) fn no_report(error: SummaryError) -> StoreError {
         SummaryError::OnlySum | SummaryError::TooLong => {
             StoreError::Invalid { field: "from or to", problem: error.to_string() }
         }
-    }
-}
-
-/// Quotes a name for CSV. A leading character that a spreadsheet would treat as a formula is escaped.
-pub(super) fn quoted(name: &str) -> String {
-    let formula = if name.starts_with(['=', '+', '-', '@', '\t', '\r']) { "'" } else { "" };
-    if formula.is_empty() && !name.contains([',', '"', '\n', '\r']) {
-        return name.to_owned();
-    }
-    format!("\"{formula}{}\"", name.replace('"', "\"\""))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_cannot_break_its_row_or_become_a_formula() {
-        assert_eq!(quoted("gpt-4"), "gpt-4");
-        assert_eq!(quoted("a,\"b\""), "\"a,\"\"b\"\"\"");
-        assert_eq!(quoted("=1+1"), "\"'=1+1\"");
     }
 }
