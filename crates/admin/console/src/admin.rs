@@ -8,10 +8,10 @@ use base::clock::wall_us;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Method, Request, StatusCode};
 use lru::LruCache;
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tower::ServiceExt;
 
@@ -134,7 +134,7 @@ impl Admin {
             Err(Refused { status: StatusCode::GATEWAY_TIMEOUT, message })
         });
         let place = (self.bearer.clone(), path.to_owned());
-        let known = || self.known.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || self.known.0.lock();
         match answer {
             Ok(answer) => {
                 if answer.len() <= KNOWN_BYTES_MAX {
@@ -153,7 +153,7 @@ impl Admin {
             }
             Err(refused) => {
                 let is_out = refused.status == StatusCode::UNAUTHORIZED;
-                *self.is_out.lock().unwrap_or_else(PoisonError::into_inner) |= is_out;
+                *self.is_out.lock() |= is_out;
                 Err(refused)
             }
         }
@@ -171,7 +171,7 @@ impl Admin {
     }
 
     fn note(&self, trouble: String) {
-        let mut troubles = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut troubles = self.troubles.lock();
         if !troubles.contains(&trouble) {
             troubles.push(trouble);
         }
@@ -179,12 +179,12 @@ impl Admin {
 
     /// Returns the messages about data that could not be fetched.
     pub(crate) fn troubles(&self) -> Vec<String> {
-        self.troubles.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.troubles.lock().clone()
     }
 
     /// Returns whether the key was rejected because it was revoked or rotated.
     pub(crate) fn is_out(&self) -> bool {
-        *self.is_out.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.is_out.lock()
     }
 }
 

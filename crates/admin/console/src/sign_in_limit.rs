@@ -1,8 +1,8 @@
 //! Limits how often a user signs in with a key. Each session can add one revocation to the Raft log when it signs out, and a sign-out must
 //! always succeed, so the limit is on creating sessions.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 const SIGN_INS_PER_HOUR: u32 = 100;
 const HOUR_US: u64 = 3_600_000_000;
@@ -20,7 +20,7 @@ struct Window {
 impl SignInLimit {
     /// Counts a sign-in. If the account has reached the limit, returns the seconds until the limit resets.
     pub(crate) fn count(&self, account: String, now_us: u64) -> Result<(), u64> {
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.0.lock();
         if window.by_account.is_empty() || now_us >= window.started_us + HOUR_US {
             *window = Window { started_us: now_us, by_account: HashMap::new() };
         }

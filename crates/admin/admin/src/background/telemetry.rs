@@ -4,10 +4,11 @@
 use base::clock;
 use ledger::entry::{Op, Outcome};
 use ledger::model::NodeId;
+use parking_lot::Mutex;
 use raft::Leader;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::config;
 use store::identity::Identity;
@@ -72,7 +73,7 @@ impl Telemetry {
 
     /// Returns the newest gateway version that the receiver reported.
     pub fn newest_version(&self) -> Option<String> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.newest.lock().clone()
     }
 
     /// Returns the telemetry status as shown to operators.
@@ -162,7 +163,7 @@ impl Telemetry {
             read.extend_from_slice(&piece);
         }
         let said: Value = serde_json::from_slice(&read).unwrap_or_default();
-        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = version(&said["newest_version"]);
+        *self.newest.lock() = version(&said["newest_version"]);
         tracing::debug!(at_us = clock::wall_us(), "sent telemetry");
         Ok(())
     }

@@ -10,9 +10,10 @@ use engine::admission::waiting::SharedAdmission;
 use ledger::holder::Held;
 use ledger::model::{ByRate, PoolId};
 use ledger::state::{BucketView, PoolView};
+use parking_lot::Mutex;
 use raft::Leader;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum time that another node can take to respond. The exchange adds the measured round trip.
@@ -58,7 +59,7 @@ impl ClusterUse {
     /// Returns the total capacity that all nodes hold.
     pub(crate) fn held(&self) -> ByPool {
         let mut all = self.own();
-        let others = self.others.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let others = self.others.lock().clone();
         add(&mut all, &others);
         all
     }
@@ -75,7 +76,7 @@ impl ClusterUse {
             let held = rows.and_then(|rows| read(&rows)).unwrap_or_else(|| self.leased_to(id));
             add(&mut all, &held);
         }
-        *self.others.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(all);
+        *self.others.lock() = Arc::new(all);
         *asked = Some(clock::boot());
     }
 

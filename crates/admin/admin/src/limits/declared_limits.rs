@@ -2,8 +2,9 @@
 //! served models.
 
 use engine::admission::Seed;
+use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// The pools that the configuration declares, by name. Clones share the same table.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +34,7 @@ pub(crate) type Seeds = Arc<BTreeMap<Arc<str>, Seed>>;
 impl SeedTable {
     /// Returns all declared pools.
     pub(crate) fn all(&self) -> Seeds {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).seeds.clone()
+        self.0.read().seeds.clone()
     }
 
     /// Returns the declaration of one pool.
@@ -44,17 +45,17 @@ impl SeedTable {
     /// Replaces all declared pools.
     pub(crate) fn put(&self, seeds: impl IntoIterator<Item = Seed>) {
         let seeds = seeds.into_iter().map(|seed| (seed.name.clone(), seed)).collect();
-        self.0.write().unwrap_or_else(PoisonError::into_inner).seeds = Arc::new(seeds);
+        self.0.write().seeds = Arc::new(seeds);
     }
 
     /// Replaces the pools that added models declare.
     pub(crate) fn put_cluster_entries(&self, entries: BTreeMap<String, ClusterEntry>) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).cluster = entries;
+        self.0.write().cluster = entries;
     }
 
     /// Returns the declaration of a pool by an added model.
     pub(crate) fn cluster_entry(&self, name: &str) -> Option<ClusterEntry> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).cluster.get(name).cloned()
+        self.0.read().cluster.get(name).cloned()
     }
 
     /// Returns the declaration of a pool by this node's file.
@@ -64,12 +65,12 @@ impl SeedTable {
 
     /// Records the models that were added at some point, whether or not they are still served.
     pub(crate) fn knew(&self, models: BTreeSet<String>) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).gone = models;
+        self.0.write().gone = models;
     }
 
     /// Returns whether a pool is left over from a removed model.
     pub(crate) fn is_gone(&self, name: &str) -> bool {
-        let now = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let now = self.0.read();
         !now.seeds.contains_key(name) && now.gone.contains(name.split_once('@').map_or(name, |(model, _)| model))
     }
 }

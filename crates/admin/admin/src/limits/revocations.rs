@@ -7,8 +7,9 @@ use crate::error::AdminError;
 use jobs::{Job, Schedule};
 use ledger::entry::Op;
 use ledger::model::{Credential, Scope, TenantLimits};
+use parking_lot::Mutex;
 use raft::{Leader, Unproposed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::identity::{Identity, KeyHash, LedgerChange, OutboxRow, Verdicts};
 
@@ -30,10 +31,6 @@ pub struct KeyLedger {
 impl KeyLedger {
     pub(crate) fn new(leader: Leader) -> Self {
         Self { leader, ahead: Arc::default() }
-    }
-
-    fn ahead(&self) -> MutexGuard<'_, Vec<Credential>> {
-        self.ahead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Permanently revokes credentials on every node. `expires_wall_us` is the key's own expiry time.
@@ -58,7 +55,7 @@ impl KeyLedger {
                 AdminError::Indeterminate("Repeat the command to make sure that access is revoked.".to_owned())
             }
         })?;
-        let mut ahead = self.ahead();
+        let mut ahead = self.ahead.lock();
         ahead.retain(|credential| !self.has_applied(credential));
         ahead.extend(what);
         Ok(())
@@ -133,7 +130,7 @@ impl Verdicts for KeyLedger {
         };
         self.leader
             .with_state(|state| state.is_revoked(hash) || scopes.iter().any(|scope| state.is_scope_revoked(*scope)))
-            || self.ahead().iter().any(is_ahead)
+            || self.ahead.lock().iter().any(is_ahead)
     }
 
     fn knows_sign_in(&self) -> bool {

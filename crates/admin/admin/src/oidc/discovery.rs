@@ -6,11 +6,12 @@
 use super::token::Head;
 use base::clock::boot_us;
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use reqwest::{Client, Response};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::config::{self, KUBERNETES};
 use store::identity::LookupError;
@@ -98,7 +99,7 @@ impl Documents {
     }
 
     fn known(&self) -> Known {
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.known.lock().clone()
     }
 
     /// Returns the keys that might have signed a token. Returns `Err(None)` if the token is from another issuer.
@@ -155,7 +156,7 @@ impl Documents {
                 tracing::warn!(issuer = self.0.address, why, "failed to fetch the signing keys of a token issuer")
             }
         }
-        *self.0.known.lock().unwrap_or_else(PoisonError::into_inner) = known.clone();
+        *self.0.known.lock() = known.clone();
         known
     }
 }

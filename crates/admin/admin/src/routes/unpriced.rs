@@ -4,9 +4,10 @@ use super::{Admin, builtin_prices};
 use engine::active_findings::Finding;
 use engine::price_lookup::first_price;
 use ledger::model::Scope;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use store::db::sql::sql;
 use store::format::{moment, word};
 use store::identity::{Caller, ModelPatterns};
@@ -113,7 +114,7 @@ async fn behind_patterns(admin: &Admin) -> Vec<String> {
 async fn exposed_anywhere(admin: &Admin) -> Exposure {
     let unpriced = Unpriced::new(admin, behind_patterns(admin).await);
     let input = (unpriced, admin.identity.last_change().await.ok(), base::clock::boot_us() / 60_000_000);
-    let last = || admin.unpriced_search.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let last = || admin.unpriced_search.0.lock();
     if let Some((_, found)) = last().as_ref().filter(|(known, _)| *known == input) {
         return found.clone();
     }

@@ -18,12 +18,13 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use ledger::entry::{Op, Outcome};
 use ledger::state::State;
+use parking_lot::Mutex;
 use peer_messages::Answer;
 use raft::group::Role;
 use raft::{Leader, Replica, SettingsMessage, Unproposed, Version, Versions};
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::{Hash, Store};
 use tokio::sync::oneshot;
@@ -183,7 +184,7 @@ impl<K: Kind> Documents<K> {
         work: impl FnOnce(&Shared<K>, &mut Store) -> T + Send + 'static,
     ) -> Option<T> {
         let shared = self.0.clone();
-        let work = move || work(&shared, &mut shared.store.lock().unwrap_or_else(PoisonError::into_inner));
+        let work = move || work(&shared, &mut shared.store.lock());
         tokio::task::spawn_blocking(work).await.ok()
     }
 

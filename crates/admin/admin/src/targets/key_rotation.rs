@@ -14,12 +14,13 @@ use engine::marketplace::Account;
 use engine::routing::Pool;
 use engine::upstream::KeyTrial;
 use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use raft::group::Participant;
 use raft::{KnownSetting, Setting, SettingsMessage, Version};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -61,7 +62,7 @@ impl TargetKeys {
 
     /// Applies the current API keys to targets before they start serving. Blocks on disk I/O.
     pub(crate) fn prepare(&self, pools: &[Arc<Pool>]) {
-        let mut store = self.0.store.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut store = self.0.store.lock();
         self.0.begin(&mut store, sites_of(pools));
     }
 
@@ -85,7 +86,7 @@ impl TargetKeys {
         work: impl FnOnce(&KeySetter, &mut Store) -> T + Send + 'static,
     ) -> Option<T> {
         let shared = self.0.clone();
-        let work = move || work(&shared, &mut shared.store.lock().unwrap_or_else(PoisonError::into_inner));
+        let work = move || work(&shared, &mut shared.store.lock());
         tokio::task::spawn_blocking(work).await.ok()
     }
 

@@ -7,11 +7,12 @@ use engine::App;
 use engine::marketplace::Account;
 use engine::routing::credential::{self, Credentials, InForce};
 use engine::routing::{Place, Pool, Target};
+use parking_lot::Mutex;
 use raft::group::Participant;
 use raft::{KnownSetting, Setting, Version};
 use reqwest::Url;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 /// The time for which the previous API key remains available as a fallback.
 const BEFORE_US: u64 = 3_600_000_000;
