@@ -90,13 +90,9 @@ pub(crate) async fn end(
     request: Request,
 ) -> Response {
     let query = request.uri().query().unwrap_or_default();
-    let asked = |name: &str| {
-        let found = query.split('&').filter_map(|pair| pair.split_once('=')).find(|(known, _)| *known == name)?;
-        let value = found.1.replace('+', " ");
-        Some(percent_encoding::percent_decode_str(&value).decode_utf8_lossy().into_owned())
-    };
+    let parameter = |name: &str| base::query::get(query, name).map(String::from);
     let begun = of_cookie(&console, request.headers()).filter(|begun| begun.until_s > wall_us() / 1_000_000);
-    let begun = begun.filter(|begun| asked("state").as_deref() == Some(&begun.state));
+    let begun = begun.filter(|begun| parameter("state").as_deref() == Some(&begun.state));
     let Some(begun) = begun else {
         return cookie_auth::page(
             &console,
@@ -105,8 +101,8 @@ pub(crate) async fn end(
         )
         .await;
     };
-    let Some(code) = asked("code") else {
-        let why = asked("error_description").or_else(|| asked("error")).unwrap_or_default();
+    let Some(code) = parameter("code") else {
+        let why = parameter("error_description").or_else(|| parameter("error")).unwrap_or_default();
         return cookie_auth::page(&console, &request, Some(&format!("{} did not sign you in: {why}", begun.issuer)))
             .await;
     };

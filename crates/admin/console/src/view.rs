@@ -36,8 +36,8 @@ impl View {
         let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let path = uri.path().trim_start_matches("/console");
         let parts = path.split('/').filter(|part| !part.is_empty()).map(decoded).collect();
-        let pairs = uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
-        let query = pairs.map(|(name, value)| (decoded(name), decoded(&value.replace('+', " ")).trim().to_owned()));
+        let pairs = base::query::pairs(uri.query().unwrap_or_default());
+        let query = pairs.map(|(name, value)| (name.into_owned(), value.trim().to_owned()));
         Self { admin, parts, role, calendar, query: query.filter(|(_, value)| !value.is_empty()).collect() }
     }
 

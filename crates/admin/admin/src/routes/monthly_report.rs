@@ -3,6 +3,7 @@
 
 use super::usage_report::{as_csv, as_json, as_workbook, no_report};
 use super::{Admin, corrections, focus_export};
+use base::atomic_file::{AtomicFile, Durability};
 use base::clock::wall_us;
 use base::format::{plural, signed_money};
 use engine::webhook::Webhook;
@@ -128,10 +129,12 @@ impl Report<'_> {
         tokio::fs::create_dir_all(folder).await?;
         let put = async |end: &str, bytes: Vec<u8>| {
             // Write and rename, so that a process watching the folder sees only complete files.
-            let new = folder.join(".usage.new");
+            let temporary = folder.join(".usage.new");
             let path = folder.join(format!("usage-{}{end}", self.month));
-            tokio::fs::write(&new, bytes).await?;
-            tokio::fs::rename(new, path).await
+            jobs::blocking::run(move || {
+                AtomicFile::new(&path, Durability::Unsynced).temporary_path(temporary).write(bytes)
+            })
+            .await
         };
         put(".xlsx", as_workbook(&by, &rows).await?).await?;
         put(".csv", as_csv(&by, &rows).into()).await?;

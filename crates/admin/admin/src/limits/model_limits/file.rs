@@ -5,11 +5,12 @@
 
 use super::{LimitWriter, Settings, declared, patch};
 use crate::error::AdminError;
+use base::atomic_file::{AtomicFile, Durability};
 use engine::App;
 use jobs::{Job, Schedule};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,9 +115,5 @@ fn read(path: &Path) -> io::Result<Record> {
 }
 
 fn write(path: &Path, record: &Record) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = std::fs::File::create(&temporary)?;
-    file.write_all(&serde_json::to_vec(record)?)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)
+    AtomicFile::new(path, Durability::SyncFile).write(serde_json::to_vec(record)?)
 }
