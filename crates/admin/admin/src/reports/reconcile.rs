@@ -155,22 +155,18 @@ fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&
         return Vec::new();
     }
     let billed = signed_money(own.billed_nano_usd);
-    let is_standard = class == "standard";
-    let count = |is: fn(&ProviderDay) -> bool| calls.iter().filter(|call| is(call)).map(|call| call.calls).sum::<u64>();
-    let unpriced = count(|call| call.is_unpriced);
-    let broken = count(|call| call.is_broken);
     let has_all_tokens = all.billed_tokens == Some(all.booked_tokens);
     let mut reasons = Vec::new();
-    let mut say = |kind: &'static str, what: String| reasons.push(Reason { kind, what });
+    let mut add_reason = |kind: &'static str, what: String| reasons.push(Reason { kind, what });
     if all_calls.is_empty() {
-        say("outside", format!("{billed} was billed for a model that the gateway did not call under this name"));
+        add_reason("outside", format!("{billed} was billed for a model that the gateway did not call under this name"));
     } else if all_lines.is_empty() {
-        say(
+        add_reason(
             "not_billed",
             "missing from this invoice (it may be billed to another account, or the day may be incomplete)".to_owned(),
         );
     } else if calls.is_empty() && !has_all_tokens {
-        say(
+        add_reason(
             "class",
             format!(
                 "{billed} was billed at the {class} service tier, but the gateway recorded no such requests (they \
@@ -178,7 +174,7 @@ fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&
             ),
         );
     } else if has_all_tokens && own.billed_tokens != Some(own.booked_tokens) {
-        say(
+        add_reason(
             "class",
             format!(
                 "{} tokens were billed at the {class} service tier, but the gateway recorded {}",
@@ -187,37 +183,51 @@ fn of_class(class: &str, is_split: bool, all_lines: &[&BillLine], all_calls: &[&
             ),
         );
     } else {
-        let of_price = if is_standard { "price" } else { "class" };
-        if unpriced > 0 {
-            say(
-                of_price,
-                format!(
-                    "{} had no price{}",
-                    plural(unpriced, "request"),
-                    if is_standard { String::new() } else { format!(" for the {class} service tier") }
-                ),
-            );
-        }
-        match own.billed_tokens.filter(|tokens| *tokens > 0) {
-            Some(tokens) => by_tokens(&own, tokens, (of_price, unpriced), &calls, &mut say),
-            None if unpriced > 0 => {}
-            None => {
-                if broken > 0 {
-                    say("broken", format!("the cost of {} is an estimate", plural(broken, "interrupted response")));
-                }
-                let may_be = if own.billed_nano_usd > own.booked_nano_usd {
-                    "the provider's price is higher, or some requests bypassed the gateway"
-                } else {
-                    "the provider's price is lower, or some requests were billed to another account"
-                };
-                say(
-                    "unknown",
-                    format!("either {may_be} (add the provider's usage export as a second file to find out which)"),
-                );
-            }
-        }
+        explain_cost(class, &own, &calls, &mut add_reason);
     }
     reasons
+}
+
+/// Explains a cost difference that is not caused by a missing model or a mismatched service tier.
+fn explain_cost(
+    class: &str,
+    own: &Compared,
+    calls: &[&ProviderDay],
+    add_reason: &mut impl FnMut(&'static str, String),
+) {
+    let is_standard = class == "standard";
+    let count = |is: fn(&ProviderDay) -> bool| calls.iter().filter(|call| is(call)).map(|call| call.calls).sum::<u64>();
+    let unpriced = count(|call| call.is_unpriced);
+    let broken = count(|call| call.is_broken);
+    let of_price = if is_standard { "price" } else { "class" };
+    if unpriced > 0 {
+        add_reason(
+            of_price,
+            format!(
+                "{} had no price{}",
+                plural(unpriced, "request"),
+                if is_standard { String::new() } else { format!(" for the {class} service tier") }
+            ),
+        );
+    }
+    match own.billed_tokens.filter(|tokens| *tokens > 0) {
+        Some(tokens) => by_tokens(own, tokens, (of_price, unpriced), calls, add_reason),
+        None if unpriced > 0 => {}
+        None => {
+            if broken > 0 {
+                add_reason("broken", format!("the cost of {} is an estimate", plural(broken, "interrupted response")));
+            }
+            let may_be = if own.billed_nano_usd > own.booked_nano_usd {
+                "the provider's price is higher, or some requests bypassed the gateway"
+            } else {
+                "the provider's price is lower, or some requests were billed to another account"
+            };
+            add_reason(
+                "unknown",
+                format!("either {may_be} (add the provider's usage export as a second file to find out which)"),
+            );
+        }
+    }
 }
 
 /// Uses the invoice's token count to distinguish differences in usage from differences in price.
@@ -226,14 +236,14 @@ fn by_tokens(
     tokens: u64,
     (of_price, unpriced): (&'static str, u64),
     calls: &[&ProviderDay],
-    say: &mut impl FnMut(&'static str, String),
+    add_reason: &mut impl FnMut(&'static str, String),
 ) {
     let broken: u64 = calls.iter().filter(|call| call.is_broken).map(|call| call.calls).sum();
     let usual = own.booked_tokens / calls.iter().map(|call| call.calls).sum::<u64>().max(1);
     let apart = tokens.abs_diff(own.booked_tokens);
     // The estimate for an interrupted response is rarely off by more than a few complete responses.
     if apart > 0 && apart <= broken.saturating_mul(usual).saturating_mul(4) {
-        say(
+        add_reason(
             "broken",
             format!(
                 "the totals differ by {}, because usage was estimated for {}",
@@ -242,9 +252,9 @@ fn by_tokens(
             ),
         );
     } else if tokens > own.booked_tokens {
-        say("outside", format!("the invoice has {} more than the gateway recorded", plural(apart, "token")));
+        add_reason("outside", format!("the invoice has {} more than the gateway recorded", plural(apart, "token")));
     } else if apart > 0 {
-        say(
+        add_reason(
             "not_billed",
             format!(
                 "the invoice has {} fewer than the gateway recorded (possibly another account, or requests around \
@@ -262,7 +272,7 @@ fn by_tokens(
     // the totals are nearly equal.
     let is_price = apart == 0 || apart <= tokens / 100 && there.abs_diff(here) > here.unsigned_abs() / 10;
     if is_price && unpriced == 0 {
-        say(
+        add_reason(
             of_price,
             format!(
                 "the same tokens cost {} per million on the invoice, but {} in the gateway",

@@ -178,52 +178,66 @@ impl Sync<'_> {
             } else {
                 self.owner(kind, &row, found).await
             };
-            let place = self.steps.len();
-            let mut step = Step {
-                kind: store::format::kind(kind),
-                at: Some(at),
-                name,
-                did: "same",
-                changes: BTreeMap::new(),
-                why: None,
-            };
-            match read {
-                Ok((change, changes)) => {
-                    step.did = if found.is_none() {
-                        "make"
-                    } else if changes.is_empty() {
-                        "same"
-                    } else {
-                        "change"
-                    };
-                    step.changes = changes;
-                    if step.did != "same" {
-                        let source = row.origin.map(|origin| Source { origin, said: row.said });
-                        let owner = TakenOwner { kind, id, is_new: found.is_none(), change, source };
-                        self.taken.push((place, Taken::Owner(Box::new(owner))));
-                    }
-                }
-                Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
-                    (step.did, step.why) = ("refuse", Some(error.to_string()));
-                }
-                Err(error) => return Err(error),
-            }
-            self.steps.push(step);
+            let source = row.origin.map(|origin| Source { origin, said: row.said });
+            let is_new = found.is_none();
+            let planned = read.map(|(change, changes)| (TakenOwner { kind, id, is_new, change, source }, changes));
+            self.record_owner(kind, at, name, planned)?;
         }
+        if suspend_missing && kind == ScopeKind::User {
+            self.suspend_missing_users(&known, &met);
+        }
+        Ok(())
+    }
+
+    /// Records the outcome of a user's or team's row, and queues its change. An invalid or forbidden row becomes a
+    /// rejected step, so that the response lists all such rows.
+    fn record_owner(
+        &mut self,
+        kind: ScopeKind,
+        at: usize,
+        name: String,
+        planned: Result<(TakenOwner, BTreeMap<String, [Value; 2]>), AdminError>,
+    ) -> Result<(), AdminError> {
+        let kind = store::format::kind(kind);
+        let mut step = Step { kind, at: Some(at), name, did: "same", changes: BTreeMap::new(), why: None };
+        match planned {
+            Ok((owner, changes)) if owner.is_new || !changes.is_empty() => {
+                step.did = if owner.is_new { "make" } else { "change" };
+                step.changes = changes;
+                self.taken.push((self.steps.len(), Taken::Owner(Box::new(owner))));
+            }
+            Ok(_) => {}
+            Err(error @ (AdminError::Invalid { .. } | AdminError::Forbidden(_))) => {
+                step.did = "refuse";
+                step.why = Some(error.to_string());
+            }
+            Err(error) => return Err(error),
+        }
+        self.steps.push(step);
+        Ok(())
+    }
+
+    /// Queues the suspension of this source's users whose IDs are not in `imported`.
+    fn suspend_missing_users(&mut self, known: &[Owner], imported: &HashSet<[u8; 16]>) {
         let is_theirs = |owner: &Owner| self.from.is_empty() || self.comes_from_there(owner.source.as_ref());
-        let missing = known.iter().filter(|owner| !met.contains(&owner.scope.id) && is_theirs(owner));
+        let missing = known.iter().filter(|owner| !imported.contains(&owner.scope.id) && is_theirs(owner));
         let missing = missing.filter(|owner| owner.role == Role::GatewayUser && owner.suspended_at.is_none());
         // End users behind a chat server's key never appear in an imported table.
         let missing = missing.filter(|owner| !owner.scope.is_named_person());
-        let missing: Vec<&Owner> = missing.filter(|_| suspend_missing && kind == ScopeKind::User).collect();
+        let missing: Vec<&Owner> = missing.collect();
         for owner in missing {
             let change = OwnerChange { suspended: Some(true), ..OwnerChange::default() };
-            let taken = TakenOwner { kind, id: owner.scope.id, is_new: false, change, source: owner.source.clone() };
+            let taken = TakenOwner {
+                kind: ScopeKind::User,
+                id: owner.scope.id,
+                is_new: false,
+                change,
+                source: owner.source.clone(),
+            };
             self.taken.push((self.steps.len(), Taken::Owner(Box::new(taken))));
             let name = owner.name.clone();
             self.steps.push(Step { kind: "user", at: None, name, did: "suspend", changes: BTreeMap::new(), why: None });
         }
-        Ok(())
     }
 
     fn comes_from_there(&self, source: Option<&Source>) -> bool {
