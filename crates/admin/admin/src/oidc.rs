@@ -23,6 +23,14 @@ use store::identity::{KeyExpiry, LookupError, Vouched};
 /// The allowed clock skew between an issuer and this node.
 const CLOCKS_APART_S: u64 = 90;
 
+/// An issuer cannot be created from its configuration.
+#[derive(Debug, thiserror::Error)]
+#[error("issuers.{issuer}: {reason}")]
+pub struct IssuerConfigError {
+    issuer: String,
+    reason: String,
+}
+
 /// All configured token issuers. Clones share the cached discovery documents and keys.
 #[derive(Clone, Default)]
 pub struct Issuers(Arc<Vec<Issuer>>);
@@ -44,12 +52,13 @@ impl Issuers {
     ///
     /// # Errors
     /// Returns an error that names the issuer if one of its files cannot be read.
-    pub fn of(issuers: &BTreeMap<String, config::Issuer>) -> Result<Self, String> {
+    pub fn of(issuers: &BTreeMap<String, config::Issuer>) -> Result<Self, IssuerConfigError> {
         let issuers = issuers.iter().map(|(name, config)| {
-            let documents = Documents::of(config).map_err(|why| format!("issuers.{name}: {why}"))?;
+            let documents =
+                Documents::of(config).map_err(|reason| IssuerConfigError { issuer: name.clone(), reason })?;
             Ok(Issuer { name: name.clone(), config: config.clone(), documents })
         });
-        issuers.collect::<Result<_, String>>().map(|issuers| Self(Arc::new(issuers)))
+        issuers.collect::<Result<_, IssuerConfigError>>().map(|issuers| Self(Arc::new(issuers)))
     }
 
     /// Returns whether no issuers are configured.

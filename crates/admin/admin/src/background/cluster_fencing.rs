@@ -43,11 +43,23 @@ const ANSWERED_LOOKS: u32 = 30;
 /// For each old cluster, its heartbeat count and the number of checks for which that count has not changed.
 type Seen = BTreeMap<[u8; 16], (u64, u32)>;
 
+/// Another running cluster uses the database of a new cluster.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cluster {cluster_id} is running and uses the same database, so each cluster would allow the full \
+     amount of every limit. To join that cluster, clear this node's data directory, set \
+     `cluster.join = true` and run `gateway cluster add` there. Otherwise, set \
+     `identity.database_url` to a separate database"
+)]
+pub struct DatabaseInUseError {
+    cluster_id: String,
+}
+
 /// Checks that no other cluster is running on the database when a cluster starts for the first time.
 ///
 /// # Errors
-/// Returns a message that describes the conflict and its fix if another cluster is running.
-pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'static, Result<(), String>> {
+/// Returns an error if another cluster is running.
+pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'static, Result<(), DatabaseInUseError>> {
     let identity = identity.clone();
     let group = group.clone();
     Box::pin(async move {
@@ -69,12 +81,7 @@ pub fn refuse_second(identity: &Identity, group: &Participant) -> BoxFuture<'sta
             if let Some(other) = others.living() {
                 // This cluster never ran, so remove its row.
                 let _ = database.run(sql("DELETE FROM clusters WHERE id = $1").bind(&*own)).await;
-                return Err(format!(
-                    "cluster {other} is running and uses the same database, so each cluster would allow the full \
-                     amount of every limit. To join that cluster, clear this node's data directory, set \
-                     `cluster.join = true` and run `gateway cluster add` there. Otherwise, set \
-                     `identity.database_url` to a separate database"
-                ));
+                return Err(DatabaseInUseError { cluster_id: other.to_owned() });
             }
             if others.0.is_empty() {
                 return Ok(());
