@@ -20,14 +20,14 @@ function shown(root) {
   }
 }
 
-// The live part goes on while it is looked at, and not under somebody's hands.
+// The live section refreshes while the page is visible, except when the user is interacting with it.
 let source, next, away;
 function watch() {
   clearTimeout(next);
   source?.close();
   const live = document.getElementById('live'), every = live?.dataset.live * 1000;
   if (!every || document.hidden) return;
-  // What stands there has just come.
+  // The content was just loaded, so wait one interval.
   next = setTimeout(() => listen(live, every), every);
 }
 
@@ -36,7 +36,7 @@ function listen(live, every) {
   source = new EventSource(location.href);
   source.onopen = () => { clearTimeout(away); away = undefined; lost.hidden = true; };
   source.onerror = async () => {
-    // Each look ends so, and the next one follows by itself.
+    // Every refresh ends with an error event, after which the browser reconnects automatically.
     away ??= setTimeout(() => { lost.hidden = false; }, every + 4000);
     if (source.readyState !== EventSource.CLOSED) return;
     const answer = await fetch(location.href).catch(() => undefined);
@@ -61,7 +61,7 @@ document.addEventListener('keydown', event => {
   find.select();
 });
 
-// A form is sent without leaving the page, so that a refusal stands beside what was typed.
+// Forms are submitted without leaving the page, so that an error appears next to the input.
 document.addEventListener('submit', async event => {
   const form = event.target;
   if (form.id === 'play') { event.preventDefault(); return play(form); }
