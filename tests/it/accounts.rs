@@ -27,8 +27,8 @@ async fn a_conversation_stays_on_its_account_or_moves_without_signed_reasoning()
     let targets = vec![target("a", "one", &a), target("b", "other", &b), target("c", "one", &c)];
     let app = app().pool("m", |pool| pool.set("targets", targets)).start().await.unwrap();
     let user = |text: &str| json!({ "role": "user", "content": text });
-    let thoughts = json!({ "type": "thinking", "thinking": "hm", "signature": "EqQB" });
-    let answer = json!({ "role": "assistant", "content": [thoughts, { "type": "text", "text": "hi" }] });
+    let reasoning = json!({ "type": "thinking", "thinking": "hm", "signature": "EqQB" });
+    let answer = json!({ "role": "assistant", "content": [reasoning, { "type": "text", "text": "hi" }] });
     let heard =
         |upstream: &Upstream| upstream.calls().last().unwrap().json()["messages"][1]["content"][0]["type"].clone();
 

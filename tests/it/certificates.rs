@@ -150,7 +150,7 @@ async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_serv
             until(async || refusals() > 0).await;
             tokio::time::sleep(Duration::from_millis(1_500)).await;
             assert_eq!(refusals(), 1, "{}", cluster.nodes[0].log());
-            assert!(ends_within(client, MONTH).await, "the certificate of before is in force");
+            assert!(ends_within(client, MONTH).await, "the previous certificate is still in use");
         }
         copy(&cluster, &dir, node);
         until(async || !ends_within(client, MONTH).await).await;

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 /// The number of times that a client tries another node before it gives up.
 const TRIES: usize = 6;
 
-/// A simulated operator's machine, which maps the addresses in the guides to those of the test cluster.
+/// A simulated operator's machine, which maps the addresses in the guides to the test cluster's addresses.
 struct Desk {
     dir: tempfile::TempDir,
     /// Each address in the guides, paired with the test address that replaces it.

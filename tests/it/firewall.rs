@@ -167,8 +167,8 @@ async fn token_ids_are_scanned_as_text() {
         let reply = app.client.send(request).await.unwrap();
         assert_eq!(reply.status, status, "{tokens}: {}", said(&reply));
     }
-    let picture = json!([{"type": "image_url", "image_url": {"url": "data:image/png;base64,iVBORw0KGgo="}}]);
-    let body = json!({"model": "m", "messages": [{"role": "user", "content": picture}]});
+    let image = json!([{"type": "image_url", "image_url": {"url": "data:image/png;base64,iVBORw0KGgo="}}]);
+    let body = json!({"model": "m", "messages": [{"role": "user", "content": image}]});
     let reply = app.client.send(app.client.request(Method::POST, "/v1/chat/completions").json(&body)).await.unwrap();
     assert!(reply.status == 400 && said(&reply).contains("cannot scan"), "{}", said(&reply));
 }

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 const MB: usize = 1 << 20;
 
 fn with_picture(model: &str, bytes: usize) -> Json {
-    let picture = format!("data:image/png;base64,{}", "iVBORw0K".repeat(bytes / 8));
-    let content = json!([{"type": "text", "text": "see"}, {"type": "image_url", "image_url": {"url": picture}}]);
+    let image = format!("data:image/png;base64,{}", "iVBORw0K".repeat(bytes / 8));
+    let content = json!([{"type": "text", "text": "see"}, {"type": "image_url", "image_url": {"url": image}}]);
     json!({"model": model, "max_tokens": 5, "messages": [{"role": "user", "content": content}]})
 }
 
@@ -140,6 +140,6 @@ async fn a_probe_stream_closes_the_circuit_with_its_first_event() {
     let mut live = tokio::time::timeout(PATIENCE, opened).await.unwrap();
     live.next().await.unwrap().expect("a first event");
     until(async || app.client.chat(&chat_body("m", "next", 1)).await.unwrap().status == 200).await;
-    assert!(app.upstream.stats().in_flight > 0, "the stream still goes on");
+    assert!(app.upstream.stats().in_flight > 0, "the stream is still open");
     drop(live);
 }

@@ -1,7 +1,7 @@
 //! The single integration test binary. It checks the repository's own rules and runs scenarios against the real
 //! programs over HTTP.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on stops where it is")]
+#![expect(clippy::unwrap_used, reason = "tests panic on unexpected errors")]
 
 mod access;
 mod accounts;

@@ -140,9 +140,9 @@ pub(crate) async fn settled(market: &MarketplaceProcess, key: &str, answers: usi
 #[tokio::test]
 async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept_private() {
     let market = market().await;
-    let (dear, cheap) = tokio::join!(Seller::start(&market, "dear", 12.0, 8), Seller::start(&market, "cheap", 8.0, 8));
+    let (costly, cheap) = tokio::join!(Seller::start(&market, "dear", 12.0, 8), Seller::start(&market, "cheap", 8.0, 8));
     let exact = Reply::tokens(500).prompt_tokens(1_000);
-    [&dear, &cheap].into_iter().for_each(|seller| seller.upstream.set(exact.clone()));
+    [&costly, &cheap].into_iter().for_each(|seller| seller.upstream.set(exact.clone()));
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
     let recorder = Recorder::to(market.address()).await.unwrap();
     let cluster = buyers(&recorder, &key, 3).await;
@@ -158,7 +158,7 @@ async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept
     let endpoint = cheap.gateway.address();
     assert_eq!(reply.header("x-tokligence-provider"), format!("marketplace/{endpoint}"));
     assert_eq!(reply.header("x-tokligence-commission"), "0.0006");
-    assert_eq!((cheap.upstream.stats().requests, dear.upstream.stats().requests), (1, 0));
+    assert_eq!((cheap.upstream.stats().requests, costly.upstream.stats().requests), (1, 0));
     let rows = settled(&market, &key, 1).await;
     let of = |field: &str| rows[0][field].as_u64().unwrap();
     assert_eq!(
@@ -278,7 +278,7 @@ async fn a_sellers_own_users_preempt_the_most_recent_buyer() {
     let bought = crate::rig::replies(bought).await;
     let mut served: Vec<u16> = bought.iter().map(|reply| reply.status).collect();
     served.sort_unstable();
-    assert_eq!(served[0], 200, "the older one goes on");
+    assert_eq!(served[0], 200, "the older one still serves requests");
     assert!(served[1..].iter().any(|status| *status == 503 || *status == 429), "{served:?}");
     assert!(seller.upstream.stats().peak_in_flight <= 5, "a broken call may take a moment to end");
 }
@@ -421,7 +421,7 @@ async fn every_response_is_recorded_even_when_each_process_is_killed() {
     let state = |state: &str| trades.iter().filter(|trade| trade["state"] == state).count();
     let books = market.ask("GET", "/admin/books", None, Value::Null).await.unwrap();
     report(&format!(
-        "{} answers for clients; in the books: {} paid, {} frozen, {} of which one side has told; entries sum to {}, commission {} nano-USD",
+        "{} client responses; recorded: {} paid, {} frozen, {} reported by one side; entries sum to {}, commission {} nano-USD",
         got.len(),
         state("paid"),
         state("frozen"),

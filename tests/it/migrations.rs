@@ -241,7 +241,7 @@ async fn three_nodes_switch_databases_without_rejecting_requests() {
         cluster.leader().await.unwrap();
     }
     let ended = tokio::time::timeout(PATIENCE * 2, moving.wait()).await;
-    assert!(ended.unwrap().unwrap().success(), "it ends by itself");
+    assert!(ended.unwrap().unwrap().success(), "the process exits automatically");
     stop.store(true, Ordering::Relaxed);
     traffic.await.unwrap();
     let asked = asked.load(Ordering::Relaxed);

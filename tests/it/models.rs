@@ -187,8 +187,8 @@ async fn one_file_holds_all_admin_settings_and_is_applied_atomically() {
         2000,
         "a profile hands its limits down"
     );
-    let dearer = changed.replace("= 3000000", "= 4000000");
-    std::fs::write(&path, &dearer).unwrap();
+    let repriced = changed.replace("= 3000000", "= 4000000");
+    std::fs::write(&path, &repriced).unwrap();
     let applied = gateway(&app.gateway, &["config", "apply", file]).await;
     assert!(said(&applied).contains("price m changed"), "{}", said(&applied));
     let same = gateway(&app.gateway, &["config", "diff", file]).await;

@@ -190,7 +190,7 @@ async fn a_stream_is_not_retried_after_its_first_token_but_a_buffered_response_i
     a.set(Reply::cut_after(0));
     let replies = [app.client.chat(&hello()).await.unwrap(), app.client.chat(&hello()).await.unwrap()];
     let seen: Vec<_> = replies.iter().map(provider).collect();
-    assert_eq!(seen, [to(200, "b"), to(200, "b")], "nobody had anything of the answer that broke off");
+    assert_eq!(seen, [to(200, "b"), to(200, "b")], "no client received part of the interrupted response");
     assert_eq!((a.stats().requests, b.stats().requests), (2, 2));
     idle(&app.client).await;
 }

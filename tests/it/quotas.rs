@@ -211,7 +211,7 @@ async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     assert_eq!((&quota["limit"], &quota["extra"]["amount"]), (&json!(extra + 100_000_000), &json!(extra)), "{given}");
     until(async || ask().await == 200).await;
     let export = crate::command::said(&crate::command::gateway(&app.gateway, &["config", "export"]).await);
-    assert!(export.contains("budget_nano_usd = 100000000\n"), "what ends by itself is in no file: {export}");
+    assert!(export.contains("budget_nano_usd = 100000000\n"), "temporary budgets are not exported: {export}");
     let limit = async || done(&app, &["quota", "show", "key:app"]).await["quotas"][0]["limit"].clone();
     until(async || limit().await == 100_000_000).await;
     until(async || ask().await == 429).await;

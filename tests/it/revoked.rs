@@ -70,7 +70,7 @@ async fn a_key_revoked_on_one_node_is_rejected_on_all_with_every_store_down() {
     ));
     assert!(last < REVOKED_MAX + load.worst(), "{last:?}, timers {:?} late", load.worst());
     for client in &cluster.clients {
-        assert_eq!(ask(client).await.status, 200, "the other key goes on");
+        assert_eq!(ask(client).await.status, 200, "the other key still works");
     }
 }
 

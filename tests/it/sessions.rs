@@ -152,8 +152,8 @@ async fn a_client_can_set_session_limits_that_its_key_lacks() {
         let said = String::from_utf8_lossy(&extended.stderr).into_owned();
         assert!(said.contains(says) && extended.status.success() == says.is_empty(), "{options:?}: {said}");
     }
-    assert_eq!(ask(&client, "other", 600).await.status, 200, "it binds no other session");
-    assert_eq!(client.chat(&sized("m", "x", 600)).await.unwrap().status, 200, "nor that of the day");
+    assert_eq!(ask(&client, "other", 600).await.status, 200, "other sessions are unaffected");
+    assert_eq!(client.chat(&sized("m", "x", 600)).await.unwrap().status, 200, "the daily session is unaffected");
 
     let unlimited = gateway(&app, &["session", "extend", "other", "--budget-usd", "5"]).await;
     assert!(

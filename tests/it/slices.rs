@@ -92,7 +92,7 @@ async fn used_up(
         assert_eq!(ask(client).await.unwrap().error_code(), "insufficient_quota");
     }
     let passed = cluster.upstream.stats().requests;
-    report(&format!("{before} of {ROOM} while a node with a slice was away, {passed} in the end"));
+    report(&format!("{before} of {ROOM} while a node with a slice was unavailable, {passed} in the end"));
     until(async || clients[0].admin(Method::GET, "/usage/verify", None).await.unwrap().1["agree"] == true).await;
     (passed, ROOM)
 }

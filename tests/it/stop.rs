@@ -101,7 +101,7 @@ async fn a_node_stopping_under_load_responds_on_every_accepted_connection() {
     for caller in callers {
         broken += usize::from(caller.await.unwrap());
     }
-    report(&format!("{broken} of {CALLERS} requests were broken off by a stop under load"));
+    report(&format!("{broken} of {CALLERS} requests were interrupted by a shutdown under load"));
     // The kernel resets connections that arrive just as the listener closes.
     assert!(broken <= CALLERS / 8, "{broken}");
 }

@@ -191,7 +191,7 @@ async fn p0_deg_002_and_p2_fail_002_without_stores_unknown_keys_get_503_and_empt
     }
     assert_eq!(lookups(&app.client, "mode", "fail_closed").await, 100.0);
     mode_is(&app.client, "identity_fail_closed", 1.0).await;
-    assert_eq!(ask(&app.client).await.status, 200, "a known key goes on");
+    assert_eq!(ask(&app.client).await.status, 200, "a known key still works");
     assert_eq!(status(&app.client, "/health/ready").await, 200);
     // With nothing in memory and no snapshot, no key can be served.
     app.gateway.kill9().await.unwrap();
@@ -361,7 +361,7 @@ async fn after_restoring_an_older_dump_newer_keys_get_401_and_revocations_persis
     }
     let alive =
         stores.postgres.sql("gateway", "SELECT count(*) FROM api_keys WHERE name = 'revoked' AND revoked_at IS NULL");
-    assert_eq!(alive.unwrap(), "1", "the dump has it in force");
+    assert_eq!(alive.unwrap(), "1", "the key is active in the dump");
     let refused = ask(&revoked).await;
     assert_eq!((refused.status, refused.error_code().as_str()), (401, "invalid_api_key"));
     assert_eq!(ask(&app.client).await.status, 200);

@@ -211,12 +211,12 @@ async fn a_permanently_dead_node_loses_no_file_and_its_requests_are_retried_once
         );
     }
     // The file is replicated to a second live node again.
-    let mended = async {
+    let recovered = async {
         while holders(&cluster) < 3 {
             sleep(Duration::from_millis(200)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(45), mended).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(45), recovered).await.unwrap();
     cluster.restart(victim + 1).await.unwrap();
     until(async || booked(&cluster.clients[0], "test").await == 202).await;
 }

@@ -68,9 +68,9 @@ async fn tools_reasoning_images_and_cache_markers_arrive_unchanged() {
     let clouds = Clouds::start().await;
     let app = clouds.gateway(ALL, &REGION).await;
     // The request is large enough to be serialized before it requests capacity.
-    let picture = json!({ "type": "image", "source": { "type": "base64", "media_type": "image/png", "data": "AAAA".repeat(100_000) } });
+    let image = json!({ "type": "image", "source": { "type": "base64", "media_type": "image/png", "data": "AAAA".repeat(100_000) } });
     let turns = json!([
-        { "role": "user", "content": [picture, { "type": "text", "text": "what is it", "cache_control": { "type": "ephemeral" } }] },
+        { "role": "user", "content": [image, { "type": "text", "text": "what is it", "cache_control": { "type": "ephemeral" } }] },
         { "role": "assistant", "content": [
             { "type": "thinking", "thinking": "hm", "signature": "c2VhbA==" }, { "type": "tool_use", "id": "toolu_1", "name": "look", "input": {} },
         ] },

@@ -14,7 +14,7 @@ pub(super) struct Fault {
     pub(super) named: (&'static str, &'static str),
     /// Other kinds of findings that may correctly be reported at the same time.
     pub(super) also: &'static [&'static str],
-    pub(super) mend: Mend,
+    pub(super) fix: Mend,
     /// The number of requests that may fail despite retries.
     pub(super) may_fail: u64,
     pub(super) is_quick: bool,
@@ -32,7 +32,7 @@ const PLAIN: Fault = Fault {
     strike: |_| Box::pin(async {}),
     named: ("", ""),
     also: &[],
-    mend: Mend::Typed(&[]),
+    fix: Mend::Typed(&[]),
     may_fail: 0,
     is_quick: false,
 };
@@ -76,7 +76,7 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("node_down", "does not respond"),
         also: GONE,
-        mend: Mend::By(start_again),
+        fix: Mend::By(start_again),
         is_quick: true,
         ..PLAIN
     },
@@ -90,7 +90,7 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("node_down", "does not respond"),
         also: GONE,
-        mend: Mend::By(start_again),
+        fix: Mend::By(start_again),
         ..PLAIN
     },
     Fault {
@@ -103,7 +103,7 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("not_ready", "Node 3 is not ready"),
         also: &["peers_unreachable", "node_down", "node_unreachable", "no_majority"],
-        mend: Mend::By(|site| {
+        fix: Mend::By(|site| {
             Box::pin(async {
                 // Restart both nodes concurrently, because each waits for the other before it becomes ready.
                 let (first, rest) = site.cluster.nodes.split_at_mut(1);
@@ -130,7 +130,7 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("stood_still", "stalled for"),
         also: GONE,
-        mend: Mend::By(|_| Box::pin(async {})),
+        fix: Mend::By(|_| Box::pin(async {})),
         // Requests that the paused node had already started may fail.
         may_fail: 10,
         ..PLAIN
@@ -145,14 +145,14 @@ pub(super) const FAULTS: &[Fault] = &[
         },
         named: ("node_cut_off", "is running"),
         also: &["peers_unreachable", "not_ready", "no_majority"],
-        mend: Mend::By(|site| Box::pin(async { site.cluster.isolate(site.struck, false) })),
+        fix: Mend::By(|site| Box::pin(async { site.cluster.isolate(site.struck, false) })),
         ..PLAIN
     },
     Fault {
         name: "PostgreSQL dies",
         strike: |site| Box::pin(async { site.postgres.kill().unwrap() }),
         named: ("database_down", "Start the database"),
-        mend: Mend::By(|site| Box::pin(async { site.postgres.restart().unwrap() })),
+        fix: Mend::By(|site| Box::pin(async { site.postgres.restart().unwrap() })),
         is_quick: true,
         ..PLAIN
     },
@@ -160,14 +160,14 @@ pub(super) const FAULTS: &[Fault] = &[
         name: "PostgreSQL hangs",
         strike: |site| Box::pin(async { site.postgres.pause().unwrap() }),
         named: ("database_down", "is not responding"),
-        mend: Mend::By(|site| Box::pin(async { site.postgres.resume().unwrap() })),
+        fix: Mend::By(|site| Box::pin(async { site.postgres.resume().unwrap() })),
         ..PLAIN
     },
     Fault {
         name: "Redis dies",
         strike: |site| Box::pin(async { site.redis.kill().unwrap() }),
         named: ("redis_down", "Start Redis"),
-        mend: Mend::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
+        fix: Mend::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
         ..PLAIN
     },
     Fault {
@@ -183,14 +183,14 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("redis_down", "maxmemory"),
-        mend: Mend::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
+        fix: Mend::By(|site| Box::pin(async { site.redis.restart().unwrap() })),
         ..PLAIN
     },
     Fault {
         name: "a provider answers 503",
         strike: |site| Box::pin(async { provider(site, Reply::status(503)) }),
         named: ("provider_down", "HTTP status 503"),
-        mend: Mend::By(provider_is_well),
+        fix: Mend::By(provider_is_well),
         is_quick: true,
         ..PLAIN
     },
@@ -198,7 +198,7 @@ pub(super) const FAULTS: &[Fault] = &[
         name: "a provider refuses the gateway's key",
         strike: |site| Box::pin(async { provider(site, Reply::status(401)) }),
         named: ("provider_down", "gateway model target key set sick"),
-        mend: Mend::By(provider_is_well),
+        fix: Mend::By(provider_is_well),
         ..PLAIN
     },
     Fault {
@@ -212,7 +212,7 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("provider_silent", "\"sick\" accepts requests but has not responded"),
-        mend: Mend::By(provider_is_well),
+        fix: Mend::By(provider_is_well),
         ..PLAIN
     },
     Fault {
@@ -226,7 +226,7 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("provider_slow", "\"sick\" takes"),
-        mend: Mend::By(provider_is_well),
+        fix: Mend::By(provider_is_well),
         ..PLAIN
     },
     Fault {
@@ -248,7 +248,7 @@ pub(super) const FAULTS: &[Fault] = &[
             "capacity_full",
             "its request rate limit has been reached; Raise the limit with `gateway model limits update slim",
         ),
-        mend: Mend::Typed(&[("N", "1000")]),
+        fix: Mend::Typed(&[("N", "1000")]),
         ..PLAIN
     },
     Fault {
@@ -262,7 +262,7 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("limit_reached", "team:core has reached a rate limit"),
-        mend: Mend::By(|site| Box::pin(async { site.stop_asking() })),
+        fix: Mend::By(|site| Box::pin(async { site.stop_asking() })),
         ..PLAIN
     },
     Fault {
@@ -274,14 +274,14 @@ pub(super) const FAULTS: &[Fault] = &[
             })
         },
         named: ("client_loops", "key:looping keeps sending requests that are rejected"),
-        mend: Mend::By(|site| Box::pin(async { site.stop_asking() })),
+        fix: Mend::By(|site| Box::pin(async { site.stop_asking() })),
         ..PLAIN
     },
     Fault {
         name: "a node's clock is an hour ahead",
         strike: |site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::from_secs(3_600)).unwrap() }),
         named: ("clock_off", "Node 3"),
-        mend: Mend::By(|site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::ZERO).unwrap() })),
+        fix: Mend::By(|site| Box::pin(async { site.clock.as_ref().unwrap().set_ahead(Duration::ZERO).unwrap() })),
         ..PLAIN
     },
     Fault {
@@ -302,7 +302,7 @@ pub(super) const FAULTS: &[Fault] = &[
             "no_majority",
             "node_refused",
         ],
-        mend: Mend::By(|site| {
+        fix: Mend::By(|site| {
             Box::pin(async {
                 let authority = site.cluster.authority().unwrap();
                 let dir = site.cluster.dir().join("tls2");

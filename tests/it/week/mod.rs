@@ -81,8 +81,8 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<Line, String> {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    let mended = clock::boot_us();
-    match (&fault.mend, &said) {
+    let fixed_us = clock::boot_us();
+    match (&fault.fix, &said) {
         (Mend::By(work), _) => work(site).await,
         (Mend::Typed(value), Some(finding)) => match command_in(&finding.next, value) {
             Some(words) => site.gateway(&words).await?,
@@ -97,13 +97,13 @@ async fn strike(site: &mut Site, fault: &Fault) -> Result<Line, String> {
         if left.is_empty() {
             break;
         }
-        if clock::since(mended) > OVER_WITHIN {
-            return Err(format!("goes on after it was mended: {left:?}"));
+        if clock::since(fixed_us) > OVER_WITHIN {
+            return Err(format!("persists after the fix: {left:?}"));
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     site.stop_asking();
-    let over_after = clock::since(mended);
+    let over_after = clock::since(fixed_us);
     let all = site.traffic.begun() - first;
     let (failed, why) = site.traffic.failed_since(first).await;
     if failed > fault.may_fail {

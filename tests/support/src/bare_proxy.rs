@@ -19,7 +19,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Command {
     /// The server, as HOST:PORT.
     upstream: String,
-    /// Where the address is written at which it listens.
+    /// The file that the listen address is written to.
     #[arg(long)]
     address_file: PathBuf,
 }

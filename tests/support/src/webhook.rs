@@ -78,7 +78,7 @@ impl Told {
     async fn serve(&self, mut stream: TcpStream) -> anyhow::Result<()> {
         let mut bytes = Vec::new();
         let call = loop {
-            anyhow::ensure!(stream.read_buf(&mut bytes).await? > 0, "the caller broke off");
+            anyhow::ensure!(stream.read_buf(&mut bytes).await? > 0, "the client disconnected");
             if let Some(call) = read(&bytes)? {
                 break call;
             }
