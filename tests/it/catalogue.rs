@@ -56,6 +56,7 @@ async fn a_client_that_honors_retry_after_on_a_full_queue_is_served() {
     assert_told_to_wait(&refused);
     let told = Duration::from_millis(refused.header("retry-after-ms").parse().unwrap());
     assert!((2 * EACH..=8 * EACH).contains(&told), "one runs and four wait, of {EACH:?} each: told {told:?}");
+    // Wait for the advertised retry delay.
     tokio::time::sleep(told.saturating_sub(clock::since(began_us))).await;
     let back = app.client.chat(&sized("m", "back", 100)).await.unwrap();
     assert_eq!(back.status, 200, "{}", back.json());

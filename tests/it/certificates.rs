@@ -148,6 +148,7 @@ async fn certificates_are_renewed_one_node_at_a_time_while_all_requests_are_serv
             std::fs::copy(dir.join("node-1.pem"), &files.cert).unwrap();
             let refusals = || cluster.nodes[0].log().matches("the new certificates are invalid").count();
             until(async || refusals() > 0).await;
+            // Check that the error is not logged again.
             tokio::time::sleep(Duration::from_millis(1_500)).await;
             assert_eq!(refusals(), 1, "{}", cluster.nodes[0].log());
             assert!(ends_within(client, MONTH).await, "the previous certificate is still in use");

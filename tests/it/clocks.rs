@@ -85,6 +85,7 @@ async fn a_node_that_starts_with_a_wrong_clock_uses_its_peers_time() {
 async fn a_paused_process_reports_the_pause_duration() {
     let app = app().pool("m", |pool| pool).start().await.unwrap();
     app.gateway.pause().unwrap();
+    // This is the pause that the process must report.
     tokio::time::sleep(Duration::from_secs(4)).await;
     app.gateway.resume().unwrap();
     until(async || app.gateway.log().contains("this process stalled for")).await;

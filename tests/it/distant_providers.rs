@@ -141,6 +141,7 @@ async fn a_connection_outlives_the_client_that_caused_it_to_open() {
     let abandoned = begin(&app.client, sized("m", "abandoned", 50), &[]);
     until(async || provider.link.connections_opened() == 1).await;
     abandoned.abort();
+    // Allow time for the handshake to complete over the slow link.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_all_succeed(start_requests(&app.client, 1, Duration::ZERO).await).await;
     assert_eq!(provider.link.connections_opened(), 1);

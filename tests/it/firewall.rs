@@ -317,6 +317,7 @@ async fn a_rule_applies_to_the_callers_it_is_set_for() {
 async fn filter_latency_counts_toward_the_admission_time() {
     let app = start().await;
     let (url, _) = guardrail(|_| {
+        // Simulate a slow guardrail.
         std::thread::sleep(std::time::Duration::from_millis(300));
         json!({"action": "NONE"})
     })

@@ -19,6 +19,7 @@ async fn the_header_timeout_starts_with_the_first_byte_of_each_request() {
     let app = app().pool("m", |pool| pool).set("http.header_read_timeout_ms", 500).start().await.unwrap();
     let mut connection = RawConn::open(app.gateway.address()).await.unwrap();
     assert!(is_served(&mut connection).await);
+    // Stay idle for longer than the header read timeout.
     sleep(Duration::from_millis(1_200)).await;
     assert!(is_served(&mut connection).await);
 

@@ -140,7 +140,8 @@ pub(crate) async fn settled(market: &MarketplaceProcess, key: &str, answers: usi
 #[tokio::test]
 async fn a_response_is_bought_from_the_cheapest_seller_billed_correctly_and_kept_private() {
     let market = market().await;
-    let (costly, cheap) = tokio::join!(Seller::start(&market, "dear", 12.0, 8), Seller::start(&market, "cheap", 8.0, 8));
+    let (costly, cheap) =
+        tokio::join!(Seller::start(&market, "dear", 12.0, 8), Seller::start(&market, "cheap", 8.0, 8));
     let exact = Reply::tokens(500).prompt_tokens(1_000);
     [&costly, &cheap].into_iter().for_each(|seller| seller.upstream.set(exact.clone()));
     let [_, key] = market.account("buyer", 1_000.0).await.unwrap();
@@ -222,6 +223,7 @@ async fn nothing_is_sent_without_consent_and_withdrawing_consent_stops_it() {
     let run = async |args: &[&str]| gateway(&app.gateway, &[&["marketplace"], args].concat()).await;
     run(&["allow", "key:test"]).await;
     assert_eq!(app.client.chat(&asks("x")).await.unwrap().status, 503);
+    // Check that nothing is sent during this time.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(recorder.sent(), "", "P3-PRIV-001: with defaults nothing is called");
 

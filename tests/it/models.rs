@@ -346,6 +346,7 @@ async fn every_response_matches_a_state_within_a_second_of_the_change() {
         let each_ms = (clock::boot_us() - began) / 1_000 / MODELS as u64;
         crate::rig::report(&format!("a change takes {each_ms} ms while node {} dies and comes back", down + 1));
     }
+    // Keep the traffic running after the last change.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     stop.store(true, Ordering::Relaxed);
     while let Some(ended) = callers.join_next().await {

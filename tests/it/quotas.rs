@@ -158,6 +158,7 @@ async fn a_rejecting_quota_is_reported_as_exhausted_despite_a_small_remainder() 
     let calls = tokio::time::timeout(PATIENCE, hook.called(1)).await.unwrap();
     let told: Value = serde_json::from_slice(&calls[0].body).unwrap();
     assert_eq!((&told["percent"], &told["used"], &told["limit"]), (&json!(100), &json!(700), &json!(1_000)));
+    // Check that no second alert follows.
     tokio::time::sleep(std::time::Duration::from_millis(300)).await;
     assert_eq!(hook.calls().len(), 1);
 }
@@ -218,6 +219,7 @@ async fn a_temporary_increase_expires_and_never_undoes_later_changes() {
     // A limit that was set while the extra budget was active is kept.
     give("50", &soon(2)).await;
     done(&app, &["quota", "set", "key:app", "--budget-usd", "7"]).await;
+    // Let the extra budget expire, to check that the limit does not change.
     tokio::time::sleep(std::time::Duration::from_secs(4)).await;
     assert_eq!(limit().await, 7_000_000_000_u64);
     let refused = crate::command::said(

@@ -262,6 +262,7 @@ async fn a_request_triggers_scale_from_zero_and_waits_with_pings() {
             b"\x0a\x1c\x0a\x0freplicas-wanted\x10\x01\x19\0\0\0\0\0\0\xf0\x3f"
         );
     }
+    // Check that the response does not start during this time.
     tokio::time::sleep(std::time::Duration::from_millis(600)).await;
     assert!(!head.is_finished(), "nothing starts yet, so that it may still get a refusal with its status");
 

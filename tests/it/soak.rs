@@ -116,6 +116,7 @@ async fn node_resource_usage_stays_flat_over_a_busy_month() {
                 cluster.clients[1].admin(reqwest::Method::DELETE, &format!("/keys/{name}"), None).await.unwrap();
             assert!(day <= 10 || revoked.0 < 300, "{name} {old}: {revoked:?}");
         }
+        // Let the load run for the configured time.
         tokio::time::sleep(lasts).await;
         callers.shutdown().await;
         let took = std::mem::take(&mut *took.lock().unwrap());

@@ -94,6 +94,7 @@ async fn a_node_stopping_under_load_responds_on_every_accepted_connection() {
     let key = gateway.key().unwrap();
     let client = || GatewayClient::new(&gateway.base_url(), &key, "");
     let callers: Vec<_> = (0..CALLERS).map(|_| tokio::spawn(until_refused(client()))).collect();
+    // Let the load run before the shutdown.
     tokio::time::sleep(Duration::from_millis(500)).await;
     gateway.sigterm().unwrap();
     assert_eq!(gateway.wait_exit(PATIENCE).await.unwrap().code(), Some(0));

@@ -21,6 +21,7 @@ async fn a_supplier_is_tested_against_its_declared_reference() {
     honest.upstream.set(right);
     greedy.upstream.set(Reply::tokens(30).prompt_tokens(150));
     let trials = async |seller: &Seller| of(&market, seller).await["trials"].clone();
+    // Check that no trial runs during this time.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(trials(&honest).await, Value::Null, "nobody pays for trials yet");
 

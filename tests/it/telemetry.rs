@@ -15,6 +15,7 @@ async fn p3_priv_001_no_telemetry_is_sent_by_default_or_without_consent() {
         assert_eq!(app.client.chat(&sized("m", "x", 50)).await.unwrap().status, 200);
         let shown = gateway(&app.gateway, &["telemetry", "show"]).await;
         assert!(said(&shown).starts_with("Telemetry is off: "), "{}", said(&shown));
+        // Check that nothing is sent during this time.
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
     assert_eq!(hook.calls().len(), 0);
@@ -42,6 +43,7 @@ async fn an_opted_in_cluster_sends_one_report_that_matches_the_preview() {
     let first = cluster.leader().await.unwrap();
     cluster.nodes[first - 1].kill9().await.unwrap();
     cluster.leader().await.unwrap();
+    // Check that the new leader does not send a second report.
     tokio::time::sleep(Duration::from_secs(7)).await;
     assert_eq!(hook.calls().len(), 1);
 }

@@ -182,6 +182,7 @@ async fn three_nodes_switch_at_one_index_when_two_clocks_agree_even_after_leader
     }
     wall.set_ahead(5 * HOUR).unwrap();
     wrong.set_ahead(5 * HOUR).unwrap();
+    // Check that the limit does not change during this time.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(rpm(&cluster.clients[0]).await, 600);
     cluster.restart(2).await.unwrap();

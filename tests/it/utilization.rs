@@ -38,6 +38,7 @@ async fn charged_percent(burst_seconds: u32) -> u64 {
         .collect();
     let from_us = began_us + 12_000_000;
     let to_us = began_us + 30_000_000;
+    // Run the load until the measurement window ends.
     tokio::time::sleep(Duration::from_micros(to_us.saturating_sub(clock::boot_us()))).await;
     clients.iter().for_each(tokio::task::JoinHandle::abort);
     let charged: i64 = app

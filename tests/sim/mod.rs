@@ -119,7 +119,15 @@ fn limits_stop_refilling_after_a_restart_when_timestamps_do_not_advance() {
 
 fn useful(nodes: usize, seed: u64, rules: Rules) -> Setup {
     let election_faults = Faults { elections: true, ..Faults::default() };
-    Setup { nodes, rules, faults: election_faults, saturated: true, useful: true, busy_us: 65_000_000, ..Setup::new(seed) }
+    Setup {
+        nodes,
+        rules,
+        faults: election_faults,
+        saturated: true,
+        useful: true,
+        busy_us: 65_000_000,
+        ..Setup::new(seed)
+    }
 }
 
 #[test]

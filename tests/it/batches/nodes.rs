@@ -89,6 +89,7 @@ async fn kill(cluster: &mut Cluster, people: &People, count: usize) {
     let leader = cluster.leader().await.unwrap();
     let victim = if count.is_multiple_of(2) { leader } else { leader % 3 + 1 };
     cluster.nodes[victim - 1].kill9().await.unwrap();
+    // Keep the node down for a while under load.
     sleep(Duration::from_secs(2)).await;
     cluster.restart(victim).await.unwrap();
     people.clients.lock().unwrap().clone_from(&cluster.clients);
@@ -237,6 +238,7 @@ async fn a_line_lost_twice_fails_and_a_graceful_stop_loses_none() {
     let batch = create(&app.client, &lines(20)).await;
     app.upstream.arrived(3).await;
     app.gateway.sigterm().unwrap();
+    // Allow time for the batch runner to stop before the running lines complete.
     sleep(Duration::from_millis(300)).await;
     app.upstream.open();
     app.gateway.wait_exit(crate::rig::PATIENCE).await.unwrap();
@@ -287,6 +289,7 @@ async fn the_forecast_uses_past_weeks_and_a_database_failure_costs_no_attempt() 
     app.upstream.open();
     assert_eq!(call(&app.client, Method::GET, &batch).await.status, 503);
     assert_eq!(app.client.chat(&sized("m", "person", 50)).await.unwrap().status, 200);
+    // Let the database outage last while the running lines complete.
     sleep(Duration::from_secs(6)).await;
     server.restart().unwrap();
     let batch = ended(&app.client, &batch).await;

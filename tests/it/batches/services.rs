@@ -112,6 +112,7 @@ async fn provider_results_of_a_cancelled_batch_are_charged_and_returned() {
     provider.upstream.in_flight(4).await;
     call(&app.client, Method::POST, &format!("{batch}/cancel")).await;
     until(async || batches_at(&provider).await[0]["status"] == "cancelling").await;
+    // Allow time for the provider's batch runner to notice the cancellation.
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     provider.upstream.open();
     let batch = ended(&app.client, &batch).await;

@@ -127,6 +127,7 @@ async fn respond(State(provider): State<Provider>, uri: Uri, Json(request): Json
     };
     provider.bills.lock().unwrap().push(bill);
     *provider.last_request.lock().unwrap() = request.clone();
+    // Simulate provider latency.
     tokio::time::sleep(Duration::from_millis(script.delay_ms)).await;
     if request["stream"] != true {
         return Json(body).into_response();

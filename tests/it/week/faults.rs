@@ -124,6 +124,7 @@ pub(super) const FAULTS: &[Fault] = &[
             Box::pin(async {
                 site.struck = site.cluster.leader().await.unwrap() % 3 + 1;
                 site.cluster.nodes[site.struck - 1].pause().unwrap();
+                // This is the duration of the stall.
                 tokio::time::sleep(Duration::from_secs(15)).await;
                 site.cluster.nodes[site.struck - 1].resume().unwrap();
             })
@@ -207,6 +208,7 @@ pub(super) const FAULTS: &[Fault] = &[
             Box::pin(async {
                 let client = site.client.clone();
                 site.ask_for(&client, "sick", 6);
+                // Run healthy traffic before the fault.
                 tokio::time::sleep(Duration::from_secs(2)).await;
                 provider(site, Reply::hang());
             })
@@ -221,6 +223,7 @@ pub(super) const FAULTS: &[Fault] = &[
             Box::pin(async {
                 let client = site.client.clone();
                 site.ask_for(&client, "sick", 10);
+                // Establish a latency baseline before the fault.
                 tokio::time::sleep(Duration::from_secs(10)).await;
                 provider(site, Reply::tokens(5).head_delay(Duration::from_secs(4)));
             })
