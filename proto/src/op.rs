@@ -344,10 +344,9 @@ impl TryFrom<pb::Op> for Op {
                     rest_us: op.rest_us,
                 },
             },
-            Kind::TimeRules(op) => Op::TimeRules {
-                change: required(op.change, "the change of rules by time")?.try_into()?,
-                by: op.by.into(),
-            },
+            Kind::TimeRules(op) => {
+                Op::TimeRules { change: required(op.change, "the schedule change")?.try_into()?, by: op.by.into() }
+            }
         })
     }
 }

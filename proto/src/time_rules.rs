@@ -84,11 +84,11 @@ impl From<&(TimedSubject, TimedValue)> for pb::TimedSetting {
 
 fn setting(setting: pb::TimedSetting) -> Result<(TimedSubject, TimedValue), DecodeError> {
     let pb::TimedSetting { of, kind, rate, amount } = setting;
-    let kind = required(kind, "what a rule by time sets")?.try_into()?;
+    let kind = required(kind, "the kind of a scheduled setting")?.try_into()?;
     let is_rate =
         matches!(kind, TimedKind::Requests | TimedKind::Tokens | TimedKind::InputTokens | TimedKind::OutputTokens);
     if if is_rate { amount.is_some() } else { rate.is_some() } {
-        return Err(malformed("a rule by time sets a value of another kind"));
+        return Err(malformed("a schedule sets a value of another kind"));
     }
     let value = match kind {
         TimedKind::Requests => TimedValue::Requests(rate.map(Into::into)),
@@ -100,12 +100,12 @@ fn setting(setting: pb::TimedSetting) -> Result<(TimedSubject, TimedValue), Deco
         TimedKind::Weight => TimedValue::Weight(small(amount)?),
         TimedKind::Priority => TimedValue::Priority(small(amount)?),
     };
-    Ok((required(of, "what a rule by time sets something of")?.try_into()?, value))
+    Ok((required(of, "the subject of a scheduled setting")?.try_into()?, value))
 }
 
 fn small<T: TryFrom<u64>>(amount: Option<u64>) -> Result<T, DecodeError> {
     let amount = amount.and_then(|amount| T::try_from(amount).ok());
-    amount.ok_or_else(|| malformed("a weight or a priority of a rule by time is missing or too large"))
+    amount.ok_or_else(|| malformed("a weight or a priority of a schedule is missing or too large"))
 }
 
 impl From<&TimedSubject> for pb::TimedSubject {
@@ -123,7 +123,7 @@ impl TryFrom<pb::TimedSubject> for TimedSubject {
     type Error = DecodeError;
 
     fn try_from(of: pb::TimedSubject) -> Result<Self, DecodeError> {
-        Ok(match required(of.subject, "what a rule by time sets something of")? {
+        Ok(match required(of.subject, "the subject of a scheduled setting")? {
             Subject::Pool(name) => Self::Pool(name.into()),
             Subject::Tenant(scope) => Self::Tenant(scope.try_into()?),
             Subject::Tier(name) => Self::Tier(name.into()),
