@@ -2,8 +2,9 @@
 //!
 //! All operations use `std::fs` and therefore go through libc, where the power-loss test records them.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use base::atomic_file::{AtomicFile, Durability};
+use std::fs::File;
+use std::io;
 use std::path::Path;
 
 /// Writes a file atomically, so that it has either the complete old or the complete new content after a crash.
@@ -12,14 +13,7 @@ use std::path::Path;
 /// Returns an error if a file system operation fails. The old content is intact unless only the final directory sync
 /// failed.
 pub(crate) fn write_atomic(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let mut file = File::create(&temporary)?;
-    for part in parts {
-        file.write_all(part)?;
-    }
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    sync_dir(parent(path))
+    AtomicFile::new(path, Durability::SyncFileAndDirectory).write_parts(parts)
 }
 
 /// Syncs a directory to make its entries durable.

@@ -1,8 +1,8 @@
 //! Creates the node's data directory, locks it against other processes, and writes small private files to it.
 
 use anyhow::{Context, bail};
+use base::atomic_file::{AtomicFile, Durability};
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
-use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -90,14 +90,10 @@ impl DataDir {
 ///
 /// Returns an error if a file system operation fails. The error includes the file name.
 pub(super) fn write_private(path: &Path, text: &str) -> anyhow::Result<()> {
-    let temporary = path.with_extension("tmp");
-    let write = || -> std::io::Result<()> {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)
-    };
-    write().with_context(|| format!("failed to write {}", path.display()))
+    AtomicFile::new(path, Durability::SyncFile)
+        .mode(0o600)
+        .write(text)
+        .with_context(|| format!("failed to write {}", path.display()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The `ready.json` file in the data directory, which exists while the node is serving and contains its address.
 
 use anyhow::Context;
+use base::atomic_file::{AtomicFile, Durability};
 use serde::Serialize;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -35,12 +36,9 @@ impl Ready {
     pub(super) fn write(data_dir: &Path, address: SocketAddr, node_id: u64) -> anyhow::Result<Self> {
         let path = data_dir.join("ready.json");
         let content = Content { address, node_id, pid: std::process::id(), version: env!("CARGO_PKG_VERSION") };
-        let temporary = data_dir.join("ready.tmp");
-        let write = || -> std::io::Result<()> {
-            std::fs::write(&temporary, serde_json::to_vec(&content)?)?;
-            std::fs::rename(&temporary, &path)
-        };
-        write().with_context(|| format!("failed to write {}", path.display()))?;
+        AtomicFile::new(&path, Durability::Unsynced)
+            .write(serde_json::to_vec(&content)?)
+            .with_context(|| format!("failed to write {}", path.display()))?;
         Ok(Self { path })
     }
 

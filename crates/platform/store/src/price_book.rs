@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::identity::{Identity, StoreError};
 use crate::prices::{Price, Prices};
 use crate::served_models::ServedModel;
+use base::atomic_file::{AtomicFile, Durability};
 use futures_util::future::BoxFuture;
 use jobs::{Job, Schedule, blocking};
 use prometheus::{IntGauge, Registry};
@@ -257,9 +258,8 @@ fn load(file: &Path) -> io::Result<Stored> {
 }
 
 fn save(file: &Path, stored: &Stored) -> io::Result<()> {
-    let new = file.with_extension("new");
-    fs::write(&new, serde_json::to_vec(stored)?)?;
-    fs::rename(new, file)
+    let json = serde_json::to_vec(stored)?;
+    AtomicFile::new(file, Durability::Unsynced).temporary_path(file.with_extension("new")).write(json)
 }
 
 #[cfg(test)]

@@ -1,9 +1,8 @@
 //! Files that only their owner can read, for data that must stay out of the log and the database.
 
 use crate::encryption;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use base::atomic_file::{AtomicFile, Durability};
+use std::io;
 use std::path::Path;
 
 /// Returns the context to which a file's encryption is bound: the file name without its directory.
@@ -14,17 +13,7 @@ fn place(path: &Path) -> String {
 /// Writes a file atomically, encrypted if this process has an encryption key. After a crash, either the old or the new
 /// file exists in full.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(&encryption::sealed(&place(path), bytes))?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(folder)?.sync_all()
+    AtomicFile::new(path, Durability::SyncFileAndDirectory).mode(0o600).write(encryption::sealed(&place(path), bytes))
 }
 
 /// Reads and decrypts a file. Returns `None` if the file does not exist.

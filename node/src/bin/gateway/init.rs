@@ -6,14 +6,13 @@ use super::Context;
 use super::client::Call;
 use super::failure::Failure;
 use admin::ClusterStatus;
+use base::atomic_file::{AtomicFile, Durability};
 use clap::Args;
 use node::config::{self, Sources};
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt::Write as _;
-use std::fs::OpenOptions;
 use std::io::{Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 /// The number of random bytes in an admin key.
@@ -284,9 +283,5 @@ fn write(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
     if let Some(dir) = path.parent() {
         std::fs::create_dir_all(dir)?;
     }
-    let temporary = path.with_extension("tmp");
-    let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(temporary, path)
+    AtomicFile::new(path, Durability::SyncFile).mode(mode).write(text)
 }

@@ -10,7 +10,7 @@ use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::fs::OpenOptions;
@@ -131,18 +131,15 @@ impl LoginArgs {
                 Err(Failure::Refused("Sign-in timed out after 15 minutes. Run `gateway login` again.".to_owned()))
             })?
         };
-        let asked = |name: &str| {
-            let query = answer.split_once('?').map_or(answer.as_str(), |(_, query)| query);
-            let found = query.split('&').filter_map(|pair| pair.split_once('=')).find(|(known, _)| *known == name)?;
-            Some(percent_decode_str(&found.1.replace('+', " ")).decode_utf8_lossy().into_owned())
-        };
-        if asked("state").as_deref() != Some(&*state) {
+        let query = answer.split_once('?').map_or(answer.as_str(), |(_, query)| query);
+        let parameter = |name: &str| base::query::get(query, name).map(String::from);
+        if parameter("state").as_deref() != Some(&*state) {
             return Err(Failure::Refused(
                 "The browser's response does not match this sign-in attempt. Run `gateway login` again.".to_owned(),
             ));
         }
-        let code = asked("code").ok_or_else(|| {
-            let why = asked("error_description").or_else(|| asked("error")).unwrap_or_default();
+        let code = parameter("code").ok_or_else(|| {
+            let why = parameter("error_description").or_else(|| parameter("error")).unwrap_or_default();
             Failure::NotAllowed(format!(
                 "Identity provider \"{}\" rejected the sign-in: {}.",
                 text("name"),

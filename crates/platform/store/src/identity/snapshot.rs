@@ -6,8 +6,9 @@
 
 use super::record::Record;
 use super::secret::KeyHash;
-use std::fs::{self, File};
-use std::io::{self, Write};
+use base::atomic_file::{AtomicFile, Durability};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -137,15 +138,9 @@ impl Builder {
         }
         drop(unsorted);
         let crc = crc32fast::hash(&bytes).to_le_bytes();
-        let temp = path.with_extension("new");
-        let mut file = File::create(&temp)?;
-        file.write_all(&bytes)?;
-        file.write_all(&crc)?;
-        file.sync_all()?;
-        fs::rename(&temp, path)?;
-        if let Some(folder) = path.parent() {
-            File::open(folder)?.sync_all()?;
-        }
+        AtomicFile::new(path, Durability::SyncFileAndDirectory)
+            .temporary_path(path.with_extension("new"))
+            .write_parts(&[&bytes, &crc])?;
         Ok(Snapshot { bytes, offsets, taken_wall_us: taken_wall_us.into() })
     }
 }

@@ -5,6 +5,7 @@
 //! it.
 
 use super::segment::Position;
+use base::atomic_file::{AtomicFile, Durability};
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -32,8 +33,8 @@ pub(super) fn load(dir: &Path) -> Position {
 /// Saves the position atomically.
 pub(super) fn save(dir: &Path, at: Position) -> io::Result<()> {
     let place = format!("{} {}", at.segment, at.offset);
-    fs::write(dir.join(NEW_NAME), format!("{place} {:08x}\n", crc32fast::hash(place.as_bytes())))?;
-    fs::rename(dir.join(NEW_NAME), dir.join(NAME))
+    let line = format!("{place} {:08x}\n", crc32fast::hash(place.as_bytes()));
+    AtomicFile::new(&dir.join(NAME), Durability::Unsynced).temporary_path(dir.join(NEW_NAME)).write(line)
 }
 
 /// Deletes the saved position when a new journal is created.

@@ -5,12 +5,10 @@ use crate::client::Call;
 use crate::failure::Failure;
 use crate::output::pairs;
 use admin::{KEPT_ROWS, SETTING_FILES};
+use base::atomic_file::{AtomicFile, Durability};
 use raft::recovery::NewGroup;
 use raft::{Backup, Machine, Replica};
 use serde::Serialize;
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 use store::encryption;
@@ -161,15 +159,9 @@ pub(super) async fn backup(context: &Context, file: &Path, passphrase_file: Opti
         Some(passphrase) => encryption::with_passphrase(passphrase, &bytes),
         None => bytes.to_vec(),
     };
-    write(file, &bytes).map_err(|error| Failure::file("write", file, &error))?;
+    AtomicFile::new(file, Durability::SyncFile)
+        .mode(0o600)
+        .write(bytes)
+        .map_err(|error| Failure::file("write", file, &error))?;
     context.output.show(&shown, Shown::text)
-}
-
-/// Atomically writes a file that only its owner can access.
-fn write(file: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let temporary = file.with_extension("tmp");
-    let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    out.write_all(bytes)?;
-    out.sync_all()?;
-    std::fs::rename(temporary, file)
 }
