@@ -93,7 +93,7 @@ struct Inner {
     leadership: watch::Receiver<Leadership>,
     closing: Arc<AtomicBool>,
     store: crate::store::CloseNotice,
-    lock: std::sync::Mutex<Option<File>>,
+    lock: parking_lot::Mutex<Option<File>>,
     dial: Dial,
     peer_service: Arc<PeerService>,
     /// The address that the peer listener is bound to.
@@ -224,7 +224,7 @@ impl Participant {
             let leadership = watcher::start(jobs, raft.clone(), settings.node_id, fault.clone(), closing.clone());
             let heartbeat = Duration::from_millis(settings.heartbeat_ms);
             jobs.critical("raft-heartbeats", heartbeats::send(raft.clone(), leadership.clone(), heartbeat));
-            let lock = std::sync::Mutex::new(Some(opened.lock));
+            let lock = parking_lot::Mutex::new(Some(opened.lock));
             let peer_service = Arc::new(PeerService {
                 pass,
                 raft: raft.clone(),
@@ -553,7 +553,7 @@ impl Participant {
             if !self.inner.store.closed(CLOSING).await {
                 tracing::warn!("the Raft log is still being read after shutdown");
             }
-            self.inner.lock.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
+            self.inner.lock.lock().take();
         })
     }
 

@@ -8,10 +8,11 @@ use crate::disk;
 use base::clock;
 use jobs::{Job, Jobs, Reporter};
 use ledger::time::{Boot, Learned, LedgerClock, Stamp};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 const FILE: &str = "clock";
@@ -58,9 +59,9 @@ impl LedgerTime {
         time
     }
 
-    /// Calls `work` with the locked clock. Lock poisoning is ignored, because a panic leaves the clock consistent.
+    /// Calls `work` with the locked clock.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T {
-        work(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        work(&mut self.0.lock())
     }
 }
 

@@ -5,10 +5,11 @@
 //!
 //! The list is saved in a file next to the store. Each entry is a cluster ID followed by `now` or `silent`.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use crate::disk;
 
@@ -57,11 +58,11 @@ impl ReplacedClusters {
     }
 
     pub(crate) fn all(&self) -> Vec<([u8; 16], ReplacementStatus)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|(&id, &over)| (id, over)).collect()
+        self.0.lock().iter().map(|(&id, &over)| (id, over)).collect()
     }
 
     pub(crate) fn contains(&self, cluster: &[u8; 16]) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(cluster)
+        self.0.lock().contains_key(cluster)
     }
 
     /// Adds clusters to the list, writing the file before updating the map in memory.
@@ -69,7 +70,7 @@ impl ReplacedClusters {
         let all = Self(Arc::new(Mutex::new(self.all().into_iter().chain(more.iter().copied()).collect())));
         if all.all() != self.all() {
             jobs::blocking::in_place(|| disk::write_atomic(&data_dir.join(FILE), &[all.text().as_bytes()]))?;
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = all.all().into_iter().collect();
+            *self.0.lock() = all.all().into_iter().collect();
         }
         Ok(())
     }

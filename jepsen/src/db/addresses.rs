@@ -3,8 +3,8 @@
 //! A run uses either an unclaimed block of 127.0.0.0/8 or an entire private network.
 
 use anyhow::bail;
+use parking_lot::Mutex;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Mutex;
 use tokio::net::TcpListener;
 
 /// The port that is bound on a block's last address to mark the block as claimed.
@@ -83,7 +83,7 @@ impl Home {
 
     /// Releases the address block.
     pub(crate) fn leave(&self) {
-        drop(self.guard.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take());
+        drop(self.guard.lock().take());
     }
 }
 

@@ -3,8 +3,8 @@
 
 use crate::clock;
 use anyhow::ensure;
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 const LOOKS: u32 = 300;
@@ -72,7 +72,7 @@ impl Clocks {
     }
 
     fn change(&self, change: impl FnOnce(&mut Off) -> anyhow::Result<()>) -> anyhow::Result<Off> {
-        let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut now = self.now.lock();
         change(&mut now)?;
         self.write(*now)?;
         Ok(*now)

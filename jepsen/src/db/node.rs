@@ -13,7 +13,6 @@ use rustix::process::Signal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::process::Child;
@@ -55,7 +54,7 @@ pub(crate) struct Node {
     /// The node's member ID in the cluster, which changes when the node is replaced.
     member: AtomicU64,
     /// The gateway build that the node starts with.
-    program: std::sync::Mutex<PathBuf>,
+    program: parking_lot::Mutex<PathBuf>,
     child: Mutex<Option<Child>>,
     /// Whether a fault has exclusive use of this node.
     taken: AtomicBool,
@@ -99,7 +98,7 @@ impl Node {
         };
         let http = home.http(id);
         let peer = home.peer(id);
-        let program = std::sync::Mutex::new(launch.program.clone());
+        let program = parking_lot::Mutex::new(launch.program.clone());
         Ok(Self {
             id,
             http,
@@ -182,12 +181,12 @@ impl Node {
 
     /// Returns the gateway build that the node starts with.
     pub(crate) fn program(&self) -> PathBuf {
-        self.program.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.program.lock().clone()
     }
 
     /// Sets the gateway build for the node's future starts.
     pub(crate) fn install(&self, program: &Path) {
-        program.clone_into(&mut self.program.lock().unwrap_or_else(PoisonError::into_inner));
+        program.clone_into(&mut self.program.lock());
     }
 
     /// Claims the node for one fault. Returns `false` if another fault has already claimed the node.

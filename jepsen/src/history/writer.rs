@@ -3,11 +3,11 @@
 use super::{Call, Event, Folded, Outcome, Phase, What};
 use crate::clock;
 use anyhow::Context;
+use parking_lot::Mutex;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The shared log in which all parts of the harness record their actions and observations.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Recorder {
     /// Records an event with the given timestamp.
     pub(crate) fn note_at(&self, at_us: u64, what: What) {
         let event = Event { at_us, what };
-        let mut guard = self.book();
+        let mut guard = self.book.lock();
         let book = &mut *guard;
         let line = serde_json::to_vec(&event).map_err(std::io::Error::from);
         let written = line.and_then(|line| book.file.write_all(&line).and_then(|()| book.file.write_all(b"\n")));
@@ -97,15 +97,11 @@ impl Recorder {
     /// # Errors
     /// Returns an error if an event could not be written.
     pub(crate) fn finish(&self) -> anyhow::Result<Folded> {
-        let mut book = self.book();
+        let mut book = self.book.lock();
         book.file.flush().context("the history cannot be written")?;
         if let Some(error) = book.broken.take() {
             return Err(error).context("the history cannot be written");
         }
         Ok(Folded::of(&book.events))
-    }
-
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,11 +4,11 @@
 //! Leases do not depend on this comparison, because they use boot clocks.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{Member, MemberStatus, Participant, Role};
 use crate::types::NodeId;
 use base::clock;
+use parking_lot::Mutex;
 
 /// The maximum difference between clocks that are considered to agree. It far exceeds both the network latency between
 /// nodes and the skew between synchronized clocks.
@@ -67,14 +67,14 @@ impl ClockComparison {
 impl Participant {
     /// Returns the offsets of the members' wall clocks from the latest comparison.
     pub fn clocks(&self) -> ClockComparison {
-        self.inner.clocks.state().now.clone()
+        self.inner.clocks.0.lock().now.clone()
     }
 }
 
 impl Clocks {
     /// Returns whether a majority has reported its time since this node started.
     pub(super) fn is_known(&self) -> bool {
-        self.state().is_known
+        self.0.lock().is_known
     }
 
     /// Compares the members' clocks, and converts their offsets from this node's clock into offsets from the majority's
@@ -83,7 +83,7 @@ impl Clocks {
         let voters = members.iter().filter(|(member, _)| member.role == Role::Voter).count();
         let of_voters = members.iter().filter(|(member, _)| member.role == Role::Voter);
         let ahead: Vec<i64> = of_voters.filter_map(|(_, standing)| standing.as_ref()?.clock_ahead_us).collect();
-        self.state().is_known |= ahead.len() > voters / 2;
+        self.0.lock().is_known |= ahead.len() > voters / 2;
         let agreed = agreed(ahead, voters);
         match agreed {
             _ if voters < 2 => clock::agree(None),
@@ -103,7 +103,7 @@ impl Clocks {
     }
 
     fn log(&self, own: NodeId, now: ClockComparison) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let at_us = clock::boot_us();
         state.reported.retain(|node, _| now.off().any(|(off, _)| off == *node));
         for (node, ahead_us) in now.off() {
@@ -126,10 +126,6 @@ impl Clocks {
             }
         }
         state.now = now;
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -160,7 +156,7 @@ mod tests {
     fn compared(clocks: &[Option<i64>]) -> (Vec<(NodeId, i64)>, bool) {
         let all = Clocks::default();
         all.compare(1, &mut members(clocks));
-        let now = all.state().now.clone();
+        let now = all.0.lock().now.clone();
         (now.off().collect(), now.is_agreed)
     }
 

@@ -6,9 +6,9 @@
 //! (`clocks`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Participant, clocks};
@@ -35,7 +35,7 @@ impl Participant {
 
     /// Returns the duration of the most recent stall and the time since it ended.
     pub fn last_stall(&self) -> Option<(Duration, Duration)> {
-        let last = *self.inner.stalls.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *self.inner.stalls.last.lock();
         last.map(|(ended, length)| (length, ended.elapsed()))
     }
 }
@@ -111,7 +111,7 @@ pub(super) async fn watch(group: Participant, reporter: &jobs::Reporter) {
         if !still.is_zero() {
             let still_us = u64::try_from(still.as_micros()).unwrap_or(u64::MAX);
             group.inner.stalls.all_us.fetch_add(still_us, Ordering::Relaxed);
-            *group.inner.stalls.last.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), still));
+            *group.inner.stalls.last.lock() = Some((Instant::now(), still));
         }
         // Compare clocks with the other members if they might have diverged or have not been compared yet.
         let is_news = seen != Interval::default() || !group.inner.clocks.is_known();

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tower::{Service, ServiceExt, service_fn};
 
@@ -95,12 +96,12 @@ impl Connector {
 
     /// Returns the reason why a member rejects this node or certificate verification fails.
     pub(super) fn refusal(&self, node: NodeId) -> Option<String> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned()
+        self.refusals.lock().get(&node).cloned()
     }
 
     /// Records a rejection, and logs it when it starts or its reason changes.
     pub(super) fn note_refusal(&self, node: NodeId, why: Option<&str>) {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut refusals = self.refusals.lock();
         let before = match why {
             Some(why) => refusals.insert(node, why.to_owned()),
             None => refusals.remove(&node),

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, ConnectError, Status};
 
@@ -69,19 +70,19 @@ impl Dial {
 
     /// Records a member's current address.
     pub(crate) fn note_address(&self, node: NodeId, addr: &str) {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner).insert(node, addr.to_owned());
+        self.addresses.lock().insert(node, addr.to_owned());
     }
 
     /// Returns a member's current address if it differs from `addr`.
     pub(crate) fn moved(&self, node: NodeId, addr: &str) -> Option<String> {
-        let addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let addresses = self.addresses.lock();
         addresses.get(&node).filter(|now| *now != addr).cloned()
     }
 
     /// Returns the persistent channel to a member. The channel reconnects when its connection breaks, and
     /// `group::distance` keeps it connected.
     pub(crate) fn persistent(&self, to: NodeId, addr: &str, lane: Lane) -> Result<Channel, Status> {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         let key = (to, addr.to_owned(), lane);
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());
@@ -93,7 +94,7 @@ impl Dial {
 
     /// Drops all persistent channels except those for which `keep` returns `true`.
     pub(crate) fn retain_channels(&self, keep: impl Fn(NodeId, &str) -> bool) {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner).retain(|(node, addr, _), _| keep(*node, addr));
+        self.channels.lock().retain(|(node, addr, _), _| keep(*node, addr));
     }
 
     /// Returns a new channel that connects when it is first used.

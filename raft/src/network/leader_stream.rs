@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use ledger::entry::{Contact, Op, Outcome, Reply};
+use parking_lot::Mutex;
 use proto::peer;
 use proto::peer::ledger_client::LedgerClient;
 use tokio::sync::{mpsc, watch};
@@ -43,13 +44,13 @@ pub(crate) struct Routes(Arc<Mutex<BTreeMap<NodeId, mpsc::Sender<peer::Reply>>>>
 impl Routes {
     fn open(&self, node: NodeId) -> mpsc::Receiver<peer::Reply> {
         let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node, sender);
+        self.0.lock().insert(node, sender);
         receiver
     }
 
     /// Sends a reply to its node. The reply is dropped if the node is not connected or its queue is full.
     pub(crate) fn send(&self, reply: &Reply) {
-        let routes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let routes = self.0.lock();
         if let Some(route) = routes.get(&reply.who.node.0) {
             let _ = route.try_send(reply.into());
         }
@@ -90,13 +91,9 @@ impl LeaderConnection {
 
     /// Sends a contact to the leader. The contact is dropped if there is no connection.
     pub(crate) fn send(&self, contact: &Contact) {
-        if let Some(outgoing) = &*self.outgoing() {
+        if let Some(outgoing) = &*self.outgoing.lock() {
             let _ = outgoing.try_send(contact.into());
         }
-    }
-
-    fn outgoing(&self) -> MutexGuard<'_, Option<mpsc::Sender<peer::Contact>>> {
-        self.outgoing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn keep(
@@ -122,7 +119,7 @@ impl LeaderConnection {
                 Err(status) = talked => Some(status),
                 changed = leadership.changed() => if changed.is_err() { return } else { None },
             };
-            *self.outgoing() = None;
+            *self.outgoing.lock() = None;
             if let Some(status) = broke {
                 tracing::debug!(%status, leader, "lost the connection to the leader");
                 tokio::time::sleep(AGAIN).await;
@@ -140,7 +137,7 @@ impl LeaderConnection {
     ) -> Result<Infallible, Status> {
         let address = find(leader).ok_or_else(|| Status::unavailable("the leader's address is not known yet"))?;
         let (sender, outgoing) = mpsc::channel(WAITING_MAX);
-        *self.outgoing() = Some(sender);
+        *self.outgoing.lock() = Some(sender);
         let client = LedgerClient::new(dial.persistent(leader, &address, Lane::Ledger)?);
         let mut client = client.max_decoding_message_size(MESSAGE_BYTES_MAX);
         let request = dial.pass.sign(Request::new(ReceiverStream::new(outgoing)), leader, None);

@@ -2,9 +2,10 @@
 //! and checked before the request is handled.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Extensions, Request, Status};
 
@@ -158,7 +159,7 @@ impl PeerCredentials {
 
     /// Logs the reason for rejecting a request. Each reason is logged only once.
     pub(crate) fn note(&self, why: &str) {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         if logged.len() < LOGGED_MAX && logged.insert(why.to_owned()) {
             tracing::warn!(reason = %why, "rejected a request from a peer");
             if logged.len() == LOGGED_MAX {
@@ -170,7 +171,7 @@ impl PeerCredentials {
     /// Returns the rejection reasons that have been logged.
     #[cfg(test)]
     pub(crate) fn noted(&self) -> Vec<String> {
-        self.logged.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+        self.logged.lock().iter().cloned().collect()
     }
 
     /// Returns a rejection message if the sender's cluster has been replaced.

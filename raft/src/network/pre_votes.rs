@@ -5,10 +5,11 @@
 //! the election would need another round. The member with the lower ID therefore denies a pre-vote that crossed its
 //! own. Denying a pre-vote is always safe, and the window is too short to block an election.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::VoteRequest;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::types::TypeConfig;
@@ -23,12 +24,12 @@ pub(super) struct PreVotes(Arc<Mutex<Option<SentRequest>>>);
 impl PreVotes {
     /// Records that this node is sending a pre-vote request.
     pub(super) fn record(&self, request: &VoteRequest<TypeConfig>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), request.clone()));
+        *self.0.lock() = Some((Instant::now(), request.clone()));
     }
 
     /// Returns whether this node's own request is still in flight and takes precedence over a member's request.
     pub(super) fn wins_tie(&self, theirs: &VoteRequest<TypeConfig>, round_trip: Duration) -> bool {
-        let latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = self.0.lock();
         latest.as_ref().is_some_and(|(sent_at, ours)| {
             sent_at.elapsed() < round_trip * 3 / 2
                 && ours.last_log_id == theirs.last_log_id

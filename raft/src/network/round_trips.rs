@@ -1,9 +1,10 @@
 //! The measured round-trip time to each member, and the timeouts that are derived from it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::types::NodeId;
@@ -28,7 +29,7 @@ type Samples = VecDeque<(Instant, Duration)>;
 impl RoundTrips {
     /// Records the duration of one request on an open connection.
     pub(crate) fn record(&self, node: NodeId, sample: Duration) {
-        let mut members = self.lock();
+        let mut members = self.0.lock();
         let samples = members.entry(node).or_default();
         if samples.len() == SAMPLES {
             samples.pop_front();
@@ -38,12 +39,12 @@ impl RoundTrips {
 
     /// Returns the latest estimate, however old it is.
     pub(crate) fn latest(&self, node: NodeId) -> Option<Duration> {
-        self.lock().get(&node)?.iter().map(|&(_, sample)| sample).min()
+        self.0.lock().get(&node)?.iter().map(|&(_, sample)| sample).min()
     }
 
     /// Returns the estimate if the member has responded recently.
     pub(crate) fn current(&self, node: NodeId) -> Option<Duration> {
-        let &(measured_at, _) = self.lock().get(&node)?.back()?;
+        let &(measured_at, _) = self.0.lock().get(&node)?.back()?;
         self.latest(node).filter(|_| measured_at.elapsed() < CURRENT_FOR)
     }
 
@@ -51,10 +52,6 @@ impl RoundTrips {
     /// new connection.
     pub(crate) fn timeout(&self, node: NodeId, processing: Duration) -> Duration {
         processing + self.latest(node).unwrap_or_default() * ROUND_TRIPS_PER_REQUEST
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Samples>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,9 +7,10 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::pem::PemObject;
@@ -111,7 +112,7 @@ impl Tls {
     pub(crate) fn take_up(&self, node: NodeId, pem: Pem) -> Result<(), Problem> {
         let held = MatchingFiles::of(&self.files, pem)?;
         held.check(&self.files, node)?;
-        *self.held.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(held);
+        *self.held.write() = Arc::new(held);
         Ok(())
     }
 
@@ -133,7 +134,7 @@ impl Tls {
     }
 
     fn held(&self) -> Arc<MatchingFiles> {
-        self.held.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.held.read().clone()
     }
 }
 

@@ -2,9 +2,9 @@
 
 use crate::api_error::{Refusal, refused};
 use http::StatusCode;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 
 const PER_MINUTE: u32 = 20;
 /// The maximum number of addresses that are tracked in one minute. Requests from any further addresses are rejected.
@@ -16,7 +16,7 @@ pub(crate) struct Signups(Mutex<(u64, HashMap<IpAddr, u32>)>);
 impl Signups {
     pub(crate) fn admit(&self, address: IpAddr, wall_us: u64) -> Result<(), Refusal> {
         let minute = wall_us / 60_000_000;
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         if counts.0 != minute {
             *counts = (minute, HashMap::new());
         }

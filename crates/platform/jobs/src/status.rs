@@ -2,9 +2,10 @@
 
 use crate::job::{DatabaseUse, Job};
 use base::clock;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The shortest time between two log messages about the same failure streak.
@@ -76,14 +77,10 @@ struct Instance {
     run_began: Option<Duration>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Registry {
     pub(crate) fn reporter(self: &Arc<Self>, job: Job) -> Reporter {
-        let shared = lock(&self.records).entry(job.name).or_default().clone();
-        let mut record = lock(&shared);
+        let shared = self.records.lock().entry(job.name).or_default().clone();
+        let mut record = shared.lock();
         let instance = record.next_instance;
         record.next_instance += 1;
         record.is_leader_only = job.is_leader_only;
@@ -93,7 +90,7 @@ impl Registry {
     }
 
     pub(crate) fn statuses(&self) -> Vec<JobStatus> {
-        lock(&self.records).iter().map(|(name, record)| lock(record).status(name)).collect()
+        self.records.lock().iter().map(|(name, record)| record.lock().status(name)).collect()
     }
 
     fn database_is_down(&self) -> bool {
@@ -160,7 +157,7 @@ impl Reporter {
 
     /// Records a successful run.
     pub fn success(&self) {
-        lock(&self.record).last_success_us = Some(clock::wall_us());
+        self.record.lock().last_success_us = Some(clock::wall_us());
         if let Some(streak) = self.with_instance(|instance| instance.streak.take()) {
             tracing::info!(job = self.job.name, failures = streak.failures, "a background job has recovered");
         }
@@ -168,7 +165,7 @@ impl Reporter {
 
     /// Records a failed run. The first failure of a streak is logged, and then one per minute.
     pub fn failure(&self, error: &dyn Display) {
-        lock(&self.record).failures += 1;
+        self.record.lock().failures += 1;
         if self.job.is_reported_elsewhere {
             return;
         }
@@ -207,18 +204,18 @@ impl Reporter {
     }
 
     pub(crate) fn count_panic(&self) {
-        let mut record = lock(&self.record);
+        let mut record = self.record.lock();
         record.panics += 1;
         record.panicked = Some(clock::boot());
     }
 
     fn with_instance<T>(&self, change: impl FnOnce(&mut Instance) -> T) -> T {
-        change(lock(&self.record).instances.entry(self.instance).or_default())
+        change(self.record.lock().instances.entry(self.instance).or_default())
     }
 }
 
 impl Drop for Reporter {
     fn drop(&mut self) {
-        lock(&self.record).instances.remove(&self.instance);
+        self.record.lock().instances.remove(&self.instance);
     }
 }

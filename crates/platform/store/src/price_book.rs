@@ -10,13 +10,14 @@ use crate::served_models::ServedModel;
 use base::atomic_file::{AtomicFile, Durability};
 use futures_util::future::BoxFuture;
 use jobs::{Job, Schedule, blocking};
+use parking_lot::{Mutex, RwLock};
 use prometheus::{IntGauge, Registry};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 /// The interval between polls of the database.
@@ -112,7 +113,7 @@ impl PriceBook {
     pub async fn refresh(&self, identity: &Identity) -> Result<(), StoreError> {
         let now = base::clock::wall_us();
         let last_change = Some(identity.last_change().await?);
-        let last_read = *self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_read = *self.last_read.lock();
         if last_read.changes == [last_change; 2] && now < last_read.until {
             return Ok(());
         }
@@ -127,8 +128,7 @@ impl PriceBook {
             }
         }
         self.use_list_prices(identity.list_price_setting().await?.is_enabled);
-        *self.last_read.lock().unwrap_or_else(PoisonError::into_inner) =
-            LastRead { changes: [last_read.changes[1], last_change], until };
+        *self.last_read.lock() = LastRead { changes: [last_read.changes[1], last_change], until };
         if stored == *self.stored() {
             return Ok(());
         }
@@ -137,7 +137,7 @@ impl PriceBook {
         {
             tracing::warn!(path = %file.display(), %error, "failed to write the price file");
         }
-        *self.stored.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(stored);
+        *self.stored.write() = Arc::new(stored);
         self.count();
         Ok(())
     }
@@ -166,13 +166,13 @@ impl PriceBook {
     }
 
     fn models(&self) -> Arc<Served> {
-        self.served.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.served.read().clone()
     }
 
     /// Replaces the served models with the models in `config`.
     pub fn serve(&self, config: &Config) {
         let served = Served { models: ServedModel::all(config), built_in: ServedModel::built_in(config) };
-        *self.served.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(served);
+        *self.served.write() = Arc::new(served);
         self.count();
     }
 
@@ -226,7 +226,7 @@ impl PriceBook {
     }
 
     fn stored(&self) -> Arc<Stored> {
-        self.stored.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.stored.read().clone()
     }
 }
 

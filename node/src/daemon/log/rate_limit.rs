@@ -4,8 +4,8 @@
 //! request is logged for each request.
 
 use base::clock::boot_us;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use tracing::callsite::Identifier;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
@@ -32,7 +32,7 @@ pub(super) struct Flood(Mutex<HashMap<Identifier, (u64, u32)>>);
 
 impl Flood {
     fn lets_pass(&self, place: Identifier, most: u32, now_us: u64) -> bool {
-        let mut places = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut places = self.0.lock();
         let (window, lines) = places.entry(place).or_default();
         if *window != now_us / WINDOW_US {
             (*window, *lines) = (now_us / WINDOW_US, 0);
@@ -68,7 +68,7 @@ mod tests {
 
     impl Write for Text {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().unwrap().extend_from_slice(bytes);
+            self.0.lock().extend_from_slice(bytes);
             Ok(bytes.len())
         }
 
@@ -91,7 +91,7 @@ mod tests {
                 tracing::info!(target: "api::reply", "changed");
             }
         });
-        let text = String::from_utf8(text.0.lock().unwrap().clone()).unwrap();
+        let text = String::from_utf8(text.0.lock().clone()).unwrap();
         // A new window may start during the test.
         for (said, most) in [("unreachable", 20), ("not committed", 20), ("request failed", 120), ("changed", 100)] {
             let count = text.matches(said).count();

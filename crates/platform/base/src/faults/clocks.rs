@@ -3,8 +3,9 @@
 //! The simulated boot clock has an offset and runs at a different rate, and the simulated wall clock can be set. The
 //! settings come from a file, which can change while the process runs.
 
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 /// The environment variable with the path of the settings file, which contains the four numbers of [`Clocks`].
 ///
@@ -54,7 +55,7 @@ pub(crate) fn wall(true_us: u64, true_boot_us: u64) -> u64 {
 
 fn with(true_boot_us: u64, read: impl FnOnce(&mut State) -> u64) -> u64 {
     static STATE: Mutex<Option<State>> = Mutex::new(None);
-    let mut guard = STATE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut guard = STATE.lock();
     let state = guard.get_or_insert_default();
     if state.looked_us == 0 || true_boot_us > state.looked_us + LOOKS_US {
         state.looked_us = true_boot_us;

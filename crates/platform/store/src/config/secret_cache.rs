@@ -2,8 +2,9 @@
 
 use super::secret::{Secret, SecretError};
 use base::clock::boot;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time for which a result is reused. It is short so that a rotated key file takes effect promptly.
@@ -33,7 +34,7 @@ pub(super) async fn fetch(source: &str) -> Result<String, SecretError> {
 }
 
 fn slot(source: &str) -> Arc<Slot> {
-    let mut slots = SLOTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut slots = SLOTS.lock();
     if let Some(slot) = slots.get(source) {
         return slot.clone();
     }

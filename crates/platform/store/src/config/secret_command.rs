@@ -3,10 +3,11 @@
 //! Only commands from the node's own configuration are run, because secret values can also arrive over HTTP.
 
 use base::clock::boot;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -27,14 +28,14 @@ static NAMED: Mutex<BTreeMap<String, Arc<Slot>>> = Mutex::new(BTreeMap::new());
 
 /// Adds a command to the set of commands that are allowed to run.
 pub(super) fn name(command: &str) {
-    NAMED.lock().unwrap_or_else(PoisonError::into_inner).entry(command.to_owned()).or_default();
+    NAMED.lock().entry(command.to_owned()).or_default();
 }
 
 /// Returns the standard output of a command, blocking while it runs. Its standard error goes to the node's log.
 pub(super) fn printed(command: &str) -> Result<String, String> {
-    let slot = NAMED.lock().unwrap_or_else(PoisonError::into_inner).get(command).cloned();
+    let slot = NAMED.lock().get(command).cloned();
     let slot = slot.ok_or("the command is not listed in this node's configuration")?;
-    let mut latest = slot.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut latest = slot.lock();
     if let Some((_, result)) = latest.as_ref().filter(|(expires, _)| boot() < *expires) {
         return result.clone();
     }

@@ -7,8 +7,8 @@
 use crate::db::Database;
 use crate::db::sql::{Query, sql};
 use crate::disk_share::{reserve, to_free};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(super) const HOUR_US: u64 = 3_600_000_000;
 
@@ -36,25 +36,21 @@ struct StoredSizes {
 }
 
 impl Space {
-    fn known(&self) -> MutexGuard<'_, StoredSizes> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the bytes that a key must free for a new response, or `None` if the response cannot fit.
     pub(super) fn to_free(&self, owner: Owner, size: u64, most: u64) -> Option<u64> {
-        let known = self.known();
+        let known = self.known.lock();
         to_free(known.held.get(&owner).copied().unwrap_or(0), known.total, size, most)
     }
 
     /// Returns the bytes that must be freed across all keys to preserve the reserve for new keys.
     pub(super) fn excess(&self, size: u64, most: u64) -> u64 {
-        (self.known().total + size).saturating_sub(most - reserve(most))
+        (self.known.lock().total + size).saturating_sub(most - reserve(most))
     }
 
     /// Records a size change for a response created at `made_wall_us`. Returns whether this is the first unwritten
     /// change.
     pub(super) fn count(&self, owner: Owner, made_wall_us: u64, bytes: i64) -> bool {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let is_first = known.unwritten.is_empty();
         *known.unwritten.entry((owner, made_wall_us / HOUR_US)).or_default() += bytes;
         known.change(owner, bytes);
@@ -63,11 +59,11 @@ impl Space {
 
     /// Loads the sizes from the database, unless they are already loaded.
     pub(super) async fn learn(&self, database: &Database) -> Result<(), sqlx::Error> {
-        if self.known().is_read {
+        if self.known.lock().is_read {
             return Ok(());
         }
         let _only_one = self.settling.lock().await;
-        if self.known().is_read { Ok(()) } else { self.write_and_read(database).await }
+        if self.known.lock().is_read { Ok(()) } else { self.write_and_read(database).await }
     }
 
     /// Writes this node's changes to the database and reads the totals of all nodes.
@@ -77,9 +73,9 @@ impl Space {
     }
 
     async fn write_and_read(&self, database: &Database) -> Result<(), sqlx::Error> {
-        let unwritten = std::mem::take(&mut self.known().unwritten);
+        let unwritten = std::mem::take(&mut self.known.lock().unwritten);
         if let Err(error) = write_sizes(database, &unwritten).await {
-            let mut known = self.known();
+            let mut known = self.known.lock();
             for (place, bytes) in unwritten {
                 *known.unwritten.entry(place).or_default() += bytes;
             }
@@ -89,7 +85,7 @@ impl Space {
         let sums = database.all(sums).await?;
         let sums = sums.iter().map(|row| Ok((row.bytes("key_id")?, row.whole("bytes")?)));
         let held = sums.collect::<Result<HashMap<Owner, u64>, sqlx::Error>>()?;
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let unwritten = std::mem::take(&mut known.unwritten);
         *known = StoredSizes { is_read: true, total: held.values().sum(), held, unwritten: Changes::new() };
         // Reapply the changes that were made during the database operations.

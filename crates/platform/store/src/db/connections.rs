@@ -5,10 +5,11 @@
 
 use super::hosts::Chosen;
 use base::clock::boot_us;
+use parking_lot::Mutex;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool, PgPoolOptions};
 use sqlx::{Connection, Executor};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -66,7 +67,7 @@ impl ProbeConnection {
     /// Connects to the server that `pool` uses, unless the connection is open. A pool would keep retrying a server that refuses.
     pub(super) async fn open(&self, pool: &PgPool) -> Result<(), sqlx::Error> {
         let opening = self.opening.clone().lock_owned().await;
-        if self.idle().is_some() {
+        if self.idle.lock().is_some() {
             return Ok(());
         }
         // Whatever broke the previous connection has probably broken the pooled ones too.
@@ -77,7 +78,7 @@ impl ProbeConnection {
         detached(async move {
             let connected = timeout(ACQUIRE_TIMEOUT, PgConnection::connect_with(&options)).await;
             let connection = connected.map_err(io::Error::from)??;
-            *this.idle() = Some(Opened { connection, started_us });
+            *this.idle.lock() = Some(Opened { connection, started_us });
             drop(opening);
             Ok(())
         })
@@ -87,23 +88,20 @@ impl ProbeConnection {
     /// Runs one query. If it fails or is canceled, the connection is closed.
     pub(super) async fn ping(&self) -> Result<(), sqlx::Error> {
         let is_current = |opened: &Opened| self.chosen.is_current_since(opened.started_us);
-        let mut opened = self.idle().take().filter(is_current).ok_or(io::Error::from(io::ErrorKind::NotConnected))?;
+        let mut opened =
+            self.idle.lock().take().filter(is_current).ok_or(io::Error::from(io::ErrorKind::NotConnected))?;
         // Unlike a protocol-level ping, a query also reaches the server behind a pooler.
         opened.connection.execute("SELECT 1").await?;
-        *self.idle() = Some(opened);
+        *self.idle.lock() = Some(opened);
         Ok(())
     }
 
     /// Closes the connection if it is idle.
     pub(super) async fn close(&self) {
-        let opened = self.idle().take();
+        let opened = self.idle.lock().take();
         if let Some(opened) = opened {
             // The socket is closed whether or not the server receives the goodbye.
             let _ = opened.connection.close().await;
         }
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Option<Opened>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

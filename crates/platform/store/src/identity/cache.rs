@@ -7,9 +7,10 @@
 use super::secret::KeyHash;
 use super::{Caller, Lookup, LookupError};
 use lru::LruCache;
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::OnceCell;
 
 const REFUSED_MAX: NonZeroUsize = NonZeroUsize::new(10_000).expect("not zero");
@@ -68,7 +69,7 @@ impl Cache {
     /// Returns the cached result for a key, or `None` if the entry is missing or stale.
     pub(super) fn get(&self, key: &KeyHash) -> Option<Lookup> {
         let now = base::clock::boot_us();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         match state.known.get(key) {
             Some(known) if now < known.fresh_until_boot_us => return Some(in_force(Arc::clone(&known.caller))),
             Some(_) => return None,
@@ -84,7 +85,7 @@ impl Cache {
 
     /// Returns a cached caller even if it is stale, and marks it as fresh for a short time.
     pub(super) fn extend_stale(&self, key: &KeyHash, since: Since) -> Option<Arc<Caller>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if Since(state.forgotten) != since {
             return None;
         }
@@ -95,19 +96,19 @@ impl Cache {
 
     /// Joins the in-flight query for a key, or registers a new query.
     pub(super) fn join(&self, key: KeyHash) -> Flight<'_> {
-        let cell = Arc::clone(self.lock().flights.entry(key).or_default());
+        let cell = Arc::clone(self.state.lock().flights.entry(key).or_default());
         Flight { cache: self, key, cell }
     }
 
     /// Returns the current invalidation count. Call this before querying a store.
     pub(super) fn since(&self) -> Since {
-        Since(self.lock().forgotten)
+        Since(self.state.lock().forgotten)
     }
 
     /// Caches a store's result. Returns false if a key was invalidated in the meantime, in which case the query must be
     /// repeated. `StoresDown` errors are not cached.
     pub(super) fn remember(&self, key: KeyHash, since: Since, answer: &Lookup, fresh_us: u64) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if Since(state.forgotten) != since {
             return false;
         }
@@ -128,7 +129,7 @@ impl Cache {
     }
 
     pub(super) fn forget(&self, key: &KeyHash) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.forgotten += 1;
         state.known.pop(key);
         state.refused.pop(key);
@@ -137,7 +138,7 @@ impl Cache {
 
     /// Evicts the callers that `judge` reports as gone, and forces a reload of the callers that it reports as stale.
     pub(super) fn sift(&self, judge: impl Fn(&KeyHash, &Caller) -> CacheVerdict) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.forgotten += 1;
         let mut gone = Vec::new();
         for (key, known) in &mut state.known {
@@ -155,17 +156,13 @@ impl Cache {
 
     /// Returns a cached caller that satisfies `is_it`.
     pub(super) fn find(&self, is_it: impl Fn(&Caller) -> bool) -> Option<(KeyHash, Arc<Caller>)> {
-        let state = self.lock();
+        let state = self.state.lock();
         let found = state.known.iter().find(|(_, known)| is_it(&known.caller));
         found.map(|(key, known)| (*key, Arc::clone(&known.caller)))
     }
 
     pub(super) fn len(&self) -> usize {
-        self.lock().known.len()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().known.len()
     }
 }
 
@@ -185,7 +182,7 @@ impl Flight<'_> {
 
 impl Drop for Flight<'_> {
     fn drop(&mut self) {
-        let mut state = self.cache.lock();
+        let mut state = self.cache.state.lock();
         // Take and drop the cell under the lock. If two participants leave concurrently, the second then sees that it
         // is the last.
         let cell = std::mem::take(&mut self.cell);

@@ -76,7 +76,7 @@ fn a_rejection_is_cached_but_a_store_outage_is_not() {
     assert!(cache.remember(KEY, cache.since(), &Err(LookupError::Unknown), LONG));
     assert_eq!(cache.get(&KEY).unwrap().unwrap_err(), LookupError::Unknown);
     let past = RefusedKey { why: LookupError::Unknown, until_boot_us: base::clock::boot_us() };
-    cache.lock().refused.put(KEY, past);
+    cache.state.lock().refused.put(KEY, past);
     assert!(cache.get(&KEY).is_none());
 }
 
@@ -90,7 +90,7 @@ fn rejections_do_not_evict_valid_keys_and_both_are_bounded() {
         assert!(cache.remember(KeyHash(other), cache.since(), &Err(LookupError::Unknown), LONG));
     }
     assert!(cache.get(&KEY).unwrap().is_ok());
-    assert_eq!((cache.len(), cache.lock().refused.len()), (1, REFUSED_MAX.get()));
+    assert_eq!((cache.len(), cache.state.lock().refused.len()), (1, REFUSED_MAX.get()));
 }
 
 #[tokio::test]
@@ -115,7 +115,7 @@ async fn concurrent_lookups_share_one_query() {
         assert!(task.await.unwrap().is_ok());
     }
     assert_eq!(asked.load(Ordering::SeqCst), 1);
-    assert!(cache.lock().flights.is_empty());
+    assert!(cache.state.lock().flights.is_empty());
 }
 
 #[tokio::test]
@@ -128,9 +128,9 @@ async fn a_cancelled_lookup_leaves_the_query_to_the_others_and_leaks_nothing() {
     drop(first);
     assert!(second.answer(async { Ok(caller(None)) }).await.is_ok());
     drop(second);
-    assert!(cache.lock().flights.is_empty());
+    assert!(cache.state.lock().flights.is_empty());
     drop(cache.join(KEY));
-    assert!(cache.lock().flights.is_empty());
+    assert!(cache.state.lock().flights.is_empty());
 }
 
 #[tokio::test]

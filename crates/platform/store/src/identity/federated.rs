@@ -11,10 +11,11 @@ use base::clock::agreed_us;
 use futures_util::future::BoxFuture;
 use ledger::model::Priority;
 use lru::LruCache;
+use parking_lot::Mutex;
 use serde::Serialize;
 use std::cmp::Ordering;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 /// The maximum size of a token. Request headers are limited to 64 KB by default.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
@@ -213,7 +214,7 @@ impl Tokens {
         if self.issuers.get().is_none() {
             return Some(Err(LookupError::Unknown));
         }
-        let (key, until) = *self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&KeyHash::of(token))?;
+        let (key, until) = *self.known.lock().get(&KeyHash::of(token))?;
         (agreed_us() < until).then_some(Ok(key))
     }
 }
@@ -261,7 +262,7 @@ impl Identity {
                 }));
             }
         }
-        let known = || tokens.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = || tokens.known.lock();
         known().put(KeyHash::of(token), (key, until));
         match self.in_memory(&key) {
             Some(answer) => answer,

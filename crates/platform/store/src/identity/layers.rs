@@ -16,9 +16,10 @@ use super::store::{Found, Store};
 use super::{Caller, Lookup, LookupCounts, LookupError, Role};
 use crate::db::Lane;
 use ledger::model::{Scope, ScopeKind, TenantLimits};
+use parking_lot::RwLock;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The degraded-mode marker on responses whose key was found in the snapshot while the stores were down.
@@ -92,7 +93,7 @@ impl Layers {
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
-        Arc::clone(&self.snapshot.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.snapshot.read())
     }
 
     /// Looks up a key in each layer in turn.

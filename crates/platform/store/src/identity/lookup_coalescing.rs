@@ -4,9 +4,10 @@
 
 use super::breaker::Down;
 use crate::db::KEY_QUERIES_MAX;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 
 /// The maximum number of queries in a batch.
@@ -32,7 +33,7 @@ impl<Q, A> Default for Batches<Q, A> {
 
 impl<Q, A> fmt::Debug for Batches<Q, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Batches").field("waiting", &self.lock().waiting.len()).finish_non_exhaustive()
+        f.debug_struct("Batches").field("waiting", &self.state.lock().waiting.len()).finish_non_exhaustive()
     }
 }
 
@@ -63,17 +64,11 @@ impl<Q: Send + 'static, A: Send + 'static> Batches<Q, A> {
 
     /// Enqueues a query. Returns a permit to run batches if one is available.
     fn add(self: &Arc<Self>, question: Q, answerer: oneshot::Sender<Result<A, Down>>) -> Option<Turn<Q, A>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.waiting.push_back((question, answerer));
         let is_free = state.running < KEY_QUERIES_MAX;
         state.running += usize::from(is_free);
         is_free.then(|| Turn { batches: Arc::clone(self), is_over: false })
-    }
-}
-
-impl<Q, A> Batches<Q, A> {
-    fn lock(&self) -> MutexGuard<'_, State<Q, A>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -95,7 +90,7 @@ impl<Q, A> Turn<Q, A> {
     /// Returns the next batch. If the queue is empty, releases the permit under the same lock, so that the next query
     /// can acquire it.
     fn next(&mut self) -> Option<Batch<Q, A>> {
-        let mut state = self.batches.lock();
+        let mut state = self.batches.state.lock();
         // Skip the queries whose waiters have been canceled.
         state.waiting.retain(|(_, answerer)| !answerer.is_closed());
         let count = state.waiting.len().min(BATCH_MAX);
@@ -112,7 +107,7 @@ impl<Q, A> Drop for Turn<Q, A> {
     fn drop(&mut self) {
         if !self.is_over {
             // The task was interrupted before it released the permit.
-            self.batches.lock().running -= 1;
+            self.batches.state.lock().running -= 1;
         }
     }
 }
@@ -148,7 +143,7 @@ mod tests {
         }
         // The first queries may each have been sent in a batch of one.
         assert!(asked.load(Ordering::SeqCst) <= 10_000 / BATCH_MAX + 1 + KEY_QUERIES_MAX);
-        assert_eq!(batches.lock().running, 0);
+        assert_eq!(batches.state.lock().running, 0);
     }
 
     #[tokio::test]

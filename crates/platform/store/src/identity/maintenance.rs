@@ -10,8 +10,8 @@ use super::store::StoreError;
 use crate::db::Database;
 use base::clock::wall_us;
 use jobs::{Job, Jobs, Reporter};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 /// The number of keys that each query of a refresh reads.
@@ -136,7 +136,7 @@ async fn refresh(layers: &Layers, covered: &mut Covered) -> Result<(), NotTaken>
     let snapshot = snapshot.await.map_err(std::io::Error::other)??;
     layers.counts.snapshot_refreshes.fetch_add(1, Ordering::Relaxed);
     tracing::debug!(keys = snapshot.len(), "refreshed the API key snapshot");
-    *layers.snapshot.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(snapshot);
+    *layers.snapshot.write() = Arc::new(snapshot);
     *covered = [covered[1], last_change];
     Ok(())
 }

@@ -78,13 +78,14 @@ use futures_util::future::BoxFuture;
 use jobs::Jobs;
 use layers::{Answer, Layers, jittered};
 use ledger::model::{BucketLimit, Priority, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, TenantLimits};
+use parking_lot::RwLock;
 use redis::Redis;
 use sha2::{Digest, Sha256};
 use snapshot::Snapshot;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::Store;
 

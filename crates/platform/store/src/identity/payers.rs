@@ -12,8 +12,9 @@ use super::{Caller, Identity, Owner, StoreError};
 use base::clock::boot_us;
 use ledger::model::{Priority, Scope, ScopeKind};
 use lru::LruCache;
+use parking_lot::Mutex;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The header with which a member of several teams selects the team to bill.
@@ -98,13 +99,9 @@ impl Default for Payers {
 }
 
 impl Payers {
-    fn lock(&self) -> MutexGuard<'_, LruCache<[u8; 16], Remembered>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Marks a cached end user as stale, so that the user is reloaded from the database.
     pub(super) fn doubt(&self, scope: Scope) {
-        if let Some(known) = self.lock().peek_mut(&scope.id) {
+        if let Some(known) = self.0.lock().peek_mut(&scope.id) {
             known.fresh_until_boot_us = 0;
         }
     }
@@ -192,7 +189,7 @@ impl Identity {
             let newer = layers.verdicts.get().and_then(|verdicts| verdicts.newer_limits(scope, version));
             newer.is_some_and(|limits| limits.store_version() > version)
         };
-        let known = payers.lock().get(&place).cloned();
+        let known = payers.0.lock().get(&place).cloned();
         if let Some(known) = &known
             && boot_us() < known.fresh_until_boot_us
             && (known.is_guess || !known.payer.as_ref().is_some_and(is_changed))
@@ -211,7 +208,7 @@ impl Identity {
         let believed_us = u64::try_from(jittered(layers.believed).as_micros()).unwrap_or(u64::MAX);
         let fresh_us = if is_guess || payer.is_none() { DOUBTED_US } else { believed_us };
         let found = Remembered { payer, fresh_until_boot_us: boot_us().saturating_add(fresh_us), is_guess };
-        payers.lock().put(place, found.clone());
+        payers.0.lock().put(place, found.clone());
         found
     }
 }

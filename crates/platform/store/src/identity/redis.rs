@@ -9,13 +9,13 @@ use super::record::Record;
 use super::secret::KeyHash;
 use crate::config::RedisServers;
 use futures_util::future::try_join_all;
+use parking_lot::Mutex as Lock;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster::ClusterClient;
 use redis::cluster_async::ClusterConnection;
 use redis::{AsyncConnectionConfig, Client, Cmd, Pipeline, RedisError, RedisFuture, RedisResult, Value, cmd};
 use std::fmt;
 use std::mem::take;
-use std::sync::{Mutex as Lock, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
@@ -75,7 +75,7 @@ impl Redis {
     pub(super) async fn ping(&self) -> RedisResult<()> {
         let mut connection = self.connected().await?;
         cmd("PING").query_async::<()>(&mut connection).await?;
-        let again = take(&mut *self.unanswered());
+        let again = take(&mut *self.unanswered.lock());
         self.ask(&connection, &again).await.map(drop)
     }
 
@@ -159,10 +159,6 @@ impl Redis {
         let connection = self.connection.lock().await.clone();
         connection.ok_or_else(|| RedisError::from((redis::ErrorKind::Io, "not connected")))
     }
-
-    fn unanswered(&self) -> MutexGuard<'_, Vec<KeyHash>> {
-        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl fmt::Debug for Redis {
@@ -186,7 +182,7 @@ impl Question<'_> {
 
 impl Drop for Question<'_> {
     fn drop(&mut self) {
-        let mut unanswered = self.redis.unanswered();
+        let mut unanswered = self.redis.unanswered.lock();
         if unanswered.len() < UNANSWERED_MAX {
             unanswered.extend(self.hash);
         }

@@ -1,8 +1,8 @@
 //! Checks that the disk has space for the usage journal, before a request needs the space and is rejected.
 
 use base::clock::boot_us;
+use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 /// The time for which the result of a check is cached.
 const HOLDS_US: u64 = 1_000_000;
@@ -24,7 +24,7 @@ impl Room {
 
     /// Returns whether a recent test write succeeded.
     pub(super) fn is_there(&self) -> bool {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let now = boot_us();
         if let Some((at, is_there)) = *last
             && now < at + HOLDS_US

@@ -10,14 +10,15 @@ use super::segment::{self, JournalError, Position, Reader};
 use super::ship_position::JournalId;
 use super::writer::Writer;
 use ledger::model::{Counted, Epoch, Incarnation, NodeId, Priority};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::broadcast;
@@ -167,7 +168,7 @@ impl Journal {
     /// Returns the attempts that earlier runs left open and that are not written off yet. Call this before the first
     /// attempt of this run.
     pub fn recover(&self) -> RecoveredCalls {
-        let mut open: Vec<UnfinishedCall> = self.left().values().map(|(left, _)| left.clone()).collect();
+        let mut open: Vec<UnfinishedCall> = self.inner.left.lock().values().map(|(left, _)| left.clone()).collect();
         open.sort_by_key(|left| left.intent.call);
         RecoveredCalls { last_life: self.inner.last_life, is_whole: self.inner.is_whole, open }
     }
@@ -205,10 +206,10 @@ impl Journal {
     /// # Errors
     /// Returns an error if the write fails. The next start then finds the attempt open again.
     pub fn write_off(&self, intent: &Intent) -> io::Result<()> {
-        let Some((_, segment)) = self.left().get(&intent.call).cloned() else { return Ok(()) };
+        let Some((_, segment)) = self.inner.left.lock().get(&intent.call).cloned() else { return Ok(()) };
         let lost = unfinished(Status::Lost, intent, 0);
         self.inner.writer.end_call(Write::Settled(intent, &lost), None, segment)?;
-        self.left().remove(&intent.call);
+        self.inner.left.lock().remove(&intent.call);
         Ok(())
     }
 
@@ -284,10 +285,6 @@ impl Journal {
 
     pub(super) fn writer(&self) -> &Writer {
         &self.inner.writer
-    }
-
-    fn left(&self) -> MutexGuard<'_, HashMap<CallId, (UnfinishedCall, u64)>> {
-        self.inner.left.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

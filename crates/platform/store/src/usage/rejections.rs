@@ -10,8 +10,9 @@ use crate::db::Database;
 use crate::db::sql::{Value, sql, sql_of};
 use base::clock::wall_us;
 use jobs::{Job, Jobs, Schedule};
+use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 const FLUSH_EVERY: Duration = Duration::from_secs(2);
@@ -85,7 +86,7 @@ pub(super) struct Batch {
 impl Rejections {
     /// Counts one request at a time of the wall clock.
     pub fn count(&self, mut request: UnsentRequest, reason: UnsentReason, at_us: u64) {
-        let mut pending = self.lock();
+        let mut pending = self.0.lock();
         pending.limit_labels(&mut request, at_us / DAY_US);
         let mut entry = (at_us / QUARTER_US, request);
         if pending.counts.len() >= PENDING_MAX && !pending.counts.contains_key(&entry) {
@@ -127,13 +128,8 @@ impl Rejections {
     pub(super) fn take(&self) -> std::io::Result<Option<Batch>> {
         let mut id = [0; 16];
         getrandom::fill(&mut id).map_err(|error| std::io::Error::other(error.to_string()))?;
-        let counts = std::mem::take(&mut self.lock().counts);
+        let counts = std::mem::take(&mut self.0.lock().counts);
         Ok((!counts.is_empty()).then(|| Batch { id, counts: counts.into_iter().collect(), in_doubt_since_us: None }))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        // The counts stay valid if another thread panics.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,11 +8,12 @@ use super::decisions::Decision;
 use super::journal::JournalOptions;
 use super::segment::{self, JournalError, Position};
 use base::clock::boot_us;
+use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time for which a segment is kept after its last record, so that a restarted node can still send unreported
@@ -87,12 +88,12 @@ impl Writer {
 
     /// Returns the position after the last record.
     pub(super) fn end(&self) -> Position {
-        self.lock().at
+        self.state.lock().at
     }
 
     /// Writes an intent and returns the number of its segment.
     pub(super) fn begin_call(&self, write: Write<'_>) -> io::Result<u64> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.append(&mut state, write, None)?;
         let segment = state.at.segment;
         state.count(segment, 1);
@@ -101,7 +102,7 @@ impl Writer {
 
     /// Writes the outcome and the decision of an attempt whose intent is in `segment`.
     pub(super) fn end_call(&self, write: Write<'_>, decision: Option<&Decision>, segment: u64) -> io::Result<()> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.append(&mut state, write, decision)?;
         state.count(segment, -1);
         Ok(())
@@ -109,7 +110,7 @@ impl Writer {
 
     /// Writes a record that neither opens nor closes an attempt.
     pub(super) fn note(&self, write: Write<'_>) -> io::Result<()> {
-        self.append(&mut self.lock(), write, None)
+        self.append(&mut self.state.lock(), write, None)
     }
 
     fn append(&self, state: &mut State, write: Write<'_>, decision: Option<&Decision>) -> io::Result<()> {
@@ -158,18 +159,16 @@ impl Writer {
     /// Syncs writes at most `every` after they were made. This loop runs on a dedicated thread.
     pub(super) fn sync_in_groups(&self, every: Duration) {
         loop {
-            let state = self.lock();
-            let state = self.wake.wait_while(state, |state| !state.dirty && !state.stop);
-            let state = state.unwrap_or_else(PoisonError::into_inner);
-            let waited = self.wake.wait_timeout_while(state, every, |state| !state.stop);
-            let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state.lock();
+            self.wake.wait_while(&mut state, |state| !state.dirty && !state.stop);
+            self.wake.wait_while_for(&mut state, |state| !state.stop, every);
             let file = Arc::clone(&state.file);
             let upto = state.at;
             let stop = state.stop;
             state.dirty = false;
             drop(state);
             let synced = file.sync_data();
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             match synced {
                 Ok(()) if state.at.segment == upto.segment => state.synced = upto.offset,
                 Ok(()) => {}
@@ -186,7 +185,7 @@ impl Writer {
 
     /// Stops the sync thread after one final sync.
     pub(super) fn stop(&self) {
-        self.lock().stop = true;
+        self.state.lock().stop = true;
         self.wake.notify_all();
     }
 
@@ -196,7 +195,7 @@ impl Writer {
     /// segment nor its successor may have an open attempt, because the attempts of one quota slice are accounted for
     /// together.
     pub(super) fn trim(&self, shipped: Position) -> io::Result<usize> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let now = boot_us();
         let mut kept: u64 = state.segments.values().map(|segment| segment.bytes).sum();
         let mut removed = 0;
@@ -216,28 +215,24 @@ impl Writer {
 
     /// Returns whether the writer has failed permanently.
     pub(super) fn has_failed(&self) -> bool {
-        self.lock().failed
+        self.state.lock().failed
     }
 
     /// Marks the writer as failed, as a failed sync would.
     pub(super) fn fail(&self) {
-        self.lock().failed = true;
+        self.state.lock().failed = true;
     }
 
     /// Makes every segment old enough to be trimmed.
     #[cfg(test)]
     pub(super) fn age(&self) {
-        self.lock().segments.values_mut().for_each(|segment| segment.last_boot_us = 0);
+        self.state.lock().segments.values_mut().for_each(|segment| segment.last_boot_us = 0);
     }
 
     /// Returns the length of the current segment that is known to be on disk.
     #[cfg(test)]
     pub(super) fn synced(&self) -> u64 {
-        self.lock().synced
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().synced
     }
 }
 
