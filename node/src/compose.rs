@@ -25,7 +25,7 @@ use raft::{Group, Replica};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::{Http, NodeId, Secret};
+use store::config::{Http, NodeId, Secret, Usage};
 use store::identity::{self, Identity};
 use store::price_book::PriceBook;
 use store::usage::decisions::{KeptDecisions, keep_decisions};
@@ -80,54 +80,19 @@ impl Node {
     /// Returns an error if a component cannot be opened.
     pub(crate) async fn open(config: Config, data: DataDir, jobs: Jobs) -> anyhow::Result<Self> {
         let Config { raft, api, .. } = config;
-        store::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
-        for name in admin::SETTING_FILES {
-            let path = data.path().join(name);
-            store::private_file::seal_anew(&path).with_context(|| path.display().to_string())?;
-        }
+        install_encryption(&api, &data)?;
         let listener = listen(&api.http.listen)?;
-        let database_url = database_address(&api, data.path())?;
-        let identity = Identity::start(identity::Options {
-            database_url,
-            redis_url: address("redis_url", &api.identity.redis_url)?,
-            snapshot: Some(data.path().join("keys.snapshot")),
-            snapshot_refresh: Duration::from_millis(api.identity.snapshot_refresh_ms),
-            believed: Duration::from_millis(api.identity.cache_ttl_ms),
-            keys_in_memory: usize::try_from(api.identity.cached_keys).unwrap_or(usize::MAX),
-            mode: api.identity.degraded_mode,
-            jobs: jobs.clone(),
-        })
-        .await?;
-        if identity.while_up(identity.database().is_being_filled()).await.unwrap_or(false) {
-            let name = identity.database().name();
-            anyhow::bail!(
-                "the move to database {name} is incomplete; wait for `gateway database move` to finish, or run it \
-                 again"
-            );
-        }
-        let sync_every = Duration::from_millis(api.usage.sync_interval_ms);
-        let journal_options = JournalOptions {
-            node: NodeId(raft.node.id),
-            sync_every,
-            keep_bytes: api.usage.journal_keep_mb << 20,
-            ..JournalOptions::default()
-        };
-        let journal = Journal::open(&data.path().join("usage"), &journal_options)?;
+        let identity = start_identity(&api, &data, &jobs).await?;
+        let journal = open_journal(&api.usage, NodeId(raft.node.id), &data)?;
         let metrics = Metrics::new(api.scheduling.priority_levels)?;
         let disk = raft::metrics::DiskTimes::new(metrics.registry())?;
         engine::metrics::job_status::register(metrics.registry(), jobs.clone())?;
         let webhook = Webhook::of(&api.quotas).map_err(anyhow::Error::msg)?;
         let replica = Replica::kept_in(data.path(), &jobs);
         let effects = replica.effects();
-        let is_first_life = !data.path().join("raft").exists() && !raft.cluster.join;
-        let group = Group::start(disk.on(Settings { jobs: jobs.clone(), ..Settings::from(&raft) }), replica).await?;
-        if is_first_life {
-            admin::background::cluster_fencing::refuse_second(&identity, &group).await.map_err(anyhow::Error::msg)?;
-        }
-        let issuers = Issuers::of(&api.issuers).map_err(anyhow::Error::msg)?;
-        if !issuers.is_empty() {
-            identity.believe(Arc::new(issuers.clone()));
-        }
+        let settings = disk.on(Settings { jobs: jobs.clone(), ..Settings::from(&raft) });
+        let group = start_group(settings, replica, raft.cluster.join, &identity, &data).await?;
+        let issuers = trust_issuers(&api, &identity)?;
         let doubles = Doubles::default();
         doubles.set(Doubles::COPIED_DATA, data.was_copied());
         raft::metrics::register(metrics.registry(), &group)?;
@@ -140,9 +105,7 @@ impl Node {
         let options = Options { data_dir: data.path().to_owned(), ..options(&raft, &served, life) };
         let (admission, ledger) = Admission::start(group.clone(), options, &journal).await?;
         let capacity = Arc::new(Capacity::new(ledger));
-        capacity.keys().follow(&identity);
-        capacity.keys().bring_changes(&identity);
-        capacity.quotas().start_jobs(&identity);
+        start_limit_jobs(&capacity, &identity);
         let leader = capacity.leader().clone();
         alerts::start(effects, journal.implausible(), leader, identity.clone(), webhook.clone());
         let marketplace = Marketplace::new(&api, identity.clone(), capacity.leader().clone(), data.path());
@@ -182,13 +145,7 @@ impl Node {
             journal,
             listener,
             http: api.http,
-            kept: (
-                KeptDays { rows: api.usage.retention_days, sums: api.usage.sums_retention_days },
-                KeptDecisions {
-                    days: api.usage.decisions_days,
-                    bytes: api.usage.decisions_max_mb.saturating_mul(1 << 20),
-                },
-            ),
+            kept: retention(&api.usage),
             responses_hours: api.responses.retention_hours,
             data,
         })
@@ -326,6 +283,87 @@ impl Serving {
             }
         }
     }
+}
+
+/// Installs the encryption keys and re-encrypts the settings files with the current key.
+fn install_encryption(api: &store::config::Config, data: &DataDir) -> anyhow::Result<()> {
+    store::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
+    for name in admin::SETTING_FILES {
+        let path = data.path().join(name);
+        store::private_file::seal_anew(&path).with_context(|| path.display().to_string())?;
+    }
+    Ok(())
+}
+
+/// Opens the key store. Fails if its database is the destination of an unfinished move.
+async fn start_identity(api: &store::config::Config, data: &DataDir, jobs: &Jobs) -> anyhow::Result<Identity> {
+    let database_url = database_address(api, data.path())?;
+    let identity = Identity::start(identity::Options {
+        database_url,
+        redis_url: address("redis_url", &api.identity.redis_url)?,
+        snapshot: Some(data.path().join("keys.snapshot")),
+        snapshot_refresh: Duration::from_millis(api.identity.snapshot_refresh_ms),
+        believed: Duration::from_millis(api.identity.cache_ttl_ms),
+        keys_in_memory: usize::try_from(api.identity.cached_keys).unwrap_or(usize::MAX),
+        mode: api.identity.degraded_mode,
+        jobs: jobs.clone(),
+    })
+    .await?;
+    if identity.while_up(identity.database().is_being_filled()).await.unwrap_or(false) {
+        let name = identity.database().name();
+        anyhow::bail!(
+            "the move to database {name} is incomplete; wait for `gateway database move` to finish, or run it \
+             again"
+        );
+    }
+    Ok(identity)
+}
+
+fn open_journal(usage: &Usage, node: NodeId, data: &DataDir) -> anyhow::Result<Journal> {
+    let sync_every = Duration::from_millis(usage.sync_interval_ms);
+    let options =
+        JournalOptions { node, sync_every, keep_bytes: usage.journal_keep_mb << 20, ..JournalOptions::default() };
+    Ok(Journal::open(&data.path().join("usage"), &options)?)
+}
+
+/// Makes the key store accept tokens from the configured OIDC issuers.
+fn trust_issuers(api: &store::config::Config, identity: &Identity) -> anyhow::Result<Issuers> {
+    let issuers = Issuers::of(&api.issuers).map_err(anyhow::Error::msg)?;
+    if !issuers.is_empty() {
+        identity.believe(Arc::new(issuers.clone()));
+    }
+    Ok(issuers)
+}
+
+/// Starts the jobs that keep the ledger's limits and quotas in sync with the key store.
+fn start_limit_jobs(capacity: &Capacity, identity: &Identity) {
+    capacity.keys().follow(identity);
+    capacity.keys().bring_changes(identity);
+    capacity.quotas().start_jobs(identity);
+}
+
+/// Returns the retention limits for usage records and for scheduling decisions.
+fn retention(usage: &Usage) -> (KeptDays, KeptDecisions) {
+    (
+        KeptDays { rows: usage.retention_days, sums: usage.sums_retention_days },
+        KeptDecisions { days: usage.decisions_days, bytes: usage.decisions_max_mb.saturating_mul(1 << 20) },
+    )
+}
+
+/// Starts this node's Raft member. A new cluster fails to start if another cluster already uses the database.
+async fn start_group(
+    settings: Settings,
+    replica: Replica,
+    is_joining: bool,
+    identity: &Identity,
+    data: &DataDir,
+) -> anyhow::Result<Group<Replica>> {
+    let is_new_cluster = !data.path().join("raft").exists() && !is_joining;
+    let group = Group::start(settings, replica).await?;
+    if is_new_cluster {
+        admin::background::cluster_fencing::refuse_second(identity, &group).await.map_err(anyhow::Error::msg)?;
+    }
+    Ok(group)
 }
 
 fn options(raft: &raft::config::Config, api: &store::config::Config, life: u64) -> Options {

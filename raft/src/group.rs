@@ -208,12 +208,7 @@ impl Participant {
             let store = opened.store.closing();
             let applier = Applier::new(machine, opened.snapshots, fault.clone());
             let identity = opened.identity;
-            let cluster = ClusterId::of(&identity);
-            let replaced = ReplacedClusters::read(&settings.data_dir)
-                .map_err(|error| StartError::io(&settings.data_dir, error))?;
-            let pass =
-                PeerCredentials::new(settings.node_id, identity.store_uuid, cluster, fault.clone(), tls.is_some());
-            let pass = pass.with(replaced);
+            let pass = Self::load_credentials(&settings, &identity, &fault, tls.is_some())?;
             let detours = settings.peer.as_ref().map(|peer| peer.detours.clone()).unwrap_or_default();
             let dial = Dial::new(pass.clone(), tls, detours);
             let (raft, standing) = start::consensus(&settings, &identity, opened.store, applier.clone(), &dial)
@@ -262,23 +257,41 @@ impl Participant {
                 jobs: jobs.clone(),
             };
             let group = Self { inner: Arc::new(inner) };
-            if let Some(error) = group.runs_elsewhere(&settings).await {
+            if let Err(error) = group.enter_cluster(&settings, standing).await {
                 group.shutdown().await;
                 return Err(error);
             }
-            if let Err(error) = start::settle(&settings, &group.inner.raft, &group.inner.fault, standing).await {
-                group.shutdown().await;
-                return Err(error);
-            }
-            if standing == start::StartState::Founder {
-                let Inner { raft, dial, fault, closing, .. } = &*group.inner;
-                let founding =
-                    start::found(raft.clone(), dial.clone(), settings.members.clone(), fault.clone(), closing.clone());
-                jobs.critical("cluster-bootstrap", founding);
-            }
-            monitors::start(&group).await;
             Ok(group)
         })
+    }
+
+    /// Returns the credentials that this node presents to its peers.
+    fn load_credentials(
+        settings: &Settings,
+        identity: &Identity,
+        fault: &Fault,
+        has_tls: bool,
+    ) -> Result<PeerCredentials, StartError> {
+        let cluster = ClusterId::of(identity);
+        let replaced =
+            ReplacedClusters::read(&settings.data_dir).map_err(|error| StartError::io(&settings.data_dir, error))?;
+        Ok(PeerCredentials::new(settings.node_id, identity.store_uuid, cluster, fault.clone(), has_tls).with(replaced))
+    }
+
+    /// Takes this node's place in the cluster and starts its monitors. After an error, the caller must shut it down.
+    async fn enter_cluster(&self, settings: &Settings, state: start::StartState) -> Result<(), StartError> {
+        if let Some(error) = self.runs_elsewhere(settings).await {
+            return Err(error);
+        }
+        let Inner { raft, dial, fault, closing, jobs, .. } = &*self.inner;
+        start::settle(settings, raft, fault, state).await?;
+        if state == start::StartState::Founder {
+            let bootstrap =
+                start::found(raft.clone(), dial.clone(), settings.members.clone(), fault.clone(), closing.clone());
+            jobs.critical("cluster-bootstrap", bootstrap);
+        }
+        monitors::start(self).await;
+        Ok(())
     }
 
     /// Checks whether another process is already running as this node, before this process takes part in any election.

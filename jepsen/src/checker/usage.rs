@@ -19,15 +19,8 @@ fn check(history: &Folded) -> Vec<Finding> {
     if history.arrivals.is_empty() {
         return vec![Finding::new("usage", Verdict::Skipped, "nothing arrived")];
     }
-    let mut rows: BTreeMap<&str, Vec<&Row>> = BTreeMap::new();
-    for row in &history.rows {
-        // All attempts of a request share the part of the ID before the dot.
-        rows.entry(row.request_id.split('.').next().unwrap_or_default()).or_default().push(row);
-    }
-    let mut arrivals: BTreeMap<u64, Vec<&Arrival>> = BTreeMap::new();
-    for (_, arrival) in &history.arrivals {
-        arrivals.entry(arrival.op.unwrap_or(0)).or_default().push(arrival);
-    }
+    let rows = rows_by_request(history);
+    let arrivals = arrivals_by_operation(history);
     let mut problems = twice(history);
     let mut acknowledged = 0;
     let mut excused = 0;
@@ -91,6 +84,23 @@ fn check(history: &Folded) -> Vec<Finding> {
         count("lost"),
     );
     vec![Finding::unless("usage", &problems, said)]
+}
+
+fn rows_by_request(history: &Folded) -> BTreeMap<&str, Vec<&Row>> {
+    let mut rows: BTreeMap<&str, Vec<&Row>> = BTreeMap::new();
+    for row in &history.rows {
+        // All attempts of a request share the part of the ID before the dot.
+        rows.entry(row.request_id.split('.').next().unwrap_or_default()).or_default().push(row);
+    }
+    rows
+}
+
+fn arrivals_by_operation(history: &Folded) -> BTreeMap<u64, Vec<&Arrival>> {
+    let mut arrivals: BTreeMap<u64, Vec<&Arrival>> = BTreeMap::new();
+    for (_, arrival) in &history.arrivals {
+        arrivals.entry(arrival.op.unwrap_or(0)).or_default().push(arrival);
+    }
+    arrivals
 }
 
 /// Returns the tokens that the upstream certainly used. Interrupted and failed requests count as zero, because their

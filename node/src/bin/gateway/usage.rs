@@ -221,52 +221,61 @@ impl UsageCommand {
         for (name, value) in when.iter().map(|(name, value)| (*name, value)).chain(only.named()) {
             call = call.query(name, value.as_ref());
         }
-        let mut answer = context.client.stream(call).await?;
+        let answer = context.client.stream(call).await?;
         if as_table {
             let rows = answer.bytes().await.map_err(|error| {
                 Failure::Unreachable(format!("The report download was interrupted: {error}. Try again."))
             })?;
             return writeln!(std::io::stdout(), "{}", report_table::as_table(&rows)?).or_else(had_enough);
         }
-        let mut gathered = as_workbook.as_ref().map(|_| tempfile::tempfile()).transpose().map_err(Failure::io)?;
-        let mut rows: Box<dyn Write + Send> = match &out {
-            _ if gathered.is_some() => {
-                Box::new(BufWriter::new(gathered.as_ref().expect("just seen").try_clone().map_err(Failure::io)?))
-            }
-            None => Box::new(std::io::stdout()),
-            Some(path) => Box::new(BufWriter::new(
-                File::create(path)
-                    .map_err(|error| Failure::Refused(format!("Cannot write {}: {error}.", path.display())))?,
-            )),
-        };
-        let mut ends_line = true;
-        loop {
-            let chunk = answer.chunk().await;
-            let chunk = chunk.map_err(|error| {
-                Failure::Unreachable(format!(
-                    "The export was interrupted and the output is incomplete: {error}. Try again."
-                ))
-            })?;
-            let Some(chunk) = chunk else { break };
-            ends_line = chunk.ends_with(b"\n");
-            if let Err(error) = rows.write_all(&chunk) {
-                return had_enough(error);
-            }
+        save_export(answer, out, as_workbook).await
+    }
+}
+
+/// Streams an export to `out` or to standard output. A workbook is converted from a temporary CSV file.
+async fn save_export(
+    mut response: reqwest::Response,
+    out: Option<PathBuf>,
+    workbook_path: Option<PathBuf>,
+) -> Result<(), Failure> {
+    let mut csv_file = workbook_path.as_ref().map(|_| tempfile::tempfile()).transpose().map_err(Failure::io)?;
+    let mut rows: Box<dyn Write + Send> = match &out {
+        _ if csv_file.is_some() => {
+            Box::new(BufWriter::new(csv_file.as_ref().expect("just seen").try_clone().map_err(Failure::io)?))
         }
-        if !ends_line {
-            rows.write_all(b"\n").map_err(Failure::io)?;
+        None => Box::new(std::io::stdout()),
+        Some(path) => Box::new(BufWriter::new(
+            File::create(path)
+                .map_err(|error| Failure::Refused(format!("Cannot write {}: {error}.", path.display())))?,
+        )),
+    };
+    let mut ends_line = true;
+    loop {
+        let chunk = response.chunk().await;
+        let chunk = chunk.map_err(|error| {
+            Failure::Unreachable(format!(
+                "The export was interrupted and the output is incomplete: {error}. Try again."
+            ))
+        })?;
+        let Some(chunk) = chunk else { break };
+        ends_line = chunk.ends_with(b"\n");
+        if let Err(error) = rows.write_all(&chunk) {
+            return had_enough(error);
         }
-        rows.flush().or_else(had_enough)?;
-        drop(rows);
-        match (as_workbook, &mut gathered) {
-            (Some(path), Some(gathered)) => {
-                gathered.rewind().map_err(Failure::io)?;
-                let book = admin::workbook::of_csv(gathered).map_err(Failure::Refused)?;
-                std::fs::write(&path, book)
-                    .map_err(|error| Failure::Refused(format!("Cannot write {}: {error}.", path.display())))
-            }
-            _ => Ok(()),
+    }
+    if !ends_line {
+        rows.write_all(b"\n").map_err(Failure::io)?;
+    }
+    rows.flush().or_else(had_enough)?;
+    drop(rows);
+    match (workbook_path, &mut csv_file) {
+        (Some(path), Some(csv_file)) => {
+            csv_file.rewind().map_err(Failure::io)?;
+            let book = admin::workbook::of_csv(csv_file).map_err(Failure::Refused)?;
+            std::fs::write(&path, book)
+                .map_err(|error| Failure::Refused(format!("Cannot write {}: {error}.", path.display())))
         }
+        _ => Ok(()),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Validates a configuration and reports all problems together.
 
 use super::{
-    Auth, Config, Dialect, Http, Identity, Pool, Problem, Quotas, RedisServers, Scheduling, Secret, Target, address,
-    cloud_check, issuer, marketplace,
+    Auth, Config, Dialect, Http, Identity, Pool, Problem, Quotas, RedisServers, Scheduling, Seal, Secret, Target,
+    Traces, Upstream, Usage, address, cloud_check, issuer, marketplace,
 };
 use crate::calendar::Calendar;
 use crate::db::postgres_hosts;
@@ -28,17 +28,7 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     http(&config.http, &mut found);
     identity(&config.identity, &mut found);
     scheduling(&config.scheduling, &mut found);
-    for (name, value) in [
-        ("connect_timeout_ms", config.upstream.connect_timeout_ms),
-        ("first_byte_timeout_ms", config.upstream.first_byte_timeout_ms),
-        ("idle_timeout_ms", config.upstream.idle_timeout_ms),
-        ("ping_interval_ms", config.upstream.ping_interval_ms),
-        ("max_response_bytes", config.upstream.max_response_bytes as u64),
-        ("max_event_bytes", config.upstream.max_event_bytes as u64),
-    ] {
-        above_zero("upstream", name, value, &mut found);
-    }
-    proxy(&config.upstream.proxy, &mut found);
+    upstream(&config.upstream, &mut found);
     for (name, value) in [("warn_at", config.tool_loops.warn_at), ("refuse_at", config.tool_loops.refuse_at)] {
         above_zero("tool_loops", name, u64::from(value), &mut found);
     }
@@ -48,46 +38,20 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
         found.push(Problem::new("idempotency.max_bytes", format!("must be at most {ANSWER_BYTES_MAX}")));
     }
     above_zero("circuit", "open_ms", config.circuit.open_ms, &mut found);
-    above_zero("usage", "sync_interval_ms", config.usage.sync_interval_ms, &mut found);
-    let rows = config.usage.retention_days;
-    let sums = config.usage.sums_retention_days;
-    if sums > 0 && (rows == 0 || sums < rows) {
-        let problem = "must be 0 (keep permanently) or at least `usage.retention_days`, because reports are built from these \
-             totals";
-        found.push(Problem::new("usage.sums_retention_days", problem));
-    }
+    usage(&config.usage, &mut found);
     for (label, pool) in &config.provider.local.pools {
         self::pool(config, label, pool, &mut found);
     }
     marketplace::check(config, &mut found);
     issuer::check(&config.issuers, &mut found);
     quotas(&config.quotas, &mut found);
-    if config.traces.sample_percent > 100 {
-        found.push(Problem::new("traces.sample_percent", "must be at most 100"));
-    }
-    match config.traces.endpoint.reveal() {
-        Ok(url) if url.is_empty() || ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) => {}
-        Ok(_) => found.push(Problem::new("traces.endpoint", "must be empty or an http:// or https:// URL")),
-        Err(error) => found.push(Problem::new("traces.endpoint", error.to_string())),
-    }
-    if let Err(error) = config.traces.authorization.reveal() {
-        found.push(Problem::new("traces.authorization", error.to_string()));
-    }
+    traces(&config.traces, &mut found);
     for (model, price) in &config.prices {
         if let Some((field, problem)) = price.problem() {
             found.push(Problem::new(format!("prices.{}.{field}", quoted(model)), problem));
         }
     }
-    for (field, secret) in
-        [("key", &config.seal.key)].into_iter().chain(config.seal.earlier_keys.iter().map(|key| ("earlier_keys", key)))
-    {
-        match secret.reveal() {
-            Ok(key) if key.is_empty() || key.len() >= SEAL_LEAST => {}
-            Ok(_) => found
-                .push(Problem::new(format!("seal.{field}"), format!("must be at least {SEAL_LEAST} characters long"))),
-            Err(error) => found.push(Problem::new(format!("seal.{field}"), error.to_string())),
-        }
-    }
+    encryption_keys(&config.seal, &mut found);
     above_zero("budgets", "max_tool_calls", config.budgets.max_tool_calls.into(), &mut found);
     above_zero("price_catalogue", "every_hours", config.price_catalogue.every_hours, &mut found);
     config.monthly_report.check(&mut found);
@@ -96,6 +60,63 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
     if !url.is_empty() && !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
         found.push(Problem::new("price_catalogue.url", "must be empty or an http:// or https:// URL"));
     }
+    aliases(config, &mut found);
+    found
+}
+
+fn upstream(upstream: &Upstream, found: &mut Vec<Problem>) {
+    for (name, value) in [
+        ("connect_timeout_ms", upstream.connect_timeout_ms),
+        ("first_byte_timeout_ms", upstream.first_byte_timeout_ms),
+        ("idle_timeout_ms", upstream.idle_timeout_ms),
+        ("ping_interval_ms", upstream.ping_interval_ms),
+        ("max_response_bytes", upstream.max_response_bytes as u64),
+        ("max_event_bytes", upstream.max_event_bytes as u64),
+    ] {
+        above_zero("upstream", name, value, found);
+    }
+    proxy(&upstream.proxy, found);
+}
+
+fn usage(usage: &Usage, found: &mut Vec<Problem>) {
+    above_zero("usage", "sync_interval_ms", usage.sync_interval_ms, found);
+    let rows = usage.retention_days;
+    let sums = usage.sums_retention_days;
+    if sums > 0 && (rows == 0 || sums < rows) {
+        let problem = "must be 0 (keep permanently) or at least `usage.retention_days`, because reports are built from these \
+             totals";
+        found.push(Problem::new("usage.sums_retention_days", problem));
+    }
+}
+
+fn traces(traces: &Traces, found: &mut Vec<Problem>) {
+    if traces.sample_percent > 100 {
+        found.push(Problem::new("traces.sample_percent", "must be at most 100"));
+    }
+    match traces.endpoint.reveal() {
+        Ok(url) if url.is_empty() || ["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) => {}
+        Ok(_) => found.push(Problem::new("traces.endpoint", "must be empty or an http:// or https:// URL")),
+        Err(error) => found.push(Problem::new("traces.endpoint", error.to_string())),
+    }
+    if let Err(error) = traces.authorization.reveal() {
+        found.push(Problem::new("traces.authorization", error.to_string()));
+    }
+}
+
+fn encryption_keys(seal: &Seal, found: &mut Vec<Problem>) {
+    for (field, secret) in
+        [("key", &seal.key)].into_iter().chain(seal.earlier_keys.iter().map(|key| ("earlier_keys", key)))
+    {
+        match secret.reveal() {
+            Ok(key) if key.is_empty() || key.len() >= SEAL_LEAST => {}
+            Ok(_) => found
+                .push(Problem::new(format!("seal.{field}"), format!("must be at least {SEAL_LEAST} characters long"))),
+            Err(error) => found.push(Problem::new(format!("seal.{field}"), error.to_string())),
+        }
+    }
+}
+
+fn aliases(config: &Config, found: &mut Vec<Problem>) {
     for (alias, model) in &config.aliases {
         if config.provider.local.pools.contains_key(alias) {
             found.push(Problem::new(
@@ -110,7 +131,6 @@ pub(super) fn config(config: &Config) -> Vec<Problem> {
             ));
         }
     }
-    found
 }
 
 fn quotas(quotas: &Quotas, found: &mut Vec<Problem>) {

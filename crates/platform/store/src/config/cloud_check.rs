@@ -6,13 +6,12 @@ use reqwest::Url;
 
 /// Returns all problems of a target from `Pool::targets`, each with its configuration key.
 pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
-    let Target { auth, region, project, resource, role, .. } = target;
+    let Target { auth, region, project, resource, .. } = target;
     let host = target.host();
     let (at, region_of_host) = of_host(&host).unwrap_or((*auth, ""));
     let mut found = Vec::new();
     let mut wrong =
         |is_so: bool, key: &'static str, problem: &str| found.extend(is_so.then(|| (key, problem.to_owned())));
-    let is_name = |text: &str, more: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || more.contains(c));
 
     if *auth == Auth::Aws {
         wrong(
@@ -58,7 +57,31 @@ pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
         "applies only to Azure and Bedrock",
     );
 
-    let (is_role, form) = match auth {
+    found.extend(role_problem(target).map(|problem| ("role", problem.to_owned())));
+
+    if *auth != Auth::Key {
+        let is_supported = match target.dialect {
+            Dialect::Openai | Dialect::Anthropic => true,
+            Dialect::Gemini => *auth == Auth::Google,
+            Dialect::Loopback | Dialect::Marketplace => false,
+        };
+        if !is_supported {
+            let problem = "is not supported by this cloud; omit it to infer the API format from the model name";
+            found.push(("dialect", problem.to_owned()));
+        }
+        found.extend(path_problem(target, &host).map(|problem| ("base_url", problem.to_owned())));
+    }
+    found
+}
+
+/// Returns whether `text` contains only ASCII letters, digits and the characters in `punctuation`.
+fn is_name(text: &str, punctuation: &str) -> bool {
+    text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+}
+
+fn role_problem(target: &Target) -> Option<&'static str> {
+    let Target { auth, role, .. } = target;
+    let (is_role, problem) = match auth {
         _ if !target.uses_identity() => {
             (false, "applies only when `auth` is a cloud provider and `api_key` is not set")
         }
@@ -66,22 +89,7 @@ pub(super) fn problems(target: &Target) -> Vec<(&'static str, String)> {
         Auth::Aws => (role.starts_with("arn:") && role.contains(":role/"), "must be the ARN of an IAM role"),
         Auth::Azure | Auth::Key => (is_name(role, "-"), "must be the client ID of a managed identity"),
     };
-    wrong(!role.is_empty() && !is_role, "role", form);
-
-    if *auth != Auth::Key {
-        let is_spoken = match target.dialect {
-            Dialect::Openai | Dialect::Anthropic => true,
-            Dialect::Gemini => *auth == Auth::Google,
-            Dialect::Loopback | Dialect::Marketplace => false,
-        };
-        wrong(
-            !is_spoken,
-            "dialect",
-            "is not supported by this cloud; omit it to infer the API format from the model name",
-        );
-        found.extend(path_problem(target, &host).map(|problem| ("base_url", problem.to_owned())));
-    }
-    found
+    (!role.is_empty() && !is_role).then_some(problem)
 }
 
 fn path_problem(target: &Target, host: &str) -> Option<&'static str> {

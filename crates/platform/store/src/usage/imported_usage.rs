@@ -5,8 +5,8 @@
 use super::month::date_of;
 use super::period::QUARTER_US;
 use crate::calendar::Calendar;
-use crate::db::Database;
 use crate::db::sql::sql;
+use crate::db::{Change, Database};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 
@@ -85,41 +85,52 @@ pub async fn set_days_elsewhere(
                 *groups.entry(place).or_insert(row.whole("id")?)
             }
         };
-        let tokens = one.tokens.map(|tokens| tokens.min(super::summary::TOKENS_MAX));
-        let sums = [
-            one.calls[0],
-            one.calls[1],
-            tokens[0],
-            tokens[1],
-            tokens[0] + tokens[1],
-            one.cost_nano_usd.min(i64::MAX as u64 / 1_000),
-        ];
-        let add = "calls = {t}.calls + excluded.calls, provider_errors = {t}.provider_errors + excluded.provider_errors, \
-                   prompt_tokens = {t}.prompt_tokens + excluded.prompt_tokens, \
-                   completion_tokens = {t}.completion_tokens + excluded.completion_tokens, charged_tokens = {t}.charged_tokens + excluded.charged_tokens, \
-                   cost_nano_usd = {t}.cost_nano_usd + excluded.cost_nano_usd";
-        let columns = "calls, provider_errors, prompt_tokens, completion_tokens, charged_tokens, cost_nano_usd, cut, lost, incomplete";
-        let quarter = noon(one.day);
-        for (table, places, conflict) in [
-            ("usage_quarters", "quarter, day, group_id", "quarter, group_id, day"),
-            ("usage_days", "utc_day, group_id", "utc_day, group_id"),
-            ("usage_sessions", "quarter, day, session_id", "quarter, day, session_id"),
-        ] {
-            let count = places.split(", ").count();
-            let values: Vec<String> = (1..=count + sums.len()).map(|place| format!("${place}")).collect();
-            let text = format!(
-                "INSERT INTO {table} ({places}, {columns}) VALUES ({}, 0, 0, 0) ON CONFLICT ({conflict}) DO UPDATE SET {}",
-                values.join(", "),
-                add.replace("{t}", table)
-            );
-            let query = crate::db::sql::sql_of(text);
-            let query = match table {
-                "usage_days" => query.bind(quarter / QUARTERS_OF_DAY).bind(group),
-                "usage_quarters" => query.bind(quarter).bind(0u64).bind(group),
-                _ => query.bind(quarter).bind(0u64).bind(session),
-            };
-            change.run(query.bind_all(sums.map(Into::into))).await?;
-        }
+        add_to_totals(&mut change, one, noon(one.day), group, session).await?;
     }
     change.commit().await
+}
+
+/// Adds one day of imported usage to the totals per quarter hour, day and session.
+async fn add_to_totals(
+    change: &mut Change,
+    usage: &DayElsewhere,
+    quarter: u64,
+    group: u64,
+    session: &[u8],
+) -> Result<(), sqlx::Error> {
+    let tokens = usage.tokens.map(|tokens| tokens.min(super::summary::TOKENS_MAX));
+    let sums = [
+        usage.calls[0],
+        usage.calls[1],
+        tokens[0],
+        tokens[1],
+        tokens[0] + tokens[1],
+        usage.cost_nano_usd.min(i64::MAX as u64 / 1_000),
+    ];
+    let add = "calls = {t}.calls + excluded.calls, provider_errors = {t}.provider_errors + excluded.provider_errors, \
+               prompt_tokens = {t}.prompt_tokens + excluded.prompt_tokens, \
+               completion_tokens = {t}.completion_tokens + excluded.completion_tokens, charged_tokens = {t}.charged_tokens + excluded.charged_tokens, \
+               cost_nano_usd = {t}.cost_nano_usd + excluded.cost_nano_usd";
+    let columns = "calls, provider_errors, prompt_tokens, completion_tokens, charged_tokens, cost_nano_usd, cut, lost, incomplete";
+    for (table, places, conflict) in [
+        ("usage_quarters", "quarter, day, group_id", "quarter, group_id, day"),
+        ("usage_days", "utc_day, group_id", "utc_day, group_id"),
+        ("usage_sessions", "quarter, day, session_id", "quarter, day, session_id"),
+    ] {
+        let count = places.split(", ").count();
+        let values: Vec<String> = (1..=count + sums.len()).map(|place| format!("${place}")).collect();
+        let text = format!(
+            "INSERT INTO {table} ({places}, {columns}) VALUES ({}, 0, 0, 0) ON CONFLICT ({conflict}) DO UPDATE SET {}",
+            values.join(", "),
+            add.replace("{t}", table)
+        );
+        let query = crate::db::sql::sql_of(text);
+        let query = match table {
+            "usage_days" => query.bind(quarter / QUARTERS_OF_DAY).bind(group),
+            "usage_quarters" => query.bind(quarter).bind(0u64).bind(group),
+            _ => query.bind(quarter).bind(0u64).bind(session),
+        };
+        change.run(query.bind_all(sums.map(Into::into))).await?;
+    }
+    Ok(())
 }

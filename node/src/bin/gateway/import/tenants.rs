@@ -47,16 +47,16 @@ fn nano(usd: f64) -> u64 {
 }
 
 impl People {
-    pub(super) fn read(source: &Source, models: &mut Models, said: &mut Verdicts) -> Self {
+    pub(super) fn read(source: &Source, models: &mut Models, verdicts: &mut Verdicts) -> Self {
         let mut people = Self::default();
         let budgets: BTreeMap<&str, &Value> = source
             .rows("LiteLLM_BudgetTable")
             .iter()
             .filter_map(|row| Some((row["budget_id"].as_str()?, row)))
             .collect();
-        let teams = people.read_teams(source, models, said);
-        people.read_users(source, &budgets, said);
-        people.read_keys(source, (&teams, &budgets), models, said);
+        let teams = people.read_teams(source, models, verdicts);
+        people.read_users(source, &budgets, verdicts);
+        people.read_keys(source, (&teams, &budgets), models, verdicts);
         for (table, what, here) in [
             (
                 "LiteLLM_EndUserTable",
@@ -67,7 +67,7 @@ impl People {
         ] {
             let with_budget = source.rows(table).iter().filter(|row| !row["budget_id"].is_null()).count();
             if with_budget > 0 {
-                said.by_hand(&format!("{with_budget} {what}"), "budget_id", here);
+                verdicts.by_hand(&format!("{with_budget} {what}"), "budget_id", here);
             }
         }
         people
@@ -78,7 +78,7 @@ impl People {
         &mut self,
         source: &'a Source,
         models: &mut Models,
-        said: &mut Verdicts,
+        verdicts: &mut Verdicts,
     ) -> BTreeMap<&'a str, Vec<String>> {
         let aliases: BTreeMap<i64, &Value> = source
             .rows("LiteLLM_ModelTable")
@@ -94,30 +94,34 @@ impl People {
             let mut allowed = models.allowed(&texts(&row["models"]));
             let own = row["model_id"].as_i64().and_then(|id| aliases.get(&id)).and_then(|aliases| aliases.as_object());
             for (alias, model) in own.into_iter().flatten() {
-                if models.alias(&of, alias, model.as_str().unwrap_or_default(), said) && !allowed.is_empty() {
+                if models.alias(&of, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
                     allowed.push(alias.clone());
                 }
             }
             if !allowed.is_empty() {
-                said.near(&of, "models", "The team's allowed models are copied to each of its API keys");
+                verdicts.near(&of, "models", "The team's allowed models are copied to each of its API keys");
             }
             teams.insert(id, allowed);
             let mut team = Map::from_iter([("id".to_owned(), id.into()), ("name".to_owned(), name.as_str().into())]);
-            limits(row, &mut team, &of, said);
+            limits(row, &mut team, &of, verdicts);
             self.spend(row, &format!("team:{name}"), &team);
             if row["blocked"] == true {
-                said.exact(&of, "blocked", "Imported as suspended. Run `gateway team resume` to reactivate the team");
+                verdicts.exact(
+                    &of,
+                    "blocked",
+                    "Imported as suspended. Run `gateway team resume` to reactivate the team",
+                );
                 team.insert("suspended".to_owned(), true.into());
             }
             if row["metadata"]["cost_centre"].is_string() {
-                said.left_out(&of, "metadata", "Teams do not support custom metadata");
+                verdicts.left_out(&of, "metadata", "Teams do not support custom metadata");
             }
             self.teams.push(team.into());
         }
         teams
     }
 
-    fn read_users(&mut self, source: &Source, budgets: &BTreeMap<&str, &Value>, said: &mut Verdicts) {
+    fn read_users(&mut self, source: &Source, budgets: &BTreeMap<&str, &Value>, verdicts: &mut Verdicts) {
         let mut memberships: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
         for row in source.rows("LiteLLM_TeamMembership") {
             memberships.entry(row["user_id"].as_str().unwrap_or_default()).or_default().push(row);
@@ -140,30 +144,14 @@ impl People {
                 user.insert("email".to_owned(), email.into());
             }
             let teams = texts(&row["teams"]);
-            // In LiteLLM, no team limits apply to a key without a team. Here, the limits of its user's team would
-            // apply.
-            let keys = source.rows("LiteLLM_VerificationToken").iter();
-            let has_own =
-                !teams.is_empty() && keys.filter(|key| key["user_id"] == id).any(|key| key["team_id"].is_null());
-            if has_own {
-                said.near(
-                    &of,
-                    "teams",
-                    "The user is not assigned to a team, so personal keys stay outside team limits. Team keys keep \
-                     their team",
-                );
-            } else if let Some(first) = teams.first() {
-                user.insert("team".to_owned(), first.as_str().into());
-                match teams.len() {
-                    1 => said.exact(&of, "teams", "Imported as the user's team"),
-                    _ => {
-                        said.near(&of, "teams", "The user is assigned to the first team. API keys keep their own team")
-                    }
-                }
-            }
-            limits(row, &mut user, &of, said);
+            assign_team(source, id, &teams, &mut user, &of, verdicts);
+            limits(row, &mut user, &of, verdicts);
             if !row["max_budget"].is_null() {
-                said.near(&of, "max_budget", "The budget applies to all of the user's API keys, including team keys");
+                verdicts.near(
+                    &of,
+                    "max_budget",
+                    "The budget applies to all of the user's API keys, including team keys",
+                );
             }
             // Look up the user's budget as a team member.
             let member = memberships.get(id).into_iter().flatten().find(|row| row["budget_id"].is_string());
@@ -171,10 +159,10 @@ impl People {
                 && let Some(budget) = member["budget_id"].as_str().and_then(|id| budgets.get(id))
             {
                 if row["max_budget"].is_null() && teams.len() == 1 {
-                    limits(budget, &mut user, &of, said);
-                    said.near(&of, "budget as a member", "Imported as the user's own budget");
+                    limits(budget, &mut user, &of, verdicts);
+                    verdicts.near(&of, "budget as a member", "Imported as the user's own budget");
                 } else {
-                    said.by_hand(
+                    verdicts.by_hand(
                         &of,
                         "budget as a member",
                         "A user has one budget across all teams. Review it with `gateway quota show`",
@@ -182,25 +170,9 @@ impl People {
                 }
             }
             self.spend(row, &format!("user:{name}"), &user);
-            if row["user_role"] == "proxy_admin_viewer" {
-                said.left_out(
-                    &of,
-                    "user_role",
-                    "Roles are not imported. For read-only access, assign the `auditor` role with `gateway user \
-                     update`",
-                );
-            } else if row["user_role"] == "proxy_admin" {
-                said.by_hand(
-                    &of,
-                    "user_role",
-                    format!(
-                        "Run `gateway user update {} --role gateway_admin` to make this user an admin",
-                        store::format::word(&name)
-                    ),
-                );
-            }
+            report_role(row, &name, &of, verdicts);
             if !texts(&row["models"]).is_empty() {
-                said.near(
+                verdicts.near(
                     &of,
                     "models",
                     "The user's allowed models are copied to each of their API keys that has no model list",
@@ -215,7 +187,7 @@ impl People {
         source: &Source,
         (teams, budgets): (&BTreeMap<&str, Vec<String>>, &BTreeMap<&str, &Value>),
         models: &mut Models,
-        said: &mut Verdicts,
+        verdicts: &mut Verdicts,
     ) {
         let people: BTreeMap<&str, Vec<String>> = source
             .rows("LiteLLM_UserTable")
@@ -246,7 +218,7 @@ impl People {
                 ("shown".to_owned(), shown.into()),
                 ("name".to_owned(), name.as_str().into()),
             ]);
-            said.exact(&of, "token", "The API key keeps working");
+            verdicts.exact(&of, "token", "The API key keeps working");
             let user = row["user_id"].as_str().filter(|id| !NOBODY.contains(id) && people.contains_key(id));
             let team = row["team_id"].as_str().filter(|id| teams.contains_key(id));
             key.extend(user.map(|user| ("user".to_owned(), user.into())));
@@ -255,39 +227,19 @@ impl People {
                 row,
                 (team.and_then(|team| teams.get(team)), user.and_then(|user| people.get(user))),
                 (&of, models),
-                said,
+                verdicts,
             );
             if !allowed.is_empty() {
                 key.insert("models".to_owned(), json!(allowed));
             }
-            self.limits_of_key(row, &mut key, (&of, budgets), said);
+            self.limits_of_key(row, &mut key, (&of, budgets), verdicts);
             self.spend(row, &format!("key:{name}"), &key);
-            self.windows(source, row, (&name, hash), &mut key, said);
+            self.windows(source, row, (&name, hash), &mut key, verdicts);
             if let Some(old) = earlier.remove(hash) {
-                said.exact(&of, "rotated", "The previous secret stays valid until the same time as in LiteLLM");
+                verdicts.exact(&of, "rotated", "The previous secret stays valid until the same time as in LiteLLM");
                 key.insert("earlier".to_owned(), old.into());
             }
-            if row["blocked"] == true {
-                said.exact(&of, "blocked", "Imported as suspended. Run `gateway key resume` to reactivate the key");
-                key.insert("suspended".to_owned(), true.into());
-            }
-            if !row["expires"].is_null() {
-                said.exact(&of, "expires", "Imported as the key's expiration time");
-                key.insert("expires_at".to_owned(), moment(&row["expires"]).into());
-            }
-            let tags = texts(&row["metadata"]["tags"]);
-            if let Some(first) = tags.first() {
-                key.insert("tag".to_owned(), first.as_str().into());
-                match tags.len() {
-                    1 => said.exact(&of, "tags", "Imported as the key's tag"),
-                    _ => said.near(&of, "tags", "Each request has a single tag, so the first one is used"),
-                }
-            }
-            let routes = texts(&row["allowed_routes"]);
-            if !routes.is_empty() && !routes.iter().any(|route| route.contains("llm_api") || route.contains("chat")) {
-                said.near(&of, "allowed_routes", "The key can only list models");
-                key.insert("scopes".to_owned(), json!(["models"]));
-            }
+            import_key_settings(row, &mut key, &of, verdicts);
             self.keys.push(key.into());
         }
     }
@@ -298,7 +250,7 @@ impl People {
         row: &Value,
         (of_team, of_person): (Option<&Vec<String>>, Option<&Vec<String>>),
         (of, models): (&str, &mut Models),
-        said: &mut Verdicts,
+        verdicts: &mut Verdicts,
     ) -> Vec<String> {
         let none = Vec::new();
         let own = texts(&row["models"]);
@@ -311,12 +263,12 @@ impl People {
             (false, _) => models.allowed(&own),
         };
         for (alias, model) in row["aliases"].as_object().into_iter().flatten() {
-            if models.alias(of, alias, model.as_str().unwrap_or_default(), said) && !allowed.is_empty() {
+            if models.alias(of, alias, model.as_str().unwrap_or_default(), verdicts) && !allowed.is_empty() {
                 allowed.push(alias.clone());
             }
         }
         if !allowed.is_empty() {
-            said.exact(of, "models", "Imported as the key's allowed models");
+            verdicts.exact(of, "models", "Imported as the key's allowed models");
         }
         allowed
     }
@@ -326,29 +278,29 @@ impl People {
         row: &Value,
         key: &mut Map<String, Value>,
         (of, budgets): (&str, &BTreeMap<&str, &Value>),
-        said: &mut Verdicts,
+        verdicts: &mut Verdicts,
     ) {
-        limits(row, key, of, said);
+        limits(row, key, of, verdicts);
         if let Some((id, budget)) = row["budget_id"].as_str().and_then(|id| Some((id, budgets.get(id)?))) {
             let mut shared = Map::new();
-            limits(budget, &mut shared, of, said);
+            limits(budget, &mut shared, of, verdicts);
             // A budget with a custom name is shared, so it becomes a profile.
             if id.len() < 36 && !shared.is_empty() {
-                said.exact(of, "budget_id", "profile");
+                verdicts.exact(of, "budget_id", "profile");
                 self.profiles.insert(id.to_owned(), shared);
                 key.insert("profile".to_owned(), id.into());
             } else {
                 shared.into_iter().for_each(|(field, value)| _ = key.entry(field).or_insert(value));
             }
             if let (Some(soft), true) = (budget["soft_budget"].as_f64(), budget["max_budget"].is_null()) {
-                said.exact(of, "soft_budget", "Imported as a soft budget, which only warns");
+                verdicts.exact(of, "soft_budget", "Imported as a soft budget, which only warns");
                 key.insert("budget_total_nano_usd".to_owned(), nano(soft).into());
                 key.insert("soft_quotas".to_owned(), json!(["budget_total_nano_usd"]));
             }
         }
         for field in ["model_rpm_limit", "model_tpm_limit"] {
             if row["metadata"][field].is_object() {
-                said.by_hand(
+                verdicts.by_hand(
                     of,
                     field,
                     "API keys have no per-model rate limits. Limit the model with `gateway model limits update`",
@@ -356,7 +308,7 @@ impl People {
             }
         }
         if row["model_max_budget"].as_object().is_some_and(|models| !models.is_empty()) {
-            said.by_hand(
+            verdicts.by_hand(
                 of,
                 "model_max_budget",
                 "Set it with `gateway quota set key:NAME --models MODEL --budget-usd USD`",
@@ -371,7 +323,7 @@ impl People {
         row: &Value,
         (name, hash): (&str, &str),
         key: &mut Map<String, Value>,
-        said: &mut Verdicts,
+        verdicts: &mut Verdicts,
     ) {
         for budget in row["budget_limits"].as_array().into_iter().flatten() {
             let duration = budget["budget_duration"].as_str();
@@ -379,8 +331,8 @@ impl People {
             let Some(most) = budget["max_budget"].as_f64() else { continue };
             key.insert(field.to_owned(), nano(most).into());
             match note {
-                None => said.exact(&format!("key {name}"), "budget_limits", field),
-                Some(note) => said.near(&format!("key {name}"), "budget_limits", note),
+                None => verdicts.exact(&format!("key {name}"), "budget_limits", field),
+                Some(note) => verdicts.near(&format!("key {name}"), "budget_limits", note),
             }
             let windows = source.rows("LiteLLM_BudgetWindowSpend").iter();
             let mut same =
@@ -402,8 +354,85 @@ impl People {
     }
 }
 
+/// Assigns a user to their first team, unless they have personal keys.
+fn assign_team(
+    source: &Source,
+    id: &str,
+    teams: &[String],
+    user: &mut Map<String, Value>,
+    subject: &str,
+    verdicts: &mut Verdicts,
+) {
+    // In LiteLLM, no team limits apply to a key without a team. Here, the limits of its user's team would
+    // apply.
+    let keys = source.rows("LiteLLM_VerificationToken").iter();
+    let has_own = !teams.is_empty() && keys.filter(|key| key["user_id"] == id).any(|key| key["team_id"].is_null());
+    if has_own {
+        verdicts.near(
+            subject,
+            "teams",
+            "The user is not assigned to a team, so personal keys stay outside team limits. Team keys keep \
+             their team",
+        );
+    } else if let Some(first) = teams.first() {
+        user.insert("team".to_owned(), first.as_str().into());
+        match teams.len() {
+            1 => verdicts.exact(subject, "teams", "Imported as the user's team"),
+            _ => {
+                verdicts.near(subject, "teams", "The user is assigned to the first team. API keys keep their own team")
+            }
+        }
+    }
+}
+
+/// Reports how to restore a user's admin role, which is not imported.
+fn report_role(row: &Value, name: &str, subject: &str, verdicts: &mut Verdicts) {
+    if row["user_role"] == "proxy_admin_viewer" {
+        verdicts.left_out(
+            subject,
+            "user_role",
+            "Roles are not imported. For read-only access, assign the `auditor` role with `gateway user \
+             update`",
+        );
+    } else if row["user_role"] == "proxy_admin" {
+        verdicts.by_hand(
+            subject,
+            "user_role",
+            format!(
+                "Run `gateway user update {} --role gateway_admin` to make this user an admin",
+                store::format::word(name)
+            ),
+        );
+    }
+}
+
+/// Imports a key's suspension, expiration time, tag and scopes.
+fn import_key_settings(row: &Value, key: &mut Map<String, Value>, subject: &str, verdicts: &mut Verdicts) {
+    if row["blocked"] == true {
+        verdicts.exact(subject, "blocked", "Imported as suspended. Run `gateway key resume` to reactivate the key");
+        key.insert("suspended".to_owned(), true.into());
+    }
+    if !row["expires"].is_null() {
+        verdicts.exact(subject, "expires", "Imported as the key's expiration time");
+        key.insert("expires_at".to_owned(), moment(&row["expires"]).into());
+    }
+    let tags = texts(&row["metadata"]["tags"]);
+    if let Some(first) = tags.first() {
+        key.insert("tag".to_owned(), first.as_str().into());
+        match tags.len() {
+            1 => verdicts.exact(subject, "tags", "Imported as the key's tag"),
+            _ => verdicts.near(subject, "tags", "Each request has a single tag, so the first one is used"),
+        }
+    }
+    let routes = texts(&row["allowed_routes"]);
+    if !routes.is_empty() && !routes.iter().any(|route| route.contains("llm_api") || route.contains("chat")) {
+        verdicts.near(subject, "allowed_routes", "The key can only list models");
+        key.insert("scopes".to_owned(), json!(["models"]));
+    }
+}
+
 /// Imports the limit columns that all LiteLLM tables have in common.
-fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, said: &mut Verdicts) {
+fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, verdicts: &mut Verdicts) {
     for (there, here) in [
         ("rpm_limit", "rpm"),
         ("tpm_limit", "tpm"),
@@ -411,7 +440,7 @@ fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, said: &mut Verdict
         ("max_parallel_requests", "concurrency"),
     ] {
         if let Some(most) = row[there].as_u64().filter(|most| *most > 0) {
-            said.exact(of, there, here);
+            verdicts.exact(of, there, here);
             to.insert(here.to_owned(), most.into());
             // LiteLLM allows a whole minute's requests in one burst.
             if here == "rpm" {
@@ -423,8 +452,8 @@ fn limits(row: &Value, to: &mut Map<String, Value>, of: &str, said: &mut Verdict
         let (field, note) = window(row["budget_duration"].as_str());
         to.insert(field.to_owned(), nano(most).into());
         match note {
-            None => said.exact(of, "max_budget", field),
-            Some(note) => said.near(of, "budget_duration", note),
+            None => verdicts.exact(of, "max_budget", field),
+            Some(note) => verdicts.near(of, "budget_duration", note),
         }
     }
 }
