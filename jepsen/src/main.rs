@@ -52,10 +52,10 @@ enum What {
 
 #[derive(Debug, Args)]
 struct RunArgs {
-    /// How many gateways.
+    /// Number of gateway nodes.
     #[arg(long, default_value_t = 1)]
     nodes: u64,
-    /// How long clients and nemeses work, in seconds.
+    /// Duration of the workload and the faults, in seconds.
     #[arg(long, default_value_t = 60)]
     time: u64,
     /// Decides workloads and schedule [default: of the clock].
@@ -67,7 +67,7 @@ struct RunArgs {
     /// Nemeses that take turns, comma-separated; `+` between those that strike side by side; `all`, `none`.
     #[arg(long, default_value = "all")]
     nemesis: String,
-    /// What connects the nodes.
+    /// Type of network between the nodes.
     #[arg(long, value_enum, default_value = "auto")]
     fabric: fabric::Choice,
     /// Round-trip times for the whole run in milliseconds, with jitter after a `+`, e.g. nodes=30+3,provider=150. The links are
@@ -80,7 +80,7 @@ struct RunArgs {
     /// Runs gatewayd-sabotage, with nothing broken: in that build each node has clocks of its own.
     #[arg(long)]
     test_build: bool,
-    /// Where gatewayd and scripted-upstream are [default: beside this program].
+    /// Directory that contains gatewayd and scripted-upstream [default: beside this program].
     #[arg(long)]
     bin_dir: Option<PathBuf>,
     /// The report's folder [default: data/jepsen/SEED].
@@ -93,10 +93,10 @@ struct SelfTestArgs {
     /// Only this one.
     #[arg(long)]
     only: Option<String>,
-    /// What connects the nodes.
+    /// Type of network between the nodes.
     #[arg(long, value_enum, default_value = "auto")]
     fabric: fabric::Choice,
-    /// Where gatewayd-sabotage and scripted-upstream are [default: beside this program].
+    /// Directory that contains gatewayd-sabotage and scripted-upstream [default: beside this program].
     #[arg(long)]
     bin_dir: Option<PathBuf>,
     /// The folder of the reports [default: data/jepsen/self-test-TIME].

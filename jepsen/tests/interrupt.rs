@@ -1,6 +1,6 @@
 //! Tests that an interrupted run leaves nothing behind.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -66,7 +66,7 @@ enum Show {
     Check(FileArgs),
 }
 
-/// Which configuration a node, or a command on its data, goes by.
+/// The options that select a node's configuration file.
 #[derive(Clone, Debug, Args)]
 pub struct FileArgs {
     /// Path to the configuration file, or to a directory that contains ENV/gateway.toml, where ENV is the value of

@@ -46,7 +46,7 @@ mod tests {
         let numbers: Vec<u64> = (0..50).map(|_| super::next(dir.path()).unwrap()).collect();
         assert!(numbers[0] > 0 && numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
         super::set(dir.path(), numbers[0]).unwrap();
-        assert_ne!(super::next(dir.path()).unwrap(), numbers[1], "a copy goes on by itself");
+        assert_ne!(super::next(dir.path()).unwrap(), numbers[1], "a copy continues independently");
         std::fs::write(dir.path().join("starts"), "x").unwrap();
         assert!(super::next(dir.path()).is_err());
     }

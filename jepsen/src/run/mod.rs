@@ -166,10 +166,10 @@ async fn exercise(
     over.send_replace(true);
     bar.set_message("mending");
     recorder.stage("mend");
-    let mended = db.mend().await;
+    let healed = db.mend().await;
     let ended = tokio::time::timeout(CLIENTS_END_WITHIN, async { while clients.join_next().await.is_some() {} }).await;
     ended.context("clients did not end")?;
-    if let Err(error) = mended {
+    if let Err(error) = healed {
         side.shutdown().await;
         let ended = error.downcast_ref::<Ended>().is_some();
         recorder.note(What::Unmended { error: format!("{error:#}"), ended });

@@ -19,7 +19,7 @@ use store::identity::{Actor, Identity, KeyRef, LookupError, NewKey, StoreError};
 /// The name of the API key that dev mode creates.
 const KEY_NAME: &str = "dev";
 
-/// What `gatewayd dev` takes.
+/// The arguments of `gatewayd dev`.
 #[derive(Debug, Args)]
 pub(super) struct DevArgs {
     /// Directory for keys, usage records and other data [default: data/dev].

@@ -271,7 +271,7 @@ mod tests {
             let leader = PeerCredentials::new(8, [8; 16], known(), Fault::new(), false);
             let refused = here.check(&leader.sign(Request::new(()), 1, Some([9; 16]))).unwrap_err();
             assert!(refused.message().contains("node 1 lost its data"), "{refused}");
-            assert_eq!(fault.reason().is_some(), founds, "a member goes on: the caller may be wrong");
+            assert_eq!(fault.reason().is_some(), founds, "a member keeps running: the caller may be wrong");
         }
     }
 }

@@ -57,7 +57,7 @@ fn kill_some_time(mut child: Child, dir: &Path, dice: &mut Dice) {
     child.kill().unwrap();
     let output = child.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), None, "the child ended by itself: {said}");
+    assert_eq!(output.status.code(), None, "the child exited before it was killed: {said}");
 }
 
 fn build_shim(dir: &Path) -> PathBuf {

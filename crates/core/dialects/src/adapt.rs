@@ -223,7 +223,7 @@ fn system_first(request: &mut Request) {
 
 /// Moves media out of tool results and inserts it after the last tool result.
 fn show_pictures(parts: &mut Vec<Part>) {
-    let mut pictures = Vec::new();
+    let mut images = Vec::new();
     for part in parts.iter_mut() {
         let Part::ToolResult { parts, .. } = part else { continue };
         let (media, mut rest): (Vec<Part>, Vec<Part>) =
@@ -232,10 +232,10 @@ fn show_pictures(parts: &mut Vec<Part>) {
             rest.push(Part::Text(PICTURES_FOLLOW.into()));
         }
         *parts = rest;
-        pictures.extend(media);
+        images.extend(media);
     }
     let behind = parts.iter().rposition(|part| matches!(part, Part::ToolResult { .. })).map_or(0, |at| at + 1);
-    parts.splice(behind..behind, pictures);
+    parts.splice(behind..behind, images);
 }
 
 /// Renames tools whose names the provider would reject. The new names are the same in every turn.

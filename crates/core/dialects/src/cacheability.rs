@@ -121,11 +121,11 @@ mod tests {
 
     #[test]
     fn tools_and_external_references_make_a_request_uncacheable() {
-        let picture = |url: &str| format!(r#"[{{"type":"image_url","image_url":{{"url":"{url}"}}}}]"#);
+        let image = |url: &str| format!(r#"[{{"type":"image_url","image_url":{{"url":"{url}"}}}}]"#);
         for (content, more, expected) in [
             (r#""see \"url\": \"https://example.com\"""#.to_owned(), "", None),
-            (picture("data:image/png;base64,AA=="), r#","tools":[],"store":false"#, None),
-            (picture("https://example.com/a.png"), "", Some("file")),
+            (image("data:image/png;base64,AA=="), r#","tools":[],"store":false"#, None),
+            (image("https://example.com/a.png"), "", Some("file")),
             (r#"[{"type":"file","file":{"file_id":"f"}}]"#.to_owned(), "", Some("file")),
             ("\"hi\"".to_owned(), r#","tools":[{"type":"function"}]"#, Some("tools")),
             ("\"hi\"".to_owned(), r#","store":true"#, Some("store")),

@@ -84,14 +84,14 @@ pub(crate) fn string(raw: &str) -> Option<String> {
 
 /// Deserializes a value from an upstream.
 ///
-/// The deserializers reject duplicate fields, so this function retries with only the last of each duplicate. `mended`
+/// The deserializers reject duplicate fields, so this function retries with only the last of each duplicate. `repaired`
 /// stores the deduplicated text.
-pub(crate) fn read<'a, T: Deserialize<'a>>(text: &'a str, mended: &'a mut String) -> Option<T> {
+pub(crate) fn read<'a, T: Deserialize<'a>>(text: &'a str, repaired: &'a mut String) -> Option<T> {
     if let Ok(value) = serde_json::from_str(text) {
         return Some(value);
     }
-    *mended = crate::shape::tree(text)?.to_string();
-    serde_json::from_str(mended).ok()
+    *repaired = crate::shape::tree(text)?.to_string();
+    serde_json::from_str(repaired).ok()
 }
 
 /// Deserializes a field leniently. A value of the wrong type is treated as absent.

@@ -182,11 +182,11 @@ mod tests {
         });
         let (instructions, messages) = asked(Wire::Anthropic, body.to_string().as_bytes()).unwrap();
         assert_eq!(parsed(&instructions.unwrap()), json!([{ "type": "text", "content": "Be brief." }]));
-        let picture = json!({ "type": "media", "mime_type": "image/png", "base64_bytes": 4, "modality": "image" });
+        let image = json!({ "type": "media", "mime_type": "image/png", "base64_bytes": 4, "modality": "image" });
         let call = json!({ "type": "tool_call", "id": "t1", "name": "sky", "arguments": { "at": "Paris" } });
         let rain = json!([{ "type": "text", "content": "rain" }]);
         let expected = json!([
-            { "role": "user", "parts": [{ "type": "text", "content": "Weather \"there\"?" }, picture] },
+            { "role": "user", "parts": [{ "type": "text", "content": "Weather \"there\"?" }, image] },
             { "role": "assistant", "parts": [call] },
             { "role": "tool", "parts": [{ "type": "tool_call_response", "id": "t1", "response": rain }] },
             { "role": "user", "parts": [{ "type": "text", "content": "So?" }] },

@@ -53,10 +53,10 @@ pub fn outgoing(asked: &RequestOutline, body: &Bytes, to: Wire, changes: Changes
         if !takes_out {
             if to == Wire::Anthropic
                 && is_anthropics
-                && let Some(mended) = anthropic::repair::mended(&written.joined())
+                && let Some(repaired) = anthropic::repair::mended(&written.joined())
             {
                 changed.push("messages");
-                return Ok(UpstreamBody { body: shared(body, mended.into()), changed, ..UpstreamBody::default() });
+                return Ok(UpstreamBody { body: shared(body, repaired.into()), changed, ..UpstreamBody::default() });
             }
             return Ok(UpstreamBody { body: written, changed, ..UpstreamBody::default() });
         }
@@ -64,8 +64,8 @@ pub fn outgoing(asked: &RequestOutline, body: &Bytes, to: Wire, changes: Changes
         let written = signatures::without_foreign(to, &written).map_or(written, Bytes::from);
         let written =
             if is_anthropics { written } else { billing_header::without(&written).map_or(written, Bytes::from) };
-        let mended = if to == Wire::Anthropic && is_anthropics { anthropic::repair::mended(&written) } else { None };
-        let written = mended.map_or(written, Bytes::from);
+        let repaired = if to == Wire::Anthropic && is_anthropics { anthropic::repair::mended(&written) } else { None };
+        let written = repaired.map_or(written, Bytes::from);
         return Ok(UpstreamBody { body: shared(body, written), changed, ..UpstreamBody::default() });
     }
     let text = from_utf8(body).expect("the body was read as UTF-8");

@@ -148,14 +148,14 @@ mod tests {
     #[test]
     fn long_strings_are_shared_even_after_a_different_prefix() {
         let text = long('a', r#"\"\\ "#);
-        let picture = long('b', "/+");
-        let source = Bytes::from(format!(r#"{{"x":"{text}","url":"data:image/png;base64,{picture}"}}"#));
-        let written = format!(r#"{{"data":"{picture}","y":["{text}","short"]}}"#);
+        let image = long('b', "/+");
+        let source = Bytes::from(format!(r#"{{"x":"{text}","url":"data:image/png;base64,{image}"}}"#));
+        let written = format!(r#"{{"data":"{image}","y":["{text}","short"]}}"#);
         let pieces = Pieces::sharing(&source, written.as_bytes());
         assert_eq!(pieces.joined(), written);
         let in_source = |piece: &Bytes| source.as_ptr_range().contains(&piece.as_ptr());
         let shared: usize = pieces.clone().into_iter().filter(in_source).map(|piece| piece.len()).sum();
-        assert_eq!(shared, text.len() + picture.len());
+        assert_eq!(shared, text.len() + image.len());
         let back = Pieces::sharing(&Bytes::from(written), &source);
         assert_eq!((back.joined(), back.rest.len()), (source, 4));
     }

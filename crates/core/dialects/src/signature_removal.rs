@@ -93,10 +93,10 @@ mod tests {
     #[test]
     fn signed_reasoning_is_removed_and_everything_else_stays() {
         let text = json!({"type": "text", "text": "hm"});
-        let thoughts = json!({"type": "thinking", "thinking": "hm", "signature": "EqQB"});
+        let reasoning = json!({"type": "thinking", "thinking": "hm", "signature": "EqQB"});
         let said = |parts: Value| json!({"model": "m", "messages": [{"role": "user", "content": "a"}, {"role": "assistant", "content": parts}], "x": 1});
         let hidden = json!({"type": "redacted_thinking", "data": "EqQB"});
-        assert_eq!(without(Wire::Anthropic, &said(json!([thoughts, hidden, text]))), Some(said(json!([text]))));
+        assert_eq!(without(Wire::Anthropic, &said(json!([reasoning, hidden, text]))), Some(said(json!([text]))));
         assert_eq!(without(Wire::Anthropic, &said(json!([text]))), None);
 
         let call = json!({"type": "function_call", "call_id": "c", "name": "f", "arguments": "{}"});

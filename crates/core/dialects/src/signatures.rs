@@ -20,8 +20,8 @@ const OF: char = ':';
 const CARRIED: &[u8] = b"tokligence-thoughts:";
 
 /// Encodes unsigned reasoning as the signature of the following tool call. Gemini agents send back only that signature.
-pub(crate) fn carry(thoughts: &str) -> String {
-    STANDARD.encode([CARRIED, thoughts.as_bytes()].concat())
+pub(crate) fn carry(reasoning: &str) -> String {
+    STANDARD.encode([CARRIED, reasoning.as_bytes()].concat())
 }
 
 /// Decodes the reasoning that [`carry`] stored in a tool call's signature.
@@ -95,8 +95,8 @@ pub(crate) fn may_have_foreign(wire: Wire, body: &[u8]) -> bool {
 pub(crate) fn without_foreign(wire: Wire, body: &[u8]) -> Option<Vec<u8>> {
     let (list, inner) = wire.sealed_lists()?;
     let own = wire.family();
-    if let Some(mended) = own.vendor().seals_are_bytes.then(|| without_carried(body)).flatten() {
-        return Some(without_foreign(wire, &mended).unwrap_or(mended));
+    if let Some(repaired) = own.vendor().seals_are_bytes.then(|| without_carried(body)).flatten() {
+        return Some(without_foreign(wire, &repaired).unwrap_or(repaired));
     }
     if !others(own).any(|mark| string_with(body, mark).is_some()) {
         return None;

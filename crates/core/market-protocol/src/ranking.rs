@@ -63,8 +63,8 @@ mod tests {
         let cheaper = Offer { usd_per_million: 8.0, ..offer() };
         assert_eq!(first([&offer(), &cheaper]), 1);
         // Above $30, the price no longer affects the score, but it still breaks ties.
-        let dear = |usd_per_million| Offer { usd_per_million, ..offer() };
-        assert_eq!(first([&dear(50.0), &dear(40.0)]), 1);
+        let priced_at = |usd_per_million| Offer { usd_per_million, ..offer() };
+        assert_eq!(first([&priced_at(50.0), &priced_at(40.0)]), 1);
     }
 
     #[test]

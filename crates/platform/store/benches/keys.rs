@@ -1,7 +1,7 @@
 //! Benchmarks a store with a million keys: a cached lookup in under a microsecond (P2-LAYER-001), the size of the
 //! snapshot, and the startup time with the snapshot and with the database.
 
-#![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a bench prints, and stops where it cannot go on")]
+#![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a benchmark prints its results and panics on errors")]
 
 use sha2::{Digest, Sha256};
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePool};

@@ -206,11 +206,11 @@ fn rate_field(name: &str) -> Option<((ServiceClass, u64), Part)> {
 fn fast(percent: u64, rates: &mut BTreeMap<(ServiceClass, u64), Parts>) {
     let usual: Vec<_> = rates.iter().filter(|((class, _), _)| *class == ServiceClass::Standard).collect();
     let times = |part: u64| u64::try_from(u128::from(part) * u128::from(percent) / 100).unwrap_or(u64::MAX);
-    let dear: Vec<_> = usual
+    let expensive: Vec<_> = usual
         .into_iter()
         .map(|((_, above), parts)| ((ServiceClass::Priority, *above), parts.map(|part| part.map(times))))
         .collect();
-    for (key, parts) in dear {
+    for (key, parts) in expensive {
         rates.entry(key).or_insert(parts);
     }
 }

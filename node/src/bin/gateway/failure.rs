@@ -53,7 +53,7 @@ impl Failure {
     }
 
     /// Reports a failed local read or write.
-    #[expect(clippy::needless_pass_by_value, reason = "stands in map_err")]
+    #[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
     pub(super) fn io(error: std::io::Error) -> Self {
         Failure::Refused(format!("An I/O operation failed on this machine: {error}."))
     }

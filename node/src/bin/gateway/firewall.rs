@@ -88,7 +88,7 @@ pub(super) struct TestArgs {
     pattern: Option<String>,
 }
 
-/// Whose requests.
+/// The scope that selects the requests.
 #[derive(Clone, Debug, Default, Args)]
 #[group(multiple = false)]
 pub(super) struct Scope {

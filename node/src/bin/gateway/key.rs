@@ -157,7 +157,7 @@ pub(super) struct NewKey {
     expires: Option<End>,
 }
 
-/// What is to change of a key; what is not given stays.
+/// The changes to a key. Omitted settings keep their values.
 #[derive(Debug, Args, Serialize)]
 pub(super) struct ChangedKey {
     /// API key name, ID or prefix (the first 12 characters of the secret).

@@ -146,7 +146,7 @@ struct Global {
     confirm: Option<String>,
 }
 
-/// How results are shown.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
     Table,

@@ -27,7 +27,7 @@ pub(super) struct MeArgs {
     run: Option<OwnCommand>,
 }
 
-/// What people do alone who have signed in.
+/// The self-service commands for signed-in users.
 #[derive(Debug, Subcommand)]
 enum OwnCommand {
     /// List your API keys.

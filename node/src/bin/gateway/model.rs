@@ -139,7 +139,7 @@ pub(super) struct ModelArgs {
     untested: bool,
 }
 
-/// Where a model, or one of its targets, is.
+/// The upstream settings of a model or one of its targets.
 #[derive(Debug, Args)]
 pub(super) struct UpstreamArgs {
     /// Base URL of the provider's API, including the version, e.g. `https://api.openai.com/v1`. Not required if you use

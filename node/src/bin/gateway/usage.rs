@@ -159,7 +159,7 @@ impl OnlyArgs {
     }
 }
 
-/// How rows are written.
+/// The format of exported rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum RowFormat {
     Csv,

@@ -115,7 +115,7 @@ pub(super) struct NewUser {
     limits: Limits,
 }
 
-/// What is to change of a user.
+/// The changes to a user.
 #[derive(Debug, Args, Serialize)]
 pub(super) struct ChangedUser {
     /// User name, ID or email address.
@@ -161,7 +161,7 @@ pub(super) struct ChangedUser {
     limits: Limits,
 }
 
-/// What a user may do on the admin routes.
+/// A user's permissions in the admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[value(rename_all = "snake_case")]
@@ -182,7 +182,7 @@ pub(super) enum Role {
 
 const MEMBER_KEYS: &str = "Member key options";
 
-/// What a team gives the keys of its members, where nothing else is said of them.
+/// A team's default settings for its members' keys.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct MemberKeys {
     /// Default limit profile for team members' API keys. Use `none` to remove it.

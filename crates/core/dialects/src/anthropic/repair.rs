@@ -281,8 +281,8 @@ mod tests {
             {"role": "user", "content": [{"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": "/9j/4AAQ"}}]},
             {"role": "assistant", "content": "The water is "},
         ], "tools": [{"name": "tide", "input_schema": {}}]});
-        let mended = mended_value(&body).unwrap();
-        let turns = mended["messages"].as_array().unwrap();
+        let repaired = mended_value(&body).unwrap();
+        let turns = repaired["messages"].as_array().unwrap();
         assert_eq!(turns.len(), 5, "the blank turn is left out");
         let call = &turns[1]["content"][0];
         assert_eq!((&call["type"], turns[1]["content"].as_array().unwrap().len()), (&json!("tool_use"), 1));
@@ -290,8 +290,8 @@ mod tests {
         assert!(!call["id"].as_str().unwrap().contains([':', '.']));
         assert_eq!(turns[3]["content"][0]["source"]["media_type"], "image/jpeg");
         assert_eq!(turns[4]["content"], "The water is");
-        assert_eq!(mended["tools"][0]["input_schema"]["type"], "object");
-        assert_eq!(mended_value(&mended), None, "it is right now");
+        assert_eq!(repaired["tools"][0]["input_schema"]["type"], "object");
+        assert_eq!(mended_value(&repaired), None, "it is right now");
     }
 
     #[test]

@@ -98,8 +98,8 @@ impl Reader {
     /// # Errors
     /// Returns a description of the problem if the body is malformed.
     pub(crate) fn answer(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        let mut mended = String::new();
-        let message: Message<'_> = json::read(body, &mut mended).ok_or("cannot be read")?;
+        let mut repaired = String::new();
+        let message: Message<'_> = json::read(body, &mut repaired).ok_or("cannot be read")?;
         if message.r#type == "error" {
             out.push(Event::Failed(failure(0, body)));
             return Ok(());
@@ -120,8 +120,8 @@ impl Reader {
     /// # Errors
     /// Returns a description of the problem if the data is malformed.
     pub(crate) fn event(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        let mut mended = String::new();
-        let step: Step<'_> = json::read(data, &mut mended).ok_or("cannot be read")?;
+        let mut repaired = String::new();
+        let step: Step<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
         let place = step.index.unwrap_or_else(|| self.lanes.open().unwrap_or(0));
         match step.r#type.as_str() {
             "message_start" => {

@@ -317,8 +317,8 @@ mod tests {
         assert_eq!(Usage { completion: 1_000_001, ..told.clone() }.bounded(10, 100), worst);
         let hosted = HostedCalls { web_searches: u32::MAX, ..HostedCalls::default() };
         assert_eq!(Usage { hosted, ..Usage::default() }.bounded(10, 100), worst);
-        let dear = Usage { completion: u64::MAX, billed_as: BilledAs::Priority, ..told }.bounded(200, 100);
-        assert_eq!((dear.prompt, dear.completion, dear.billed_as), (100, 0, BilledAs::Priority));
+        let expensive = Usage { completion: u64::MAX, billed_as: BilledAs::Priority, ..told }.bounded(200, 100);
+        assert_eq!((expensive.prompt, expensive.completion, expensive.billed_as), (100, 0, BilledAs::Priority));
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub(crate) struct Writer {
     call: Option<BlockContent>,
     is_thinking: bool,
     /// The unsigned reasoning text, buffered until it is attached to the next tool call.
-    thoughts: String,
+    reasoning: String,
     stop: Option<Stop>,
     usage: Option<Usage>,
     framing: Framing,
@@ -53,7 +53,7 @@ impl Framing {
 impl Writer {
     pub(crate) fn new(meta: Meta) -> Self {
         let framing = Framing::new(meta.is_array);
-        Self { meta, call: None, is_thinking: false, thoughts: String::new(), stop: None, usage: None, framing }
+        Self { meta, call: None, is_thinking: false, reasoning: String::new(), stop: None, usage: None, framing }
     }
 
     pub(crate) fn end_array(&mut self, error: &str, out: &mut Vec<u8>) -> bool {
@@ -79,7 +79,7 @@ impl Writer {
                 None => {
                     let is_thinking = self.is_thinking;
                     if is_thinking {
-                        self.thoughts.push_str(&text);
+                        self.reasoning.push_str(&text);
                     }
                     self.parts(out, |parts| parts.object(|o| text_part(o, &text, is_thinking)));
                 }
@@ -88,7 +88,7 @@ impl Writer {
                 Some(call) => call.signature = Some(text),
                 None => {
                     let is_thinking = self.is_thinking;
-                    self.thoughts.clear();
+                    self.reasoning.clear();
                     self.parts(out, |parts| {
                         parts.object(|o| {
                             text_part(o, "", is_thinking);
@@ -123,12 +123,12 @@ impl Writer {
 
     /// Returns the number of bytes buffered for unsigned reasoning and for the open tool call.
     pub(crate) fn held_bytes(&self) -> usize {
-        self.thoughts.len() + self.call.as_ref().map_or(0, |call| call.text.len())
+        self.reasoning.len() + self.call.as_ref().map_or(0, |call| call.text.len())
     }
 
     fn end_call(&mut self, out: &mut Vec<u8>) {
         if let Some(mut said) = self.call.take() {
-            take_along(&mut said, &mut self.thoughts);
+            take_along(&mut said, &mut self.reasoning);
             self.parts(out, |parts| parts.object(|o| part(o, &said)));
         }
     }
@@ -147,20 +147,20 @@ impl Writer {
 }
 
 /// Stores the preceding reasoning in the signature of a tool call that has no signature.
-fn take_along(call: &mut BlockContent, thoughts: &mut String) {
-    if call.signature.is_none() && !thoughts.is_empty() {
-        call.signature = Some(signatures::carry(&std::mem::take(thoughts)));
+fn take_along(call: &mut BlockContent, reasoning: &mut String) {
+    if call.signature.is_none() && !reasoning.is_empty() {
+        call.signature = Some(signatures::carry(&std::mem::take(reasoning)));
     }
 }
 
 /// Serializes a non-streaming response.
 pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
     let mut blocks = answer.blocks.clone();
-    let mut thoughts = String::new();
+    let mut reasoning = String::new();
     for said in &mut blocks {
         match said.block {
-            Block::Thinking if said.signature.is_none() => thoughts.push_str(&said.text),
-            Block::Tool { .. } => take_along(said, &mut thoughts),
+            Block::Thinking if said.signature.is_none() => reasoning.push_str(&said.text),
+            Block::Tool { .. } => take_along(said, &mut reasoning),
             _ => {}
         }
     }

@@ -101,8 +101,8 @@ impl Reader {
     /// # Errors
     /// Returns a description of the problem if the data is malformed.
     pub(crate) fn read(&mut self, data: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        let mut mended = String::new();
-        let chunk: Chunk<'_> = json::read(data, &mut mended).ok_or("cannot be read")?;
+        let mut repaired = String::new();
+        let chunk: Chunk<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
         if let Some(error) = chunk.error {
             out.push(Event::Failed(failure(0, &format!(r#"{{"error":{error}}}"#))));
             return Ok(());

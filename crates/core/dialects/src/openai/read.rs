@@ -99,9 +99,9 @@ fn message(request: &mut Request, message: &At<'_>) -> Result<(), Error> {
 fn assistant(request: &mut Request, fields: &mut Fields<'_>) -> Result<(), Error> {
     // The gateway adds these fields to response messages, and a client may send them back.
     let signature = fields.text("reasoning_signature")?;
-    let content_of_thoughts = fields.text("reasoning_content")?;
-    let thoughts = fields.text("reasoning")?;
-    let text = content_of_thoughts.or(thoughts);
+    let reasoning_content = fields.text("reasoning_content")?;
+    let reasoning = fields.text("reasoning")?;
+    let text = reasoning_content.or(reasoning);
     // Audio output and legacy function calls have no equivalent in other formats.
     for name in ["audio", "function_call"] {
         fields.refuse_unless(name, "{}")?;

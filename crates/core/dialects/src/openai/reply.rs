@@ -184,7 +184,7 @@ pub(crate) fn answer(answer: &Answer, meta: &Meta) -> Vec<u8> {
 fn message(o: &mut Object<'_>, answer: &Answer) {
     let text = answer.texts(|block| *block == Block::Text);
     let refusal = answer.texts(|block| *block == Block::Refusal);
-    let thoughts = answer.texts(|block| *block == Block::Thinking);
+    let reasoning = answer.texts(|block| *block == Block::Thinking);
     o.text("role", "assistant");
     if text.is_empty() && (answer.has_tools() || !refusal.is_empty()) {
         o.null("content");
@@ -196,8 +196,8 @@ fn message(o: &mut Object<'_>, answer: &Answer) {
     } else {
         o.text("refusal", &refusal)
     };
-    if !thoughts.is_empty() {
-        o.text("reasoning_content", &thoughts);
+    if !reasoning.is_empty() {
+        o.text("reasoning_content", &reasoning);
     }
     let mut thinking = answer.blocks.iter().filter(|said| said.block == Block::Thinking);
     if let Some(signature) = thinking.find_map(|said| said.signature.as_ref()) {

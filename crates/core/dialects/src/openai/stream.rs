@@ -163,8 +163,8 @@ impl Reader {
             out.push(Event::Done);
             return Ok(());
         }
-        let mut mended = String::new();
-        let chunk: Chunk<'_> = json::read(data, &mut mended).ok_or("cannot be read")?;
+        let mut repaired = String::new();
+        let chunk: Chunk<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
         if let Some(error) = chunk.error.filter(|raw| raw.get() != "null") {
             out.push(Event::Failed(failure(0, &format!(r#"{{"error":{error}}}"#))));
             return Ok(());
@@ -218,13 +218,13 @@ impl Reader {
         }
         for part in serde_json::from_str::<Vec<Part<'_>>>(raw).unwrap_or_default() {
             if let Some(thinking) = part.thinking {
-                let mut thoughts = String::new();
+                let mut reasoning = String::new();
                 json::texts(thinking.get(), &mut |piece| {
                     if let Piece::Text(text) = piece {
-                        thoughts.push_str(text);
+                        reasoning.push_str(text);
                     }
                 });
-                self.text(Kind::Thinking, Block::Thinking, Some(thoughts), out);
+                self.text(Kind::Thinking, Block::Thinking, Some(reasoning), out);
             }
             self.text(Kind::Text, Block::Text, part.text, out);
         }

@@ -178,11 +178,11 @@ fn assistant(messages: &mut Array<'_>, parts: &[Part], thoughts_go_back: bool) -
             content(o, &texts)?;
         }
         if thoughts_go_back {
-            let thoughts =
+            let reasoning =
                 parts.iter().filter_map(|p| if let Part::Thinking { text, .. } = p { Some(&**text) } else { None });
-            let thoughts = thoughts.collect::<Vec<_>>().join("\n\n");
-            if !thoughts.is_empty() {
-                o.text("reasoning_content", &thoughts);
+            let reasoning = reasoning.collect::<Vec<_>>().join("\n\n");
+            if !reasoning.is_empty() {
+                o.text("reasoning_content", &reasoning);
             }
         }
         if !refusal.is_empty() {

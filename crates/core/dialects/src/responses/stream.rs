@@ -122,8 +122,8 @@ impl Reader {
     /// # Errors
     /// Returns a description of the problem if the body is malformed.
     pub(crate) fn answer(&mut self, body: &str, out: &mut Vec<Event>) -> Result<(), &'static str> {
-        let mut mended = String::new();
-        let response: Response<'_> = json::read(body, &mut mended).ok_or("cannot be read")?;
+        let mut repaired = String::new();
+        let response: Response<'_> = json::read(body, &mut repaired).ok_or("cannot be read")?;
         if response.status.as_deref() == Some("failed") || (response.status.is_none() && response.error.is_some()) {
             out.push(Event::Failed(failure(response.error.unwrap_or_default())));
             return Ok(());
@@ -148,8 +148,8 @@ impl Reader {
             out.push(Event::Done);
             return Ok(());
         }
-        let mut mended = String::new();
-        let step: Step<'_> = json::read(data, &mut mended).ok_or("cannot be read")?;
+        let mut repaired = String::new();
+        let step: Step<'_> = json::read(data, &mut repaired).ok_or("cannot be read")?;
         self.sequence = step.sequence_number;
         let index = step.output_index;
         match step.r#type.as_str() {

@@ -358,7 +358,7 @@ fn anthropic_cache_breakpoints_reach_only_anthropic() {
     let (got, _) = sent(Wire::Chat, Wire::Anthropic, "claude-sonnet-5", &body);
     let parts = got["messages"][0]["content"].as_array().unwrap();
     let marked: Vec<usize> = (0..parts.len()).filter(|at| parts[*at]["cache_control"] == mark).collect();
-    assert_eq!((parts.len(), marked), (10, vec![0, 4, 6, 8]), "four at the most: the first and the last");
+    assert_eq!((parts.len(), marked), (10, vec![0, 4, 6, 8]), "at most four: the first and the last");
     let (got, _) = sent(Wire::Chat, Wire::Gemini, "gemini-3-flash", &body);
     assert!(!got.to_string().contains("ephemeral"));
 }

@@ -45,11 +45,11 @@ fn request() -> impl Strategy<Value = Request> {
     let tools = prop::collection::vec(("[a-z_]{1,9}", prop::option::of(text())), 0..3);
     let sampling = (prop::option::of(0u8..=10), prop::option::of(0u8..=10));
     (prop::option::of(text()), first, prop::collection::vec(exchange(), 0..4), tools, sampling).prop_map(
-        |(system, (question, picture), exchanges, tools, (temperature, top_p))| {
+        |(system, (question, image), exchanges, tools, (temperature, top_p))| {
             let mut request = Request::default();
             system.into_iter().for_each(|text| request.say(Role::System, Part::Text(text.into())));
             request.say(Role::User, Part::Text(question.into()));
-            picture.into_iter().for_each(|picture| request.say(Role::User, picture));
+            image.into_iter().for_each(|image| request.say(Role::User, image));
             for (turn, (said, calls, next)) in exchanges.into_iter().enumerate() {
                 request.say(Role::Assistant, Part::Text(said.into()));
                 let id = |number: usize| format!("call_{turn}_{number}");

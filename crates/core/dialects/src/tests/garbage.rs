@@ -17,13 +17,13 @@ fn read_texts(wire: Wire, events: &[&str]) -> Result<Answer, &'static str> {
 
 #[test]
 fn malformed_but_legible_input_is_parsed() {
-    let thoughts = r#"{"choices":[{"delta":{"reasoning":"hm","reasoning_content":"hm"}}]}"#;
+    let reasoning = r#"{"choices":[{"delta":{"reasoning":"hm","reasoning_content":"hm"}}]}"#;
     let twice = r#"{"id":"1","choices":[{"delta":{"content":"x","content":"hello"}}],"id":"1"}"#;
     let parts = r#"{"choices":[{"delta":{"content":[{"type":"thinking","thinking":[{"type":"text","text":"hm"}]},{"type":"text","text":"hello"}]}}]}"#;
     let odd = r#"{"id":7,"choices":[{"index":null,"finish_reason":false,"delta":{"content":"hello","refusal":{},"tool_calls":"x"}}],"usage":3}"#;
     let end = r#"{"choices":[{"delta":{},"finish_reason":"stop"}]}"#;
     for (event, text, thought) in
-        [(thoughts, "", "hm"), (twice, "hello", ""), (parts, "hello", "hm"), (odd, "hello", "")]
+        [(reasoning, "", "hm"), (twice, "hello", ""), (parts, "hello", "hm"), (odd, "hello", "")]
     {
         let answer = read_texts(Wire::Chat, &["ping", "", event, end, " [DONE]"]).unwrap();
         let got = (answer.texts(|block| *block == Block::Text), answer.texts(|block| *block == Block::Thinking));

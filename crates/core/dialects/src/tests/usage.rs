@@ -218,7 +218,7 @@ fn responses_billing_includes_provider_tools() {
     let hosted = HostedCalls { web_searches: 2, file_searches: 1, code_runs: 1, ..HostedCalls::default() };
     let image = Usage { completion: 4_160, image: MediaTokens::new(0, 0, 4_160), ..Usage::default() };
     let sub_calls = vec![SubCall { tool: Some(ToolKind::ImageGeneration), model: None, usage: image }];
-    let picture = [json!({"type": "image_generation_call", "id": "ig_1", "result": "aGk="})];
+    let image = [json!({"type": "image_generation_call", "id": "ig_1", "result": "aGk="})];
     let billed = |searches, images: u64| {
         json!({"tool_usage": {"web_search": {"num_requests": searches},
         "image_gen": {"input_tokens": 0, "output_tokens": images, "total_tokens": images}}})
@@ -228,7 +228,7 @@ fn responses_billing_includes_provider_tools() {
         (&all[..], billed(1, 0), Usage { hosted: HostedCalls { web_searches: 1, ..hosted }, ..tokens.clone() }),
         (&[], billed(0, 4_160), Usage { sub_calls, ..tokens.clone() }),
         (
-            &picture[..],
+            &image[..],
             json!({}),
             Usage { hosted: HostedCalls { images: 1, ..HostedCalls::default() }, ..tokens.clone() },
         ),

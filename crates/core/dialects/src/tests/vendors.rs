@@ -64,8 +64,8 @@ fn reasoning_in_both_spellings_is_read_once() {
     let piece = json!({"choices": [{"index": 0, "delta": {"reasoning": "hm", "reasoning_content": "hm"}}]});
     let mut events = Vec::new();
     Reader::new(Wire::Chat, "s").event(piece.to_string().as_bytes(), &mut events).unwrap();
-    let thoughts = events.iter().filter(|event| matches!(event, Event::Delta(text) if text == "hm"));
-    assert_eq!(thoughts.count(), 1, "{events:?}");
+    let reasoning = events.iter().filter(|event| matches!(event, Event::Delta(text) if text == "hm"));
+    assert_eq!(reasoning.count(), 1, "{events:?}");
 }
 
 #[test]

@@ -126,7 +126,7 @@ impl Group {
         let request = Request { pool, priority, spend, weight, tenant, tenants: [].into(), replica: Some(need.into()) };
         match self.holders[node].as_mut().unwrap().admit(Boot(self.now_us), &request) {
             Decision::Wait(id) => self.users.insert((node, id), user),
-            other => panic!("a node decided by itself: {other:?}"),
+            other => panic!("a node decided locally: {other:?}"),
         };
     }
 

@@ -3,7 +3,7 @@
 //!
 //! `make sim-replicas` prints the result tables. `TRACES` sets the number of traces to run, each with its own seed.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on stops where it is")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue fails")]
 
 #[path = "../../../../../tests/sim/chance.rs"]
 mod chance;

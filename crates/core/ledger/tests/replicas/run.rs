@@ -321,7 +321,7 @@ impl World {
     fn drain(&mut self) {
         let until_us = self.group.now_us + 120 * SECOND_US * self.setup.output_times;
         while self.users.iter().any(|user| user.asks_us.is_none()) || self.group.state.outstanding() > 0 {
-            assert!(self.group.now_us < until_us, "something waits or is held for ever: {:?}", self.group.set());
+            assert!(self.group.now_us < until_us, "something waits or is held forever: {:?}", self.group.set());
             self.tick(false);
         }
         assert!(self.group.set().rows.values().all(|row| row.placed() == 0) && self.group.state.is_intact());

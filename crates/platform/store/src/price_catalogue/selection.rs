@@ -112,7 +112,7 @@ impl Selection {
     /// Selects the price of the upstream model. With several upstreams, the highest price is used because a budget must
     /// cover it. Targets in clouds and regions also get their own price.
     fn add_dearest(&mut self, catalogue: &Catalogue<'_>, served: &ServedModel) -> Result<bool, String> {
-        let mut dearest: Option<Entry> = None;
+        let mut most_expensive: Option<Entry> = None;
         for upstream in &served.upstreams {
             // If the upstream name is custom, as with deployments, the served name may identify the model.
             let names = upstream.model.iter().chain([&served.model]);
@@ -122,15 +122,15 @@ impl Selection {
                         self.prices.insert(name.clone(), entry.price.clone());
                     }
                     let cost = |entry: &Entry| entry.price.spend(1_000, 1_000).cost_nano_usd;
-                    if dearest.as_ref().is_none_or(|dearest| cost(dearest) < cost(&entry)) {
-                        dearest = Some(entry);
+                    if most_expensive.as_ref().is_none_or(|most_expensive| cost(most_expensive) < cost(&entry)) {
+                        most_expensive = Some(entry);
                     }
                     break;
                 }
             }
         }
-        let found = dearest.is_some();
-        dearest.into_iter().for_each(|entry| self.add(&served.model, entry));
+        let found = most_expensive.is_some();
+        most_expensive.into_iter().for_each(|entry| self.add(&served.model, entry));
         Ok(found)
     }
 

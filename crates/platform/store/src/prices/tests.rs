@@ -171,18 +171,19 @@ fn no_response_costs_more_than_the_worst_case() {
     for price in [haiku(), astra(), price([3, 15, 4, 0, 0], &[]), price([3, 15, 0, 2, 9], &[]), Price::free()] {
         for prompt in [0, 1, 999, 100_000, 100_001, 272_000, 272_001] {
             let worst = price.worst_of(prompt, 77, 200, true);
-            let mut dearest = 0;
+            let mut most_expensive = 0;
             for billed_as in classes {
                 for parts in [[0, 0, 0], [100, 0, 0], [0, 100, 0], [0, 100, 100], [30, 50, 20]] {
                     let [cached, cache_written, cache_written_long] = parts.map(|part| prompt * part / 100);
                     let usage =
                         Usage { prompt, completion: 77, cached, cache_written, cache_written_long, ..Usage::default() };
                     for in_region in [false, true] {
-                        dearest = dearest.max(cost(&price, Usage { billed_as, in_region, ..usage.clone() }));
+                        most_expensive =
+                            most_expensive.max(cost(&price, Usage { billed_as, in_region, ..usage.clone() }));
                     }
                 }
             }
-            assert_eq!(worst, dearest, "{price:?} with a prompt of {prompt}");
+            assert_eq!(worst, most_expensive, "{price:?} with a prompt of {prompt}");
         }
     }
     assert_eq!(haiku().worst_of(u64::MAX, u64::MAX, 200, false), u64::MAX);

@@ -81,7 +81,7 @@ pub(super) async fn recover(context: &Context, node: &FileArgs, apply: bool, bes
     context.output.show(&Begun::from(renewed), Begun::text)
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "stands in map_err")]
+#[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
 fn refused(error: StartError) -> Failure {
     Failure::Refused(sentence(&format!("Could not recover the cluster: {error}")))
 }

@@ -162,7 +162,7 @@ fn the_last_of_several_rules_wins_and_underlying_values_are_restored() {
     };
     assert_eq!([at(&["night"]), at(&["night", "sunday"]), at(&["sunday"]), at(&["night"])], [600, 900, 900, 600]);
     ledger.set("night", vec![(pool(), TimedValue::Requests(rate(700)))], Vec::new());
-    assert_eq!(ledger.pool().0, 700, "what is in force changes at once");
+    assert_eq!(ledger.pool().0, 700, "the active limit changes immediately");
     ledger.change(TimeRuleChange::Remove("night".into()));
     assert_eq!(ledger.pool().0, 60);
     assert_eq!(ledger.change(TimeRuleChange::Remove("night".into())), Outcome::Nothing);
