@@ -3,7 +3,6 @@
 //! This is the only place that wires components together. Each component receives its dependencies as arguments.
 //! Components are closed in the reverse order of opening.
 
-use crate::config::Config;
 use crate::daemon::DataDir;
 use admin::background::alerts;
 use admin::oidc::Issuers;
@@ -11,6 +10,7 @@ use admin::{Admin, AdminKey, Capacity};
 use anyhow::Context;
 use api::Drained;
 use batches::Batches;
+use config_loader::{Config, database_address, redis_address};
 use console::Door;
 use engine::admission::{Admission, Options};
 use engine::duplicate_instances::Doubles;
@@ -18,6 +18,7 @@ use engine::marketplace::Marketplace;
 use engine::metrics::Metrics;
 use engine::webhook::Webhook;
 use engine::{App, Arrival, Cores, Parts};
+use gateway_config::{Http, NodeId, Secret, Usage};
 use jobs::Jobs;
 use raft::config::ModelsFrom;
 use raft::group::Settings;
@@ -25,7 +26,6 @@ use raft::{Group, Replica};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::{Http, NodeId, Secret, Usage};
 use store::identity::{self, Identity};
 use store::price_book::PriceBook;
 use store::usage::decisions::{KeptDecisions, keep_decisions};
@@ -286,8 +286,8 @@ impl Serving {
 }
 
 /// Installs the encryption keys and re-encrypts the settings files with the current key.
-fn install_encryption(api: &store::config::Config, data: &DataDir) -> anyhow::Result<()> {
-    store::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
+fn install_encryption(api: &gateway_config::Config, data: &DataDir) -> anyhow::Result<()> {
+    gateway_config::encryption::install(&api.seal).map_err(anyhow::Error::msg)?;
     for name in admin::SETTING_FILES {
         let path = data.path().join(name);
         store::private_file::seal_anew(&path).with_context(|| path.display().to_string())?;
@@ -296,11 +296,11 @@ fn install_encryption(api: &store::config::Config, data: &DataDir) -> anyhow::Re
 }
 
 /// Opens the key store. Fails if its database is the destination of an unfinished move.
-async fn start_identity(api: &store::config::Config, data: &DataDir, jobs: &Jobs) -> anyhow::Result<Identity> {
-    let database_url = database_address(api, data.path())?;
+async fn start_identity(api: &gateway_config::Config, data: &DataDir, jobs: &Jobs) -> anyhow::Result<Identity> {
+    let database_url = database_address(api, data.path()).map_err(anyhow::Error::msg)?;
     let identity = Identity::start(identity::Options {
         database_url,
-        redis_url: address("redis_url", &api.identity.redis_url)?,
+        redis_url: redis_address(api).map_err(anyhow::Error::msg)?,
         snapshot: Some(data.path().join("keys.snapshot")),
         snapshot_refresh: Duration::from_millis(api.identity.snapshot_refresh_ms),
         believed: Duration::from_millis(api.identity.cache_ttl_ms),
@@ -327,7 +327,7 @@ fn open_journal(usage: &Usage, node: NodeId, data: &DataDir) -> anyhow::Result<J
 }
 
 /// Makes the key store accept tokens from the configured OIDC issuers.
-fn trust_issuers(api: &store::config::Config, identity: &Identity) -> anyhow::Result<Issuers> {
+fn trust_issuers(api: &gateway_config::Config, identity: &Identity) -> anyhow::Result<Issuers> {
     let issuers = Issuers::of(&api.issuers).map_err(anyhow::Error::msg)?;
     if !issuers.is_empty() {
         identity.believe(Arc::new(issuers.clone()));
@@ -366,7 +366,7 @@ async fn start_group(
     Ok(group)
 }
 
-fn options(raft: &raft::config::Config, api: &store::config::Config, life: u64) -> Options {
+fn options(raft: &raft::config::Config, api: &gateway_config::Config, life: u64) -> Options {
     Options {
         node: NodeId(raft.node.id),
         life,
@@ -377,22 +377,6 @@ fn options(raft: &raft::config::Config, api: &store::config::Config, life: u64) 
 
 fn revealed(name: &str, secret: &Secret) -> anyhow::Result<String> {
     secret.reveal().map_err(|error| anyhow::anyhow!("identity.{name}: {error}"))
-}
-
-/// Returns the configured database URL, or the URL of a SQLite file in the data directory.
-///
-/// # Errors
-///
-/// Returns an error if the secret that contains the URL cannot be read.
-pub fn database_address(config: &store::config::Config, data_dir: &std::path::Path) -> anyhow::Result<String> {
-    Ok(match address("database_url", &config.identity.database_url)?.as_str() {
-        "" => format!("sqlite:{}", data_dir.join("identity.db").display()),
-        url => url.to_owned(),
-    })
-}
-
-fn address(name: &str, secret: &Secret) -> anyhow::Result<String> {
-    secret.reveal_address().map_err(|error| anyhow::anyhow!("identity.{name}: {error}"))
 }
 
 fn listen(address: &str) -> anyhow::Result<TcpListener> {

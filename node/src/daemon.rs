@@ -13,10 +13,10 @@ mod signal;
 pub(crate) use data_dir::DataDir;
 
 use crate::compose::Node;
-use crate::config::{self, Config, DEFAULT_FILE, Fault, Loaded, Sources};
 use crate::man_pages;
 use anyhow::Context;
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
+use config_loader::{Config, DEFAULT_FILE, Fault, FileArgs, Loaded};
 use engine::{CoreThreads, Cores};
 use futures_util::future::LocalBoxFuture;
 use std::io::{Write, stderr, stdout};
@@ -66,18 +66,6 @@ enum Show {
     Check(FileArgs),
 }
 
-/// The options that select a node's configuration file.
-#[derive(Clone, Debug, Args)]
-pub struct FileArgs {
-    /// Path to the configuration file, or to a directory that contains ENV/gateway.toml, where ENV is the value of
-    /// --env. Defaults to the `config` directory.
-    #[arg(long, value_name = "DIR_OR_FILE")]
-    config: Option<PathBuf>,
-    /// Environment to load the configuration for, e.g. dev, test or live.
-    #[arg(long, env = "TOKLIGENCE_ENV", default_value = "live")]
-    env: String,
-}
-
 /// The inputs for running a node: a validated configuration, the locked data directory and any dev mode additions.
 struct Plan {
     config: Config,
@@ -118,18 +106,9 @@ pub fn main() -> ExitCode {
     ExitCode::from(CANNOT_START)
 }
 
-impl FileArgs {
-    /// Loads and validates the configuration. On failure, returns one message per problem.
-    pub fn load(&self) -> Result<Loaded, Vec<String>> {
-        let file = config::find_file(self.config.as_deref(), &self.env).map_err(|fault| vec![fault.to_string()])?;
-        let sources = Sources { file: Some(file), environment: std::env::vars_os().collect(), flags: Vec::new() };
-        config::load(&sources).map_err(sentences)
-    }
-}
-
 /// Checks the files that the configuration refers to, and warns about settings that are probably unintended.
 fn check(loaded: &Loaded) -> Result<(), Vec<String>> {
-    let (faults, warnings) = config::check_certificates(loaded);
+    let (faults, warnings) = config_loader::check_certificates(loaded);
     for warning in warnings.into_iter().chain(loaded.advice()) {
         // If standard error is closed, there is nowhere to report the warning.
         let _ = writeln!(stderr(), "gatewayd: warning: {warning}");

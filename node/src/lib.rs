@@ -1,8 +1,7 @@
-//! The shared code of the `gatewayd` daemon and the `gateway` CLI. Both programs are thin layers over the other crates.
+//! The `gatewayd` daemon, which assembles a node from the other crates.
+//!
+//! This package also builds the `gateway` binary from the `cli` crate, so that one `cargo install` installs both.
 
 mod compose;
-pub mod config;
 pub mod daemon;
-pub mod man_pages;
-
-pub use compose::database_address;
+mod man_pages;

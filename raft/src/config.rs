@@ -1,6 +1,6 @@
 //! Cluster configuration: the node's ID, data directory, peers and timeouts.
 //!
-//! This module defines only plain values and their defaults. `node/src/config.rs` reads the files and the environment.
+//! This module defines only plain values and their defaults. The `config_loader` crate reads the files and the environment.
 
 use base::Problem;
 use serde::{Deserialize, Serialize};

@@ -9,10 +9,10 @@ tools=${PRICE_TOOLS:-$PWD/target/prices}
 
 if [ "${1:-}" = generate ]; then
     version=$("$tools/bin/python" -c 'import importlib.metadata as m; print(m.version("litellm"))')
-    exec ${CARGO:-cargo} run -p tokligence-store --example list_prices -- \
+    exec ${CARGO:-cargo} run -p tokligence-config --example list_prices -- \
         "$tools"/lib/python3*/site-packages/litellm/model_prices_and_context_window_backup.json "$(date -u +%F)" \
         "the catalog of LiteLLM $version (MIT license), compared with Pydantic's genai-prices" \
-        crates/platform/store/src/list_prices/prices.txt
+        crates/platform/config/src/list_prices/prices.txt
 fi
 
 "$tools/bin/ruff" check --quiet --no-cache --line-length 120 tests/prices

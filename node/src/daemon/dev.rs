@@ -5,15 +5,15 @@
 use super::data_dir::{DataDir, write_private};
 use super::dev_models::{self, Found};
 use super::{Plan, one, sentences};
-use crate::config::{self, Config, DEV_FILE, Layer, Sources};
 use anyhow::Context;
 use clap::Args;
+use config_loader::{Config, DEV_FILE, Layer, Sources};
+use gateway_config::{Dialect, Secret};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use store::config::{Dialect, Secret};
 use store::identity::{Actor, Identity, KeyRef, LookupError, NewKey, StoreError};
 
 /// The name of the API key that dev mode creates.
@@ -44,7 +44,7 @@ impl DevArgs {
     pub(super) fn plan(self) -> Result<Plan, Vec<String>> {
         let mut data = None;
         let mut found = Vec::new();
-        let loaded = config::load_with_origin(&self.sources()?, |config, origin| {
+        let loaded = config_loader::load_with_origin(&self.sources()?, |config, origin| {
             if let Some(warning) = apply_defaults(config, origin, Path::new("")) {
                 // If standard error is closed, there is nowhere to report the failure.
                 let _ = writeln!(std::io::stderr(), "gatewayd: warning: {warning}");
@@ -75,7 +75,7 @@ impl DevArgs {
     }
 
     fn sources(&self) -> Result<Sources, Vec<String>> {
-        let file = match config::find_file(self.config.as_deref(), "dev") {
+        let file = match config_loader::find_file(self.config.as_deref(), "dev") {
             Ok(file) => file,
             Err(fault) if self.config.is_some() => return Err(vec![fault.to_string()]),
             Err(_) => (PathBuf::from("built-in dev configuration"), DEV_FILE.to_owned()),
@@ -98,7 +98,7 @@ impl DevArgs {
 /// dev data, it stays in use and a warning is returned. `root` is the directory that relative paths start from.
 fn apply_defaults(config: &mut Config, origin: &BTreeMap<String, Layer>, root: &Path) -> Option<String> {
     let sources = Sources { file: Some((PathBuf::new(), DEV_FILE.to_owned())), ..Sources::default() };
-    let built_in = config::load_with(&sources, |config| {
+    let built_in = config_loader::load_with(&sources, |config| {
         config.api.identity.admin_key = Secret::new("unused");
         Ok(())
     });
@@ -254,7 +254,7 @@ mod tests {
     fn with_defaults(file: &str, root: &Path) -> (Config, Option<String>) {
         let sources = Sources { file: Some(("gateway.toml".into(), file.to_owned())), ..Sources::default() };
         let mut warning = None;
-        let loaded = config::load_with_origin(&sources, |config, origin| {
+        let loaded = config_loader::load_with_origin(&sources, |config, origin| {
             warning = apply_defaults(config, origin, root);
             config.api.identity.admin_key = Secret::new("unused");
             Ok(())

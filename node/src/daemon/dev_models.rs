@@ -2,11 +2,11 @@
 //! servers if the user requests them.
 
 use base::clock;
+use gateway_config::{Config, Dialect, Pool, Secret};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
-use store::config::{Config, Dialect, Pool, Secret};
 
 /// A provider that is detected by the environment variable from which its SDK reads the API key.
 struct Provider {

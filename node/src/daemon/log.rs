@@ -2,8 +2,8 @@
 
 mod rate_limit;
 
-use crate::config::{Log, LogFormat};
 use anyhow::Context;
+use config_loader::{Log, LogFormat};
 use rate_limit::Flood;
 use std::borrow::Cow;
 use std::io::{IsTerminal, Write};

@@ -1,13 +1,12 @@
 //! `gatewayd migrate`: migrates the database to this version's schema and exits. Nodes also migrate on startup.
 
-use super::{FileArgs, one, print, sentences};
-use crate::compose::database_address;
-use crate::config::{self, Sources};
+use super::{one, print, sentences};
 use base::clock;
+use config_loader::{FileArgs, Sources, database_address};
+use gateway_config::Secret;
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
-use store::config::Secret;
 use store::db::{Database, DatabaseError};
 
 /// The maximum time to wait for a database that has just been started.
@@ -19,9 +18,9 @@ const PATIENCE: Duration = Duration::from_secs(30);
 ///
 /// Returns an error if the configuration is invalid, with one message per problem, or if the migration fails.
 pub(super) fn run(args: &FileArgs) -> Result<ExitCode, Vec<String>> {
-    let file = config::find_file(args.config.as_deref(), &args.env).map_err(|fault| vec![fault.to_string()])?;
+    let file = config_loader::find_file(args.config.as_deref(), &args.env).map_err(|fault| vec![fault.to_string()])?;
     let sources = Sources { file: Some(file), environment: std::env::vars_os().collect(), flags: Vec::new() };
-    let loaded = config::load_with(&sources, |config| {
+    let loaded = config_loader::load_with(&sources, |config| {
         if config.api.identity.admin_key.is_empty() {
             // Migration does not use the admin key.
             config.api.identity.admin_key = Secret::new("unused");
@@ -29,7 +28,7 @@ pub(super) fn run(args: &FileArgs) -> Result<ExitCode, Vec<String>> {
         Ok(())
     });
     let config = loaded.map_err(sentences)?.config;
-    let url = database_address(&config.api, &config.raft.node.data_dir).map_err(one)?;
+    let url = database_address(&config.api, &config.raft.node.data_dir).map_err(|problem| vec![problem.to_string()])?;
     // A crypto provider may already be installed when a test runs this.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime =

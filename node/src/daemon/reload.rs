@@ -3,9 +3,8 @@
 //! Changes to models and aliases apply immediately. All other changes require a restart. An invalid file changes
 //! nothing.
 
-use super::FileArgs;
-use crate::config::{Config, find_file};
 use admin::Admin;
+use config_loader::{Config, FileArgs, find_file};
 use jobs::{Job, Jobs, Schedule, blocking};
 use std::time::Duration;
 

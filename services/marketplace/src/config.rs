@@ -2,11 +2,11 @@
 
 use crate::gateways::Gateway;
 use anyhow::{Context, bail};
+use gateway_config::Secret;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::Path;
-use store::config::Secret;
 use toml::{Table, Value};
 
 /// The documented file that `tokligence-marketplace config` prints.
@@ -136,7 +136,7 @@ impl Config {
         Ok(config)
     }
 
-    pub(crate) fn database_address(&self) -> Result<String, store::config::SecretError> {
+    pub(crate) fn database_address(&self) -> Result<String, gateway_config::SecretError> {
         let address = self.database_url.reveal_address()?;
         Ok(if address.is_empty() { DEFAULT_DATABASE.to_owned() } else { address })
     }
@@ -168,7 +168,7 @@ impl Config {
 fn known(table: &Table) -> anyhow::Result<()> {
     let defaults = Table::try_from(Config::default())?;
     let Some(key) = table.keys().find(|key| !defaults.contains_key(*key)) else { return Ok(()) };
-    let nearest = store::nearest(key, defaults.keys().map(String::as_str));
+    let nearest = gateway_config::nearest(key, defaults.keys().map(String::as_str));
     let nearest = nearest.map(|near| format!("; did you mean `{near}`?"));
     bail!("{key}: unknown key{}", nearest.unwrap_or_default())
 }

@@ -8,12 +8,12 @@ use crate::api_error::{Refusal, answer, not_found, refused};
 use crate::app::{Caller, Market};
 use axum::extract::{Path, State};
 use axum::response::Response;
+use gateway_config::Secret;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::time::Duration;
-use store::config::Secret;
 use store::db::sql::sql;
 
 const WITHIN: Duration = Duration::from_secs(10);

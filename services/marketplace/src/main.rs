@@ -84,9 +84,9 @@ async fn run(command: Run) -> anyhow::Result<()> {
             };
             let admin = key("admin-key", "mka_", 48)?;
             let signing = key("signing-key", "", 64)?;
-            let secret = |path: &PathBuf| store::config::Secret::new(format!("file:{}", path.display()));
+            let secret = |path: &PathBuf| gateway_config::Secret::new(format!("file:{}", path.display()));
             let database_url =
-                store::config::Secret::new(format!("sqlite:{}", data_dir.join("marketplace.db").display()));
+                gateway_config::Secret::new(format!("sqlite:{}", data_dir.join("marketplace.db").display()));
             let admin_key = secret(&admin);
             let signing_key = secret(&signing);
             let config = Config {

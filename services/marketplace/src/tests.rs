@@ -4,6 +4,7 @@ use crate::config::{Commission, Config};
 use crate::{Market, openapi, router};
 use axum::body::Body;
 use axum::extract::ConnectInfo;
+use gateway_config::Secret;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use market_protocol::SigningKey;
@@ -13,7 +14,6 @@ use market_protocol::settlement::sign_receipt;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Mutex;
-use store::config::Secret;
 use support::PostgresServer;
 use tower::ServiceExt;
 

@@ -255,7 +255,7 @@ impl Client {
         let known: serde_json::Value = answer.json().await.unwrap_or_default();
         let names = known[&list].as_array().into_iter().flatten().filter_map(|row| row["name"].as_str());
         // If the name exists, the missing object is another one, such as a team that the request body refers to.
-        let Some(near) = store::nearest(name, names).filter(|near| *near != name) else { return said };
+        let Some(near) = gateway_config::nearest(name, names).filter(|near| *near != name) else { return said };
         let missing = said.split_once(". Run ").map_or(said.as_str(), |(missing, _)| missing);
         format!("{missing}. Did you mean \"{near}\"?")
     }

@@ -15,7 +15,7 @@ use super::failure::Failure;
 use super::output::{number, table};
 use admin::{ClusterNode, ClusterStatus};
 use clap::Subcommand;
-use node::daemon::FileArgs;
+use config_loader::FileArgs;
 use std::path::PathBuf;
 use std::time::Duration;
 pub(super) use warnings::notes;

@@ -184,8 +184,8 @@ struct Wanted {
 
 /// Parses a file. Sections other than those read here are specific to one node.
 fn read(text: &str) -> Result<Wanted, String> {
-    let mut all: Map<String, Value> =
-        toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| store::redact::text(&error.to_string()))?;
+    let mut all: Map<String, Value> = toml::from_str(text.trim_start_matches('\u{feff}'))
+        .map_err(|error| gateway_config::redact::text(&error.to_string()))?;
     let table = |value: Option<Value>, name: &str| match value {
         None => Ok(Map::new()),
         Some(Value::Object(table)) => Ok(table),

@@ -7,8 +7,8 @@ use super::output::{cell, pairs, table};
 use base::clock::{boot, boot_us};
 use base::format::{count, plural};
 use clap::{Args, Subcommand};
+use config_loader::FileArgs;
 use indicatif::{ProgressBar, ProgressStyle};
-use node::daemon::FileArgs;
 use serde_json::{Value, json};
 use std::time::Duration;
 use store::db::{Database, Moved, Mover, NotMoved, Progress};
@@ -64,7 +64,8 @@ impl MoveArgs {
             None => {
                 let loaded = self.node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
                 let dir = raft::recovery::Place::of(&loaded.config.raft).data_dir;
-                node::database_address(&loaded.config.api, &dir).map_err(|error| Failure::Usage(error.to_string()))?
+                config_loader::database_address(&loaded.config.api, &dir)
+                    .map_err(|error| Failure::Usage(error.to_string()))?
             }
         };
         if let Some(path) = from.strip_prefix("sqlite:").filter(|path| !std::path::Path::new(path).exists()) {
@@ -155,7 +156,7 @@ fn text(name: &str, moved: &Moved) -> String {
 
 /// Resolves a database URL, given directly or through an environment variable.
 fn address(text: &str) -> Result<String, Failure> {
-    let secret = store::config::Secret::new(text.to_owned());
+    let secret = gateway_config::Secret::new(text.to_owned());
     secret.reveal_address().map_err(|error| Failure::Usage(sentence(&format!("Invalid database URL: {error}"))))
 }
 

@@ -5,7 +5,7 @@ use clap::{Arg, Command};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 
 /// Returns the command tree with global options propagated to every command.
 fn built() -> Command {
@@ -228,8 +228,7 @@ fn reference_page() -> String {
     let group = |names: &'static [&'static str]| names.iter().map(|name| root.find_subcommand(*name).unwrap());
     let mut blocks = vec![
         "# CLI reference".to_owned(),
-        "<!-- Generated from the command definitions. Run `UPDATE_DOCS=1 cargo test --bin gateway` to update it. -->"
-            .to_owned(),
+        "<!-- Generated from the command definitions. Run `make docs-reference` to update it. -->".to_owned(),
         "This page lists every `gateway` command and option. For an introduction, see \
          [Using the CLI](../operations/using-the-cli.md)."
             .to_owned(),

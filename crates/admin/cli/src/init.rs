@@ -8,11 +8,11 @@ use super::failure::Failure;
 use admin::ClusterStatus;
 use base::atomic_file::{AtomicFile, Durability};
 use clap::Args;
-use node::config::{self, Sources};
+use config_loader::Sources;
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt::Write as _;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// The number of random bytes in an admin key.
@@ -125,11 +125,11 @@ impl InitArgs {
         if is_new_seal {
             put(&seal_file, &format!("{}\n", random_digits()?), 0o600)?;
         }
-        let invalid = |faults: Vec<config::Fault>| {
+        let invalid = |faults: Vec<config_loader::Fault>| {
             Failure::Usage(faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
         };
-        let loaded = config::load(&sources).map_err(invalid)?;
-        let (faults, warnings) = config::check_certificates(&loaded);
+        let loaded = config_loader::load(&sources).map_err(invalid)?;
+        let (faults, warnings) = config_loader::check_certificates(&loaded);
         if !faults.is_empty() {
             return Err(invalid(faults));
         }

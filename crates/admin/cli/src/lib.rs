@@ -399,7 +399,7 @@ impl Context {
 }
 
 /// Runs the command given by the process arguments.
-fn main() -> ExitCode {
+pub fn main() -> ExitCode {
     let given = help::command().get_matches();
     let command = <Command as clap::FromArgMatches>::from_arg_matches(&given).unwrap_or_else(|error| error.exit());
     // Two crypto providers are compiled in, so rustls cannot choose a default automatically.
@@ -506,7 +506,9 @@ async fn run(command: Command) -> Result<(), Failure> {
             clap_complete::generate(shell, &mut Command::command(), "gateway", &mut script);
             output::write(&script)
         }
-        Run::Man { dir } => node::man_pages::write(help::command(), &dir).map_err(Failure::io),
+        Run::Man { dir } => std::fs::create_dir_all(&dir)
+            .and_then(|()| clap_mangen::generate_to(help::command(), &dir))
+            .map_err(Failure::io),
     }
 }
 

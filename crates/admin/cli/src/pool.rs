@@ -8,8 +8,8 @@ use super::output::table;
 use admin::{PoolChange, PoolView};
 use base::format;
 use clap::{Args, Subcommand};
+use gateway_config::DegradedMode;
 use serde_json::Value;
-use store::config::DegradedMode;
 
 const TOKENS: &str = "Token limits";
 const REQUESTS: &str = "Request limits";

@@ -6,8 +6,8 @@ use super::failure::Failure;
 use super::output::{cell, table};
 use admin::TimeRuleView;
 use clap::{Args, Subcommand};
+use gateway_config::TimedSetting;
 use serde_json::{Value, json};
-use store::config::TimedSetting;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TimeRuleCommand {

@@ -2,11 +2,11 @@
 
 use super::schema::Schema;
 use super::{Fault, Layer, key_of, legacy_keys, syntax};
+use gateway_config::nearest;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::Path;
-use store::nearest;
 use toml::{Table, Value};
 
 /// One key and the value that a layer gives it.

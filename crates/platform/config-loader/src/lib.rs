@@ -1,18 +1,23 @@
 //! Loads a node's configuration. In increasing precedence, the layers are the defaults, `config/<env>/gateway.toml`,
 //! the environment, and a few command-line flags.
 //!
-//! This is the only module that reads configuration. Each crate's configuration struct is plain data. This module
+//! This is the only crate that reads configuration. Each crate's configuration struct is plain data. This crate
 //! finds, merges and validates the values, and reports all problems together, each with its layer.
 
 mod certificates;
+mod file_args;
 mod layer;
 mod legacy_keys;
 mod line_index;
 mod schema;
+mod store_urls;
 mod syntax;
 
 pub use certificates::check as check_certificates;
+pub use file_args::FileArgs;
+pub use store_urls::{database_address, redis_address};
 
+use gateway_config::{CloudVariables, Secret};
 use layer::Setting;
 pub use line_index::Lines;
 use schema::Schema;
@@ -21,7 +26,6 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use store::config::{CloudVariables, Secret};
 use toml::{Table, Value};
 use tracing_subscriber::EnvFilter;
 
@@ -40,7 +44,7 @@ pub struct Config {
     pub raft: raft::config::Config,
     /// The gateway settings.
     #[serde(flatten)]
-    pub api: store::config::Config,
+    pub api: gateway_config::Config,
     /// The settings for logging to standard error.
     pub log: Log,
     /// The shorthand for enabling `provider.marketplace`.
@@ -130,8 +134,14 @@ pub struct Fault {
 }
 
 impl Fault {
-    pub(crate) fn new(layer: &Layer, key: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { layer: layer.clone(), line: None, key: key.into(), message: store::redact::text(&message.into()) }
+    /// Creates a fault without a line number. Secrets in `message` are redacted.
+    pub fn new(layer: &Layer, key: impl Into<String>, message: impl Into<String>) -> Self {
+        Self {
+            layer: layer.clone(),
+            line: None,
+            key: key.into(),
+            message: gateway_config::redact::text(&message.into()),
+        }
     }
 }
 
@@ -214,7 +224,7 @@ pub fn load_with(
 }
 
 /// Like [`load_with`], but `prepare` also receives the layer of every key that was set explicitly.
-pub(crate) fn load_with_origin(
+pub fn load_with_origin(
     sources: &Sources,
     prepare: impl FnOnce(&mut Config, &BTreeMap<String, Layer>) -> Result<(), Fault>,
 ) -> Result<Loaded, Vec<Fault>> {

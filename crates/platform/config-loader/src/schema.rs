@@ -1,8 +1,8 @@
 //! The schema of valid keys, derived from the configuration structs so that there is no second list to maintain.
 
 use super::Config;
+use gateway_config::{ImagePrice, Issuer, Pool, Price, Publication, Rate, Target, TimeRule};
 use std::collections::BTreeMap;
-use store::config::{ImagePrice, Issuer, Pool, Price, Publication, Rate, Target, TimeRule};
 use toml::Value;
 
 /// The kind of value that is allowed at one position in the file.

@@ -293,7 +293,7 @@ fn the_documented_file_has_every_key_with_its_default() {
     let mut pool = documented.try_into::<Config>().unwrap().api.provider.local.pools.remove("gpt-4").unwrap();
     assert_eq!((pool.base_url.len(), pool.api_key.to_string().len(), pool.targets.len()), (24, 16, 1));
     (pool.base_url, pool.api_key, pool.targets) = Default::default();
-    assert_eq!(pool, store::config::Pool::default());
+    assert_eq!(pool, gateway_config::Pool::default());
 }
 
 #[test]
@@ -321,24 +321,24 @@ fn is_toml(rest: &&str) -> bool {
 
 #[test]
 fn the_shipped_files_are_valid() {
-    let text = std::fs::read_to_string("../config/dev/gateway.toml").unwrap();
+    let text = std::fs::read_to_string("config/dev/gateway.toml").unwrap();
     assert_eq!(text, DEV_FILE);
     let with_key = |config: &mut Config| {
-        config.api.identity.admin_key = store::config::Secret::new("k");
+        config.api.identity.admin_key = gateway_config::Secret::new("k");
         for pool in config.api.provider.local.pools.values_mut() {
-            pool.api_key = store::config::Secret::default();
+            pool.api_key = gateway_config::Secret::default();
         }
         Ok(())
     };
     for env in ["dev", "test", "live"] {
-        let file = find_file(Some(Path::new("../config")), env).unwrap();
+        let file = find_file(Some(Path::new("config")), env).unwrap();
         let sources = Sources { file: Some(file), ..Sources::default() };
         load_with(&sources, with_key).unwrap_or_else(|faults| panic!("{env}: {faults:#?}"));
     }
 }
 
 /// The project's first configuration file, as originally documented.
-const FIRST: &str = include_str!("../../../tests/it/input/first_gateway.ini");
+const FIRST: &str = include_str!("../../../../tests/it/input/first_gateway.ini");
 
 #[test]
 fn the_starter_config_is_valid_and_works_as_documented() {

@@ -7,6 +7,6 @@ fn main() -> Result<(), Box<dyn Error>> {
     let [catalog, date, source, out] = args.as_slice() else {
         return Err("usage: list_prices CATALOG DATE SOURCE OUT".into());
     };
-    std::fs::write(out, store::list_prices::generate(&std::fs::read_to_string(catalog)?, date, source)?)?;
+    std::fs::write(out, gateway_config::list_prices::generate(&std::fs::read_to_string(catalog)?, date, source)?)?;
     Ok(())
 }

@@ -41,12 +41,12 @@ impl AllowedIps {
     }
 
     /// Returns the stored form, which is `None` for an empty list.
-    pub(crate) fn encode(&self) -> Option<String> {
+    pub fn encode(&self) -> Option<String> {
         (!self.is_empty()).then(|| serde_json::Value::from(self.to_strings()).to_string())
     }
 
     /// Parses the stored form.
-    pub(crate) fn decode(text: &str) -> Option<Self> {
+    pub fn decode(text: &str) -> Option<Self> {
         Self::parse(&serde_json::from_str::<Vec<String>>(text).ok()?).ok()
     }
 }

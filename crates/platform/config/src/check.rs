@@ -5,7 +5,7 @@ use super::{
     Traces, Upstream, Usage, address, cloud_check, issuer, marketplace,
 };
 use crate::calendar::Calendar;
-use crate::db::postgres_hosts;
+use crate::postgres_hosts;
 use dialects::profile_overrides::Own;
 use http::HeaderValue;
 use reqwest::{Proxy, Url};
@@ -174,7 +174,7 @@ fn http(http: &Http, found: &mut Vec<Problem>) {
             found.push(Problem::new("http.allowed_origins", problem));
         }
     }
-    for proxy in http.trusted_proxies.iter().filter(|proxy| super::network(proxy).is_none()) {
+    for proxy in http.trusted_proxies.iter().filter(|proxy| crate::listener::network(proxy).is_none()) {
         let problem = format!(
             "`{proxy}` is not a valid address; use an IP address or a CIDR range, such as 10.0.0.7 or 10.0.0.0/8"
         );
@@ -355,7 +355,8 @@ fn above_zero(section: &str, name: &str, value: u64, found: &mut Vec<Problem>) {
     }
 }
 
-pub(crate) fn quoted(name: &str) -> String {
+/// Formats a name as a TOML key, with quotes where needed.
+pub fn quoted(name: &str) -> String {
     let bare = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
     if bare { name.to_owned() } else { format!("\"{name}\"") }
 }

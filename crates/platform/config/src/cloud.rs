@@ -52,7 +52,7 @@ pub(super) fn of_host(host: &str) -> Option<(Auth, &str)> {
 }
 
 /// Returns whether a string can be part of a host name.
-pub(crate) fn is_word(text: &str) -> bool {
+pub fn is_word(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
 }
 

@@ -6,7 +6,7 @@
 //!
 //! The key is global to the process and is set before anything is read, so that no write path can omit it.
 
-use crate::config;
+use crate::Seal;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::pbkdf2;
 use sha2::{Digest, Sha256};
@@ -60,7 +60,7 @@ pub struct Unopened;
 ///
 /// # Errors
 /// Returns an error if a key cannot be resolved.
-pub fn install(config: &config::Seal) -> Result<(), String> {
+pub fn install(config: &Seal) -> Result<(), String> {
     let mut keys = Vec::new();
     for secret in [&config.key].into_iter().chain(&config.earlier_keys).filter(|secret| !secret.is_empty()) {
         let text = secret.reveal().map_err(|error| format!("seal: {error}"))?;

@@ -6,8 +6,8 @@ mod generate;
 
 pub use generate::generate;
 
-use crate::config::{Auth, Location, Target};
 use crate::prices::Price;
+use crate::{Auth, Location, Target};
 use reqwest::Url;
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -118,7 +118,7 @@ fn base_name(model: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Pool;
+    use crate::Pool;
 
     fn input_price(base_url: &str, model: &str, served_as: &str) -> Option<u64> {
         let pool = Pool { base_url: base_url.to_owned(), ..Pool::default() };

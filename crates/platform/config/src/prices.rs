@@ -240,7 +240,7 @@ impl Price {
     }
 
     /// Validates the price. Returns the name of an invalid field and a message, or `None` if the price is valid.
-    pub(crate) fn problem(&self) -> Option<(&'static str, &'static str)> {
+    pub fn problem(&self) -> Option<(&'static str, &'static str)> {
         if self.free && self.costs_something() {
             return Some(("free", "cannot be combined with prices; remove either `free` or the prices"));
         }
@@ -255,7 +255,7 @@ impl Price {
     }
 
     /// Returns the standard rate, which applies to most requests.
-    pub(crate) fn standard(&self) -> Rate {
+    pub fn standard(&self) -> Rate {
         let prices = [
             self.input_nano_usd_per_1k,
             self.output_nano_usd_per_1k,

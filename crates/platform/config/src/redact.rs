@@ -1,7 +1,7 @@
 //! Removes secrets from URLs, messages and settings before they are displayed, exported, logged or audited.
 //!
 //! Any user name, password, query value or fragment of a URL counts as a secret, except for the query parameters in `PUBLIC_PARAMETERS`.
-//! Paths are kept. Settings whose path can be a secret, such as webhooks, are a [`crate::config::Secret`] and are never displayed.
+//! Paths are kept. Settings whose path can be a secret, such as webhooks, are a [`crate::Secret`] and are never displayed.
 
 use reqwest::Url;
 use serde_json::Value;

@@ -22,19 +22,19 @@ const SCHEMES: [(&str, bool, bool); 8] = [
 const HOST_KEYS: [&str; 2] = ["addr", "node"];
 
 /// The servers that a Redis URL specifies.
-pub(crate) struct RedisServers {
+pub struct RedisServers {
     /// The listed servers, which all use the same password.
-    pub(crate) known: Vec<ConnectionInfo>,
+    pub known: Vec<ConnectionInfo>,
     /// Whether the URL identifies the servers as a cluster. A single server can also be part of a cluster.
-    pub(crate) are_cluster: bool,
+    pub are_cluster: bool,
     /// The TLS files, if TLS is enabled.
-    pub(crate) tls: Option<TlsFiles>,
+    pub tls: Option<TlsFiles>,
 }
 
 /// The CA certificate for verifying servers, and this node's client certificate and key. The URL parameters follow
 /// redis-py: `ssl_ca_certs`, `ssl_certfile` and `ssl_keyfile`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TlsFiles {
+pub struct TlsFiles {
     authority: Option<PathBuf>,
     own: Option<(PathBuf, PathBuf)>,
 }
@@ -60,7 +60,7 @@ impl TlsFiles {
     ///
     /// # Errors
     /// Returns an error if a file cannot be read.
-    pub(crate) fn read(&self) -> io::Result<TlsCertificates> {
+    pub fn read(&self) -> io::Result<TlsCertificates> {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|cause| io::Error::new(cause.kind(), format!("{}: {cause}", path.display())))
         };
@@ -75,7 +75,7 @@ impl TlsFiles {
 impl RedisServers {
     /// Parses `redis://:PASSWORD@HOST:PORT`, a comma-separated list of hosts or complete URLs, or one of the cluster
     /// URL formats.
-    pub(crate) fn parse(address: &str) -> Option<Self> {
+    pub fn parse(address: &str) -> Option<Self> {
         let (scheme, _) = address.split_once("://")?;
         let (_, is_cluster, is_tls) = SCHEMES.into_iter().find(|(known, ..)| *known == scheme)?;
         let plain = if is_tls { "rediss" } else { "redis" };

@@ -115,7 +115,7 @@ impl Location {
     }
 
     /// Returns the candidate names of a model at this location in LiteLLM's price catalog, best match first.
-    pub(crate) fn names_in_catalogue(&self, model: &str, host: &str) -> Vec<String> {
+    pub fn names_in_catalogue(&self, model: &str, host: &str) -> Vec<String> {
         let region = &self.region;
         match self.cloud {
             Auth::Key => Vec::new(),

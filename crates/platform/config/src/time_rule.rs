@@ -29,7 +29,7 @@ pub type TimedSetting = BTreeMap<String, Value>;
 ///
 /// # Errors
 /// Returns the name of the invalid setting and a message if the values are inconsistent.
-pub(crate) fn pool_limits(values: &BTreeMap<&str, u64>) -> Result<PoolLimits, (String, String)> {
+pub fn pool_limits(values: &BTreeMap<&str, u64>) -> Result<PoolLimits, (String, String)> {
     let of = |name: &str| values.get(name).copied().unwrap_or(0);
     let pool = Pool {
         max_tokens_per_sec: of("max_tokens_per_sec"),

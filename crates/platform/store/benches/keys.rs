@@ -3,12 +3,12 @@
 
 #![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a benchmark prints its results and panics on errors")]
 
+use gateway_config::KeyMode;
 use sha2::{Digest, Sha256};
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePool};
 use std::hint::black_box;
 use std::path::Path;
 use std::time::Duration;
-use store::config::KeyMode;
 use store::identity::{Identity, Options};
 
 const KEYS: u64 = 1_000_000;

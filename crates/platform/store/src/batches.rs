@@ -17,9 +17,9 @@ pub use lines::{Line, LineResult, NewLine, Report, StoredResult, Turn, Written};
 
 use crate::db::sql::{Query, Row, sql, sql_of, unreadable};
 use crate::db::{Change, Database};
-use crate::encryption;
 use crate::identity::Identity;
 use futures_util::future::BoxFuture;
+use gateway_config::encryption;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 

@@ -13,11 +13,11 @@ pub use budgets::{BudgetWindow, Budgets};
 pub use plan::{MonthChange, PriceHistory};
 pub use storage::{Correction, list, return_budget_changes, take_budget_changes};
 
-use crate::calendar::Calendar;
 use crate::db::Lane;
 use crate::identity::{Identity, StoreError, StoredPrice};
 use crate::usage::{Closed, Month, UsagePlace, closed};
 use base::clock::wall_us;
+use gateway_config::calendar::Calendar;
 use plan::{Call, Repriced};
 use std::collections::{BTreeMap, HashMap};
 

@@ -21,7 +21,6 @@ pub use backup::NotFilled;
 pub use database::{Database, DatabaseError};
 pub(crate) use database::{KEY_QUERIES_MAX, Lane};
 pub use foreign::read_tables;
-pub(crate) use hosts::parse as postgres_hosts;
 pub use schema::{Schema, Step};
 pub use transaction::Change;
 pub use transfer::{Followed, Moved, Mover, NotMoved, Progress};

@@ -3,12 +3,12 @@
 //! Each node polls the database and caches the prices in a file, so that a node that starts without the database does
 //! not undercharge.
 
-use crate::config::Config;
 use crate::identity::{Identity, StoreError};
-use crate::prices::{Price, Prices};
 use crate::served_models::ServedModel;
 use base::atomic_file::{AtomicFile, Durability};
 use futures_util::future::BoxFuture;
+use gateway_config::Config;
+use gateway_config::prices::{Price, Prices};
 use jobs::{Job, Schedule, blocking};
 use parking_lot::{Mutex, RwLock};
 use prometheus::{IntGauge, Registry};
@@ -265,9 +265,9 @@ fn save(file: &Path, stored: &Stored) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Dialect, Pool};
     use crate::db::sql::sql;
     use crate::identity::Actor;
+    use gateway_config::{Dialect, Pool};
 
     fn price(input_nano_usd_per_1k: u64) -> Price {
         Price { input_nano_usd_per_1k, ..Price::default() }

@@ -1,7 +1,7 @@
 //! Human-readable names for priorities. A name always maps to the same number, regardless of the number of priority
 //! levels.
 
-use crate::nearest;
+use gateway_config::nearest;
 use ledger::model::Priority;
 
 /// The names of priorities 0 to 9.

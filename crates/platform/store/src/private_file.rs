@@ -1,7 +1,7 @@
 //! Files that only their owner can read, for data that must stay out of the log and the database.
 
-use crate::encryption;
 use base::atomic_file::{AtomicFile, Durability};
+use gateway_config::encryption;
 use std::io;
 use std::path::Path;
 

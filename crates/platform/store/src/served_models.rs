@@ -1,8 +1,8 @@
 //! The configured models and their upstream models, described for price lookups.
 
-use crate::config::{Config, Dialect, Pool};
-use crate::list_prices::Seller;
-use crate::prices::Price;
+use gateway_config::list_prices::Seller;
+use gateway_config::prices::Price;
+use gateway_config::{Config, Dialect, Pool};
 use reqwest::Url;
 use serde::Serialize;
 use std::collections::HashSet;

@@ -2,11 +2,10 @@
 //!
 //! This module performs no lookups, so a configuration can be checked without a running node.
 
-use crate::calendar::hours::Hours;
-use crate::config::{self, Config, TimedSetting};
 use crate::identity::{LIMITS, LimitRow, Limits, LimitsChange, StoreError, Tier, nano_usd};
-use crate::nearest;
 use base::Problem;
+use gateway_config::calendar::hours::Hours;
+use gateway_config::{Config, TimedSetting, nearest};
 use ledger::model::{Scope, ScopeKind, TimedValue};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +67,7 @@ pub fn check(config: &Config) -> Vec<Problem> {
     let places = Places::of(config);
     let mut found = Vec::new();
     for (name, rule) in &config.time_rules {
-        let table = format!("time_rules.{}", config::quoted(name));
+        let table = format!("time_rules.{}", gateway_config::quoted(name));
         if let Err(problem) = check_name(name) {
             found.push(Problem::new(table.clone(), problem));
         }
@@ -95,7 +94,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// Returns every validation error in the schedule.
-pub fn read(rule: &config::TimeRule, zone: &str, places: &Places) -> Result<Settings, Vec<Wrong>> {
+pub fn read(rule: &gateway_config::TimeRule, zone: &str, places: &Places) -> Result<Settings, Vec<Wrong>> {
     let mut wrong = Vec::new();
     let zone = if rule.time_zone.is_empty() { zone } else { &rule.time_zone };
     if let Err((part, problem)) = Hours::of(&rule.days, &rule.from, &rule.to, zone) {
@@ -186,7 +185,7 @@ fn of_pool(line: &TimedSetting, place: Place) -> Result<Vec<TimedValue>, Wrong> 
         let problem = "this target has no limits to change; set limits on the target in the configuration first";
         return Err(((*name).to_owned(), problem.to_owned()));
     }
-    let limits = config::pool_limits(&values)?;
+    let limits = gateway_config::pool_limits(&values)?;
     let has = |names: &[&str]| names.iter().any(|name| values.contains_key(name));
     let mut set = Vec::new();
     set.extend(has(&OF_POOLS[..3]).then_some(TimedValue::Requests(limits.requests)));
@@ -262,7 +261,7 @@ fn whole(name: &str, value: &Value, most: u64) -> Result<u64, Wrong> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Dialect, Pool, Target};
+    use gateway_config::{Dialect, Pool, Target};
     use ledger::model::{BucketLimit, QuotaWindow, Rate};
     use serde_json::json;
 
@@ -275,10 +274,15 @@ mod tests {
         config
     }
 
-    fn rule(set: Value) -> config::TimeRule {
+    fn rule(set: Value) -> gateway_config::TimeRule {
         let from = "22:00".to_owned();
         let to = "06:00".to_owned();
-        config::TimeRule { from, to, set: serde_json::from_value(set).unwrap(), ..config::TimeRule::default() }
+        gateway_config::TimeRule {
+            from,
+            to,
+            set: serde_json::from_value(set).unwrap(),
+            ..gateway_config::TimeRule::default()
+        }
     }
 
     #[test]
@@ -323,7 +327,7 @@ mod tests {
             { "of": "key:a" },
             { "max_rpm": 5 },
         ]);
-        config.time_rules.insert("night".into(), config::TimeRule { from: "late".into(), ..rule(set) });
+        config.time_rules.insert("night".into(), gateway_config::TimeRule { from: "late".into(), ..rule(set) });
         let found: Vec<String> = check(&config).iter().map(Problem::to_string).collect();
         let says = [
             "time_rules.night.from: `late` is not a valid time; use the format HH:MM, e.g. 06:30",

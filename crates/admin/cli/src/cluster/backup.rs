@@ -6,12 +6,12 @@ use crate::failure::Failure;
 use crate::output::pairs;
 use admin::{KEPT_ROWS, SETTING_FILES};
 use base::atomic_file::{AtomicFile, Durability};
+use gateway_config::encryption;
 use raft::recovery::NewGroup;
 use raft::{Backup, Machine, Replica};
 use serde::Serialize;
 use std::path::Path;
 use std::time::Duration;
-use store::encryption;
 
 /// The maximum time that a node can take to build a backup. A million keys take about half a minute.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(600);

@@ -4,7 +4,7 @@ use super::backup::{Begun, hex};
 use crate::Context;
 use crate::failure::{Failure, sentence};
 use crate::output::table;
-use node::daemon::FileArgs;
+use config_loader::FileArgs;
 use raft::group::StartError;
 use raft::recovery::{self, DiskContents, Place};
 use serde::Serialize;

@@ -8,14 +8,15 @@ use crate::failure::{Failure, sentence};
 use admin::{KEPT_ROWS, SETTING_FILES};
 use base::format::plural;
 use clap::Args;
-use node::daemon::FileArgs;
+use config_loader::FileArgs;
+use gateway_config::encryption;
 use raft::Backup;
 use raft::recovery::{self, NewGroup, Place};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use store::db::{Database, NotFilled};
-use store::{encryption, private_file};
+use store::private_file;
 
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
@@ -81,7 +82,7 @@ pub(super) async fn run(context: &Context, args: RestoreArgs) -> Result<(), Fail
     let loaded = node.load().map_err(|sentences| Failure::Usage(sentences.join("; ")))?;
     encryption::install(&loaded.config.api.seal).map_err(Failure::Usage)?;
     let place = Place::of(&loaded.config.raft);
-    let address = node::database_address(&loaded.config.api, &place.data_dir)
+    let address = config_loader::database_address(&loaded.config.api, &place.data_dir)
         .map_err(|error| Failure::Usage(error.to_string()))?;
     if only_database {
         let rows = fill(&backup, &address).await?;

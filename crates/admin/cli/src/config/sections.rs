@@ -6,10 +6,10 @@
 use super::access;
 use crate::client::{Call, Client};
 use crate::failure::Failure;
+use gateway_config::prices::OPTIONAL_PRICES;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use store::identity::LIMITS;
-use store::prices::OPTIONAL_PRICES;
 
 /// A section of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

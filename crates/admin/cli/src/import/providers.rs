@@ -6,9 +6,9 @@
 //! Source: litellm 1.114, `main.py` and `litellm_core_utils/get_llm_provider_logic.py`.
 
 use super::source::Source;
+use gateway_config::redact;
 use reqwest::Url;
 use serde_json::{Map, Value};
-use store::redact;
 
 /// A LiteLLM provider that the gateway can call.
 pub(super) struct Provider {

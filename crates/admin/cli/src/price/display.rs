@@ -1,8 +1,8 @@
 //! Formats prices for users, in dollars per million tokens.
 
 use crate::output::{cell, table};
+use gateway_config::prices::{OPTIONAL_PRICES, PriceUnit};
 use serde_json::Value;
-use store::prices::{OPTIONAL_PRICES, PriceUnit};
 
 /// The API field names of the three prices that every model has.
 const USUAL: [&str; 3] = ["input_nano_usd_per_1k", "output_nano_usd_per_1k", "cached_input_nano_usd_per_1k"];

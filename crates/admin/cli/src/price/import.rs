@@ -6,12 +6,12 @@ use crate::client::Call;
 use crate::failure::{Failure, sentence};
 use crate::output::table;
 use crate::sheet::decoded;
+use gateway_config::price_catalogue::{Catalogue, Selection, ServedModel};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
-use store::price_catalogue::{Catalogue, Selection, ServedModel};
 
 /// The options of a price import.
 #[derive(Clone, Copy, Debug)]

@@ -2,8 +2,8 @@
 
 use crate::limits::nano_usd;
 use clap::Args;
+use gateway_config::prices::{ImagePrice, Rate, ServiceClass};
 use serde_json::{Value, json};
-use store::prices::{ImagePrice, Rate, ServiceClass};
 
 /// The factor between providers' prices per million tokens and the gateway's prices per thousand tokens.
 const THOUSANDS: u64 = 1_000;

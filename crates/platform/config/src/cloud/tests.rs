@@ -1,6 +1,6 @@
 //! Tests the values derived from a target's cloud settings. These tests only compare URLs and make no requests.
 
-use crate::config::{AddedModel, AddedModels, AwsProfile, CloudVariables, Config, Pool, Target, TokenService};
+use crate::{AddedModel, AddedModels, AwsProfile, CloudVariables, Config, Pool, Target, TokenService};
 use serde_json::{Value, json};
 
 fn variables(all: &[(&str, &str)]) -> CloudVariables {
@@ -9,7 +9,7 @@ fn variables(all: &[(&str, &str)]) -> CloudVariables {
 
 fn file(label: &str, table: Value, environment: &[(&str, &str)]) -> Config {
     let mut config = Config::default();
-    config.identity.admin_key = crate::config::Secret::new("k");
+    config.identity.admin_key = crate::Secret::new("k");
     config.provider.local.pools.insert(label.to_owned(), serde_json::from_value::<Pool>(table).unwrap());
     config.find_clouds(variables(environment));
     config

@@ -4,7 +4,7 @@
 use super::{Asked, Batch, BatchStore, Ending, Id, Totals, Worker, commit, lock};
 use crate::db::Change;
 use crate::db::sql::{Query, Row, Value, sql, sql_among, sql_in_order, sql_of, unreadable};
-use crate::encryption;
+use gateway_config::encryption;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 

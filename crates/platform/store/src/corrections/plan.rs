@@ -1,8 +1,8 @@
 //! Computes the cost of a request under a different price. This module performs no I/O.
 
 use crate::identity::StoredPrice;
-use crate::prices::Price;
 use crate::usage::{Billed, COST_MAX, UsagePlace};
+use gateway_config::prices::Price;
 use ledger::model::Counted;
 use serde::Serialize;
 use std::collections::BTreeMap;

@@ -8,9 +8,9 @@ use crate::db::sql::{Query, Row, Value, sql, sql_of, unreadable};
 use crate::db::{Change, Database};
 use crate::format;
 use crate::identity::{KeyHash, StoredPrice, parse_quota, quota_name};
-use crate::prices::Price;
 use crate::usage::{Billed, CORRECTION, CORRECTION_OF, Closed, UsagePlace, lock_books};
 use base::clock::wall_us;
+use gateway_config::prices::Price;
 use ledger::model::{Counted, Scope, Windows};
 use std::collections::BTreeMap;
 

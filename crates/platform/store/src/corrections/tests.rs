@@ -3,12 +3,12 @@
 use super::*;
 use crate::db::Database;
 use crate::identity::Actor;
-use crate::prices::Price;
 use crate::usage::tests::{intent, settled, write_rows};
 use crate::usage::{
     Billed, Bound, By, Incomplete, Intent, Only, Period, Settled, UsageQuery, UsageRow, close_month, usage_page,
     usage_report, usage_sums,
 };
+use gateway_config::prices::Price;
 
 const CALLS: u64 = 900;
 const STEP_US: u64 = 9_000_000_000;

@@ -1,7 +1,7 @@
 //! Opens and migrates the SQLite or PostgreSQL database that stores keys and usage records.
 
 use super::connections::{self, ACQUIRE_TIMEOUT, ProbeConnection, detached};
-use super::hosts::{self, Hosts};
+use super::hosts::Hosts;
 use super::migrate::{self, NotMigrated};
 use super::schema::Schema;
 use super::sql::{Query, Row};
@@ -231,7 +231,7 @@ impl Database {
     }
 
     fn postgres(url: &str, schema: Schema) -> Result<(Self, Option<Hosts>), DatabaseError> {
-        let hosts = hosts::parse(url).ok_or_else(|| DatabaseError::Url(scheme_only(url)))?;
+        let hosts = gateway_config::postgres_hosts(url).ok_or_else(|| DatabaseError::Url(scheme_only(url)))?;
         // Floats are never read, and PgBouncer rejects the `extra_float_digits` setting.
         let hosts = hosts.into_iter().map(|host| host.application_name("tokligence").extra_float_digits(None));
         let all: Vec<PgConnectOptions> = hosts.collect();

@@ -1,6 +1,5 @@
 //! Reads a consistent snapshot of tables from another application's PostgreSQL database, without writing to it.
 
-use super::hosts;
 use serde_json::Value;
 use sqlx::postgres::PgConnection;
 use sqlx::{AssertSqlSafe, Connection, Row as _};
@@ -15,7 +14,7 @@ pub async fn read_tables(url: &str, tables: &[&'static str]) -> Result<BTreeMap<
         sqlx::Error::Database(refused) => refused.message().to_owned(),
         _ => error.to_string(),
     };
-    let options = hosts::parse(url).and_then(|hosts| hosts.into_iter().next());
+    let options = gateway_config::postgres_hosts(url).and_then(|hosts| hosts.into_iter().next());
     let options = options.ok_or("the database URL must have the format postgres://USER:PASSWORD@HOST/NAME")?;
     let options = options.application_name("tokligence").extra_float_digits(None);
     let mut connection = PgConnection::connect_with(&options).await.map_err(said)?;

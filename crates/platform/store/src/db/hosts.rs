@@ -1,7 +1,4 @@
 //! Finds and tracks the writable server in a PostgreSQL deployment with several hosts.
-//!
-//! URLs list hosts in libpq's format; see
-//! <https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-MULTIPLE-HOSTS>.
 
 use base::clock::boot_us;
 use futures_util::StreamExt;
@@ -9,7 +6,6 @@ use futures_util::stream::FuturesOrdered;
 use jobs::{Job, Jobs, Outcome, Schedule};
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgPool};
 use sqlx::{Connection, Executor};
-use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,24 +17,6 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The libpq parameters that sqlx does not support. A writable server is always required, regardless of the URL.
-const NOT_OURS: [&str; 3] = ["target_session_attrs", "load_balance_hosts", "connect_timeout"];
-
-/// Returns the connection options for each host in a URL, or `None` if the URL is invalid.
-pub(crate) fn parse(address: &str) -> Option<Vec<PgConnectOptions>> {
-    let (scheme, rest) = address.split_once("://")?;
-    let (place, behind) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let (path, query) = behind.split_once('?').unwrap_or((behind, ""));
-    let kept = query.split('&').filter(|pair| !NOT_OURS.contains(&pair.split('=').next().unwrap_or_default()));
-    let kept: Vec<&str> = kept.filter(|pair| !pair.is_empty()).collect();
-    let query = if kept.is_empty() { String::new() } else { format!("?{}", kept.join("&")) };
-    let (who, hosts) = place.rsplit_once('@').map_or((String::new(), place), |(who, hosts)| (format!("{who}@"), hosts));
-    let each = hosts.split(',').map(|host| PgConnectOptions::from_str(&format!("{scheme}://{who}{host}{path}{query}")));
-    let each: Vec<_> = each.collect::<Result<_, _>>().ok()?;
-    // sqlx would resolve a list of hosts in the query string as a single host name.
-    let is_one = |options: &PgConnectOptions| !options.get_host().contains(',') && !options.get_host().is_empty();
-    (each.iter().all(is_one) && (each.len() == 1 || hosts.split(',').all(|host| !host.is_empty()))).then_some(each)
-}
 
 /// The time at which the server last changed or was lost. Connections opened before then are no longer used.
 #[derive(Clone, Debug, Default)]
@@ -136,39 +114,4 @@ async fn takes_changes(connection: &mut PgConnection) -> Result<bool, sqlx::Erro
     // This is the check that libpq uses for `target_session_attrs=read-write`.
     let text = "SELECT NOT pg_is_in_recovery() AND current_setting('default_transaction_read_only') = 'off'";
     connection.fetch_one(text).await?.try_get(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn several_hosts_are_read_as_libpq_reads_them() {
-        let shown = |address: &str| {
-            let each = parse(address)?;
-            let each = each.iter().map(|one| {
-                format!(
-                    "{}@{}:{}/{}",
-                    one.get_username(),
-                    one.get_host(),
-                    one.get_port(),
-                    one.get_database().unwrap_or("-")
-                )
-            });
-            Some(each.collect::<Vec<_>>().join(" "))
-        };
-        for (address, expected) in [
-            ("postgres://ann:pw@h:1/db", Some("ann@h:1/db")),
-            (
-                "postgres://ann:pw@h:1,i/db?target_session_attrs=read-write&connect_timeout=3",
-                Some("ann@h:1/db ann@i:5432/db"),
-            ),
-            ("postgresql://ann@[::1]:1,[::2]:2/db?sslmode=require", Some("ann@[::1]:1/db ann@[::2]:2/db")),
-            ("postgres://ann@h,/db", None),
-            ("postgres://ann@h:x,i/db", None),
-            ("postgres://ann@/db?host=h,i", None),
-        ] {
-            assert_eq!(shown(address).as_deref(), expected, "{address}");
-        }
-    }
 }

@@ -3,7 +3,7 @@
 use super::limit_table::{LIMITS, LimitRow};
 use super::limits::Limits;
 use super::store::StoreError;
-use crate::config::AllowedIps;
+use gateway_config::AllowedIps;
 use std::collections::BTreeMap;
 
 pub(super) const SUSPENDED: &str = "suspended";

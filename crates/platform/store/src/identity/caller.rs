@@ -3,7 +3,7 @@
 use super::record::Record;
 use super::scopes::{Role, Scopes};
 use super::session_limits::SessionTerms;
-use crate::config::AllowedIps;
+use gateway_config::AllowedIps;
 use ledger::model::{Priority, TenantLimits, Tenants};
 use market_protocol::pass::Pass;
 use serde::{Deserialize, Serialize};

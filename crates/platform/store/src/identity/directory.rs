@@ -11,8 +11,8 @@ use super::{
 };
 use crate::db::Lane;
 use crate::identity::Caller;
-use crate::prices::Price;
 use futures_util::future::BoxFuture;
+use gateway_config::prices::Price;
 use jobs::{Job, Schedule};
 use ledger::model::{Scope, ScopeKind, TenantLimits};
 use std::collections::BTreeMap;

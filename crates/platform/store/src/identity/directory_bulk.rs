@@ -1,8 +1,8 @@
 //! Directory operations that affect many entries: profiles, and imports from spreadsheets and other gateways.
 
 use super::{Actor, Extra, Identity, Key, KeyHash, LimitsChange, ModelsOwner, Owner, Profile, StoreError, Taken};
-use crate::config::AllowedIps;
 use futures_util::future::BoxFuture;
+use gateway_config::AllowedIps;
 use ledger::model::{QuotaKind, Scope};
 
 impl Identity {

@@ -10,7 +10,7 @@ use super::scopes::Scopes;
 use super::secret::KeyHash;
 use super::store::StoreError;
 use super::tag::{TAG_CHARS_MAX, read_tag};
-use crate::config::AllowedIps;
+use gateway_config::AllowedIps;
 use ledger::model::Priority;
 use std::sync::Arc;
 

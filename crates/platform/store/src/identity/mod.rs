@@ -69,12 +69,12 @@ pub use report_queue::Size;
 pub use store::{DayUse, Extra, LedgerChange, ModelsOwner, OutboxRow, OutsideChange};
 pub use tag::{TAG_CHARS_MAX, WrongTag, read_tag};
 
-use crate::config::{KeyMode, RedisServers};
 use crate::db::{Database, DatabaseError, Schema};
 use breaker::Breaker;
 use cache::{Cache, CacheVerdict};
 use federated::Tokens;
 use futures_util::future::BoxFuture;
+use gateway_config::{KeyMode, RedisServers};
 use jobs::Jobs;
 use layers::{Answer, Layers, jittered};
 use ledger::model::{BucketLimit, Priority, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, TenantLimits};

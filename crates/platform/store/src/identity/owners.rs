@@ -7,8 +7,7 @@ use super::limits::{Limits, LimitsChange};
 use super::model_quotas::ModelQuotas;
 use super::scopes::Role;
 use super::store::StoreError;
-use crate::config::AllowedIps;
-use crate::config::is_word;
+use gateway_config::{AllowedIps, is_word};
 use ledger::model::{Priority, Scope, ScopeKind};
 
 /// The maximum length of an email address (RFC 5321, 4.5.3.1.3).

@@ -11,7 +11,7 @@ use super::scopes::{Role, Scopes};
 use super::secret::KeyHash;
 use super::session_limits::SessionTerms;
 use super::time_zone::ZoneName;
-use crate::config::AllowedIps;
+use gateway_config::AllowedIps;
 use ledger::model::{Priority, Scope, ScopeKind, TenantLimits, Tenants};
 use std::sync::Arc;
 

@@ -7,8 +7,8 @@
 
 use super::record::Record;
 use super::secret::KeyHash;
-use crate::config::RedisServers;
 use futures_util::future::try_join_all;
+use gateway_config::RedisServers;
 use parking_lot::Mutex as Lock;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster::ClusterClient;

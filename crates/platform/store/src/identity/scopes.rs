@@ -172,6 +172,6 @@ mod tests {
         let numbers = Role::ALL.map(|role| role as usize);
         assert_eq!(numbers, [0, 1, 2, 3, 4, 5], "records of keys hold them");
         assert_eq!(Role::parse("root"), None);
-        assert_eq!(Role::ALL.map(Role::as_str), crate::config::ROLES);
+        assert_eq!(Role::ALL.map(Role::as_str), gateway_config::ROLES);
     }
 }

@@ -3,9 +3,9 @@
 //! SQL stores the details as words such as `cached=1200 class=flex`. The journal stores the numbers in [`NAMES`] after
 //! a bit mask and, from version 9, the remaining words as text.
 
-use crate::prices::Terms;
 use dialects::chat::{BilledAs, HostedCalls, ImageOptions, MediaTokens, Units, Usage};
 use dialects::endpoints::{KINDS, Kind, Unit};
+use gateway_config::prices::Terms;
 use std::fmt::Write;
 
 const NAMES: [&str; 19] = [

@@ -2,9 +2,9 @@
 //! quarter hour.
 
 use super::period::{Period, QUARTER_US};
-use crate::calendar::Calendar;
 use crate::db::Database;
 use crate::db::sql::sql;
+use gateway_config::calendar::Calendar;
 
 const OF_DAY: u64 = 96;
 

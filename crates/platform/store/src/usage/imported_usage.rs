@@ -4,9 +4,9 @@
 
 use super::month::date_of;
 use super::period::QUARTER_US;
-use crate::calendar::Calendar;
 use crate::db::sql::sql;
 use crate::db::{Change, Database};
+use gateway_config::calendar::Calendar;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 

@@ -1,7 +1,7 @@
 //! Calendar months in the quota time zone.
 
 use super::period::{Bound, Period};
-use crate::calendar::Calendar;
+use gateway_config::calendar::Calendar;
 use jiff::ToSpan;
 use jiff::civil::{Date, date};
 use std::fmt;

@@ -8,9 +8,9 @@ use super::period::{Period, QUARTER_US, inside};
 use super::quantities::{self, Quantities};
 use super::rollups::{self, HAS_ANY};
 use super::summary::{By, SUMS, SummaryError, UsageSum, added_up, has_rows, read_sum, rows_added_up};
-use crate::calendar::Calendar;
 use crate::db::Database;
 use crate::db::sql::{Query, Row, Value, sql_of};
+use gateway_config::calendar::Calendar;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 

@@ -7,9 +7,9 @@
 use super::days::{Days, date};
 use super::period::{Period, QUARTER_US, inside};
 use super::rollups::{self, HAS_ANY};
-use crate::calendar::Calendar;
 use crate::db::Database;
 use crate::db::sql::{Query, Row, sql, sql_among, sql_of};
+use gateway_config::calendar::Calendar;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 

@@ -150,7 +150,7 @@ async fn insert(
     .bind(target.kind)
     .bind(target.id)
     .bind(target.name)
-    .bind(crate::redact::json(detail.clone()).to_string().as_str());
+    .bind(gateway_config::redact::json(detail.clone()).to_string().as_str());
     change.run(insert).await?;
     Ok(())
 }
@@ -200,7 +200,7 @@ impl Store {
                 target_id: row.text("target_id")?,
                 target_name: row.text("target_name")?,
                 // Earlier releases stored URLs with their secrets.
-                detail: crate::redact::json(serde_json::from_str(&row.text("detail")?).unwrap_or_default()),
+                detail: gateway_config::redact::json(serde_json::from_str(&row.text("detail")?).unwrap_or_default()),
             })
         };
         self.all(query).await?.iter().map(read).collect()

@@ -4,7 +4,7 @@ use super::audit::{self, Actor, Target};
 use super::{Store, StoreError, commit};
 use crate::db::sql::{Query, Row, Value, sql, sql_of};
 use crate::identity::limits::LIMIT_MAX;
-use crate::prices::{OPTIONAL_PRICES, Price, Rate};
+use gateway_config::prices::{OPTIONAL_PRICES, Price, Rate};
 use serde_json::json;
 use std::collections::BTreeMap;
 

@@ -6,7 +6,6 @@
 use super::audit::{self, Actor, Target};
 use super::rows::{self, FIRST_SOFT, MORE_SOFT};
 use super::{Store, StoreError, commit};
-use crate::config::AllowedIps;
 use crate::db::Change;
 use crate::db::sql::{Query, Row, Value, sql, sql_of};
 use crate::identity::key::check_name;
@@ -14,6 +13,7 @@ use crate::identity::limit_table::{LIMITS, LimitRow};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::soft_quotas::SoftQuotas;
 use base::clock::agreed_us;
+use gateway_config::AllowedIps;
 use serde_json::Map;
 
 /// Groups of interdependent limits. A profile that sets one limit of a group controls the whole group.

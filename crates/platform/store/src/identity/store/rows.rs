@@ -1,7 +1,6 @@
 //! Decodes rows of the `callers_with_access` view and of the user and team tables.
 
 use super::{StoreError, admin_settings, profiles};
-use crate::config::AllowedIps;
 use crate::db::sql::{Row, Value};
 use crate::identity::admin_settings::AdminSettings;
 use crate::identity::caller::Tier;
@@ -15,6 +14,7 @@ use crate::identity::record::{NamedPeople, OwnerLimits, Record};
 use crate::identity::scopes::{Role, Scopes};
 use crate::identity::secret::KeyHash;
 use crate::identity::time_zone::ZoneName;
+use gateway_config::AllowedIps;
 use ledger::model::{Priority, Scope, ScopeKind};
 use std::sync::{Arc, LazyLock};
 use subtle::ConstantTimeEq;

@@ -11,7 +11,7 @@ use crate::identity::key::{KeyChange, KeyRef, NewKey};
 use crate::identity::limits::{Limits, LimitsChange};
 use crate::identity::owners::{NewOwner, OwnerChange, OwnerRef};
 use crate::identity::scopes::{Role, Scopes};
-use crate::prices::{Price, Rate};
+use gateway_config::prices::{Price, Rate};
 use ledger::model::{QuotaWindow, ScopeKind};
 use std::collections::BTreeMap;
 use support::PostgresServer;

@@ -2,8 +2,8 @@
 
 use super::sums::{Random, both, calls, expected, report, write};
 use super::*;
-use crate::calendar::Calendar;
 use crate::db::Schema;
+use gateway_config::calendar::Calendar;
 use support::PostgresServer;
 
 const QUARTER_US: u64 = 900_000_000;

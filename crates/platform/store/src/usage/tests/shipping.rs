@@ -1,8 +1,8 @@
 //! Tests that each attempt is shipped exactly once, despite crashes of the node or the database.
 
 use super::*;
-use crate::calendar::Calendar;
 use crate::db::query_plans;
+use gateway_config::calendar::Calendar;
 
 async fn database(dir: &Path) -> Database {
     Database::open(&format!("sqlite:{}/usage.db", dir.display())).await.unwrap()

@@ -2,9 +2,9 @@
 //! when.
 
 use super::*;
-use crate::calendar::Calendar;
 use crate::db::sql::{sql, sql_of};
 use crate::db::{Schema, query_plans};
+use gateway_config::calendar::Calendar;
 use ledger::model::Counted;
 use std::collections::BTreeMap;
 use support::PostgresServer;

@@ -5,8 +5,8 @@
 //! totals.
 
 use super::*;
-use crate::calendar::Calendar;
 use crate::db::sql::{sql, sql_of};
+use gateway_config::calendar::Calendar;
 use support::PostgresServer;
 use tokio::time::Instant;
 
