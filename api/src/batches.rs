@@ -1,12 +1,14 @@
 //! The interface for the `batches` crate: authentication and responses for its routes, and the request pipeline for
 //! batch lines.
 
+use crate::origin::Origin;
 use crate::{credential, inference, pipeline, request_rules, response_headers, routes};
 use axum::body::Body;
 use axum::extract::{Request, State};
 use bytes::Bytes;
 use dialects::{Family, Route};
 use engine::app::App;
+use engine::batch_line::BatchLine;
 use engine::error::Error;
 use engine::request_context::RequestContext;
 use engine::routing::ResolvedModel;
@@ -51,11 +53,12 @@ pub fn find(app: &App, caller: &Caller, model: &str) -> Result<ResolvedModel, Er
     pipeline::find(app, caller, model)
 }
 
-/// Runs a batch line through the pipeline. The context must contain the line's caller and batch, and the body must
+/// Runs a batch line through the pipeline. The context must contain the line's caller, and the body must
 /// already count against the memory budget.
 pub fn serve_line<'a>(
     app: &'a App,
     route: Route,
+    line: Arc<dyn BatchLine>,
     (headers, body): (HeaderMap, Bytes),
     context: &'a mut RequestContext,
 ) -> BoxFuture<'a, Result<Response<Body>, Error>> {
@@ -63,7 +66,7 @@ pub fn serve_line<'a>(
     context.body = Some(body);
     let mut request = Box::new(Request::new(Body::empty()));
     *request.headers_mut() = headers;
-    Box::pin(pipeline::infer(app, route, request, context))
+    Box::pin(pipeline::infer(app, route, Origin::Batch(line), request, context))
 }
 
 /// Builds the response from a request's outcome, and records a rejection.

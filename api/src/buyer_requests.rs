@@ -1,6 +1,7 @@
 //! Serves requests from buyers, which carry a marketplace pass. They use the normal pipeline at the lowest priority,
 //! and are preempted when the gateway's own requests need the capacity.
 
+use crate::origin::Origin;
 use crate::{pipeline, relay};
 use axum::body::Body;
 use bytes::Bytes;
@@ -47,7 +48,7 @@ pub(crate) async fn infer(
     let ended = sale.ended.clone();
     let request = Box::new(Request::from_parts(head, Body::empty()));
     tokio::select! {
-        outcome = pipeline::infer(app, route, request, context) => {
+        outcome = pipeline::infer(app, route, Origin::Buyer, request, context) => {
             let sold = |response: Response<Body>| {
                 let is_stream = relay::is_stream_of(response.headers());
                 response.map(|body| Body::new(SoldBody::new(body, sale, is_stream)))

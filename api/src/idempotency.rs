@@ -6,6 +6,7 @@
 //! This module wraps the main path (`pipeline.rs`), but only for requests that have an idempotency key. Such a request
 //! continues after its client disconnects, because the client may retry to get the response.
 
+use crate::origin::Origin;
 use crate::{credential, pipeline};
 use axum::body::Body;
 use bytes::Bytes;
@@ -72,7 +73,8 @@ pub(crate) async fn infer(
         Turn::AnswerRight(right) => right,
     };
     context.body = Some(body);
-    let outcome = pipeline::infer(app, route, Box::new(Request::from_parts(head, Body::empty())), context).await;
+    let request = Box::new(Request::from_parts(head, Body::empty()));
+    let outcome = pipeline::infer(app, route, Origin::Client, request, context).await;
     let Some(right) = right else { return outcome };
     keep(app, right, outcome, context).await
 }

@@ -1,6 +1,7 @@
 //! The entry point for inference requests over HTTP or a WebSocket. It creates the context and trace, chooses the path
 //! to the pipeline, and builds the response.
 
+use crate::origin::Origin;
 use crate::stream_keepalive::EarlyReply;
 use crate::{buyer_requests, idempotency, pipeline, request_rules, response_headers};
 use axum::body::Body;
@@ -41,7 +42,10 @@ pub(crate) fn infer(app: Arc<App>, route: Route, mut request: Box<Request>) -> E
             Box::pin(infer_once(app, route, request, context))
         } else {
             Box::pin(async move {
-                let outcome = pipeline::infer(&app, route, request, &mut context).await;
+                // A realtime session attaches its origin to the request. It always takes this branch, because the
+                // handshake removes passes and idempotency keys.
+                let origin = request.extensions_mut().remove().unwrap_or(Origin::Client);
+                let outcome = pipeline::infer(&app, route, origin, request, &mut context).await;
                 finish(&app, &context, outcome)
             })
         };

@@ -13,6 +13,7 @@ mod idempotency;
 mod inference;
 mod model_policy;
 mod models;
+mod origin;
 mod pipeline;
 mod prompt_tokens;
 mod quota_shortfall;

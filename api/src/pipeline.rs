@@ -29,7 +29,8 @@ pub(crate) use crate::model_policy::find;
 pub(crate) use end_user::take_out as take_out_end_user;
 
 use crate::cost_estimate::CostEstimate;
-use crate::relay::{self, CacheStep, Line, Terms};
+use crate::origin::Origin;
+use crate::relay::{self, CacheStep, Terms};
 use crate::request_encoding::{PreparedRequest, Source};
 use crate::responses::StoredConversation;
 use crate::settlement::Call;
@@ -44,7 +45,6 @@ use dialects::request_outline::RequestOutline;
 use engine::admission::{Admitted, Session};
 use engine::app::App;
 use engine::attempts::{Attempts, ChosenTarget, FinalFailure, Repeat};
-use engine::batch_line::BatchLine;
 use engine::body::{ParsingCost, Upload};
 use engine::error::Error;
 use engine::off_reactor::is_large;
@@ -67,18 +67,18 @@ use tokio::time::Instant;
 /// A request whose caller has been authenticated.
 struct IdentifiedRequest {
     route: Route,
+    origin: Origin,
     caller: Arc<Caller>,
     headers: HeaderMap,
     uri: Uri,
     body: Body,
     /// The uploaded files, if they were read before the pipeline started.
     upload: Option<Arc<Upload>>,
-    /// The provider WebSocket that the request must be sent on.
-    line: Option<Arc<Line>>,
 }
 
 /// A parsed request with its caller, priority, pool and estimated size.
 struct ReadRequest {
+    origin: Origin,
     caller: Arc<Caller>,
     presented: Presented,
     original: OriginalRequest,
@@ -110,16 +110,17 @@ struct ReadRequest {
     screening: Option<Arc<AnswerRules>>,
     /// The files of a multipart request.
     upload: Option<Arc<Upload>>,
-    line: Option<Arc<Line>>,
     /// The response cache's action for the request.
     cache: Option<Box<CacheStep>>,
-    /// The batch line that the request executes.
-    batch: Option<Arc<dyn BatchLine>>,
 }
 
 /// Returns the non-text input of a request.
-fn attached(upload: Option<&Upload>, line: Option<&Line>) -> Attached {
-    upload.map(|upload| upload.attached).or(line.map(|line| line.attached)).unwrap_or_default()
+fn attached(upload: Option<&Upload>, origin: &Origin) -> Attached {
+    match (upload, origin) {
+        (Some(upload), _) => upload.attached,
+        (None, Origin::Realtime(line)) => line.attached,
+        (None, _) => Attached::default(),
+    }
 }
 
 impl ReadRequest {
@@ -130,7 +131,7 @@ impl ReadRequest {
 
     /// Returns whether a provider's batch service serves the request.
     fn is_for_service(&self) -> bool {
-        self.batch.as_ref().is_some_and(|line| line.service().is_some())
+        self.origin.batch_service().is_some()
     }
 
     fn source(&self) -> Source<'_> {
@@ -201,10 +202,11 @@ struct RunningCall {
 pub(crate) async fn infer(
     app: &App,
     route: Route,
+    origin: Origin,
     request: Box<Request<Body>>,
     context: &mut RequestContext,
 ) -> Result<Response<Body>, Error> {
-    let identified = Box::pin(identify(app, route, request, context)).await?;
+    let identified = Box::pin(identify(app, route, origin, request, context)).await?;
     let mut read = Box::pin(read(app, identified, context)).await?;
     loop {
         let routed = match Box::pin(self::route(app, read, context)).await {

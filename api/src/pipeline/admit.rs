@@ -22,7 +22,7 @@ pub(super) async fn admit(
     let began_us = base::clock::boot_us();
     let asking = Asking::begin(app, &routed.read, context, began_us);
     let admitted = loop {
-        let sells = app.marketplace.is_selling() && routed.read.caller.pass.is_none() && routed.read.batch.is_none();
+        let sells = app.marketplace.is_selling() && routed.read.origin.preempts_buyers();
         let asked = match sells {
             true => Box::pin(market::ask_with_room(app, &mut routed, &context.called)).await,
             false if routed.read.attempts.replicas.need.is_some() => {
@@ -84,7 +84,7 @@ pub(super) async fn admit(
     context.scheduled_wall_us = Some(decided_wall_us);
     context.queue_position = context.queue_position.or(admitted.queue_position);
     // Batch lines are expected to wait, so they are excluded from these metrics.
-    if read.batch.is_none() {
+    if !read.origin.is_batch() {
         app.metrics.admitted(admitted.path, read.priority.0, Duration::from_micros(context.here_us()));
     }
     Ok(ReadyRequest { routed, admitted })
@@ -99,7 +99,7 @@ async fn make_room(app: &App, routed: &mut RoutedRequest, refusal: Refusal) -> R
     let before = read.fit.cap;
     let session = read.session.as_ref().map(|session| (&session.name, &*session.tenants));
     let tenants = read.fit.tenants.clone();
-    let asker = Asker { tenants: &tenants, session, can_wait: read.batch.is_some() };
+    let asker = Asker { tenants: &tenants, session, can_wait: read.origin.is_batch() };
     quota_shortfall::make_room(app, asker, &mut read.fit, refusal, until).await?;
     if read.is_written_ahead() && read.fit.cap != before {
         // An error here comes up again when the request is sent.
@@ -138,7 +138,7 @@ async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<
             }
         },
         // A renewal has already had its turn, so it goes first. Batch lines still use only spare capacity.
-        priority: if renewal.is_some() && read.batch.is_none() { Priority(0) } else { read.priority },
+        priority: if renewal.is_some() && !read.origin.is_batch() { Priority(0) } else { read.priority },
         spend,
         replica: read.attempts.replicas.need.clone(),
         weight: read.fit.spend.tokens.saturating_add(read.fit.spend.tokens.saturating_sub(read.fit.prompt_tokens)),

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use dialects::cacheability::depends_on;
 use dialects::chat::Usage;
 use engine::app::App;
-use engine::attempts::Attempts;
 use engine::off_reactor::off_reactor;
 use engine::request_context::RequestContext;
 use engine::response_store::Cached;
@@ -31,7 +30,6 @@ pub(super) async fn look(app: &App, read: &mut ReadRequest, said: (&HeaderMap, &
         Some(Cached::Hit(stored, usage, cache_write_percent)) => {
             let usage = Usage { repeated_at_percent: Some(terms.price_percent), ..*usage };
             read.fit.repeat(&usage, cache_write_percent);
-            read.attempts = Attempts::only(app.caches.target.clone());
             read.cache = Some(Box::new(CacheStep::Hit { stored, usage: Box::new(usage), cache_write_percent }));
             "hit"
         }

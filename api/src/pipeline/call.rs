@@ -69,7 +69,7 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         let routed = RoutedRequest { read, chosen };
         return Ok(Turn::Late(Box::new(LateRequest { routed, expired: *admitted, checkout, backoff: Duration::ZERO })));
     }
-    let given = match &read.batch {
+    let given = match read.origin.batch_line() {
         Some(line) => line.before_call(&outgoing.path, &outgoing.written.body).await?.map(Box::new),
         None => None,
     };
@@ -228,7 +228,7 @@ async fn send(
         context.provider = Some(replica.name(&target.name).into());
     }
     let mut headers = upstream::for_target(&read.headers, target, wire != read.asked.wire);
-    if read.caller.pass.is_none() {
+    if !read.origin.is_buyer() {
         // Discard the deal with any supplier that failed earlier.
         context.deal = None;
     }
@@ -260,7 +260,7 @@ async fn send(
     }
     let began_us = base::clock::boot_us();
     let begins_by = begins_by(app, read, chosen, &call, terms.deadline);
-    let is_here = read.is_cached() || read.line.is_some() || given.is_some();
+    let is_here = read.is_cached() || read.origin.is_realtime() || given.is_some();
     let mut outcome = match (is_here, read.asked.kind) {
         _ if given.is_some() => {
             call.gate().pass_answered();

@@ -183,7 +183,7 @@ pub(super) fn call_terms(
         trace: context.trace.as_ref().map(|request| CallTrace::begin(request, read.asked.operation())),
         deal: context.deal.clone(),
         decision: None,
-        batch: read.batch.clone(),
+        batch: read.origin.batch_line().cloned(),
     }
 }
 

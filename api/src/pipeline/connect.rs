@@ -66,7 +66,7 @@ impl Renewal {
 /// Returns whether the request needs a pooled connection. Requests served from the cache, by a batch service or over a
 /// WebSocket do not.
 fn needs_connection(read: &ReadRequest) -> bool {
-    let is_websocket = read.line.is_some() || read.asked.kind.is_some_and(|kind| kind.sent == Sent::Socket);
+    let is_websocket = read.origin.is_realtime() || read.asked.kind.is_some_and(|kind| kind.sent == Sent::Socket);
     !is_websocket && !read.is_cached() && !read.is_for_service()
 }
 

@@ -2,6 +2,7 @@
 
 use super::IdentifiedRequest;
 use crate::credential;
+use crate::origin::Origin;
 use axum::body::Body;
 use dialects::Route;
 use engine::app::App;
@@ -14,6 +15,7 @@ use store::identity::RouteGroup;
 pub(super) async fn identify(
     app: &App,
     route: Route,
+    origin: Origin,
     request: Box<Request<Body>>,
     context: &mut RequestContext,
 ) -> Result<Box<IdentifiedRequest>, Error> {
@@ -21,12 +23,11 @@ pub(super) async fn identify(
     let client = context.arrival.client;
     let group = RouteGroup::of(&route);
     let caller = match &context.caller {
-        // A request with an idempotency key has already been authenticated.
+        // Batch lines, buyers and requests with an idempotency key have already been authenticated.
         Some(caller) => caller.clone(),
         None => credential::caller(&app.identity, &head.headers, &head.uri, group, client).await?,
     };
     context.caller = Some(caller.clone());
     let upload = head.extensions.remove();
-    let line = head.extensions.remove();
-    Ok(Box::new(IdentifiedRequest { route, caller, headers: head.headers, uri: head.uri, body, upload, line }))
+    Ok(Box::new(IdentifiedRequest { route, origin, caller, headers: head.headers, uri: head.uri, body, upload }))
 }

@@ -178,7 +178,7 @@ impl ReadRequest {
         };
         let screened = current.move_to(app, &self.caller, &self.original, (name, &found), context).await?;
         let payer = (&self.caller, self.session.as_deref());
-        let request = (&self.original, attached(self.upload.as_deref(), self.line.as_deref()));
+        let request = (&self.original, attached(self.upload.as_deref(), &self.origin));
         let (screened, fit) = screened.estimate(app, payer, request, (model, found), context).await?;
         if !Arc::ptr_eq(&screened.asked, &self.asked) {
             self.ahead = PreparedRequest::default();

@@ -4,24 +4,29 @@ use super::policy::{AppliedPolicy, OriginalRequest, ScreenedRequest};
 use super::recheck::Presented;
 use super::{IdentifiedRequest, ReadRequest, attached, cache, end_user};
 use crate::model_policy::{self, ModelNames, find};
+use crate::origin::Origin;
 use crate::request_encoding::PreparedRequest;
 use crate::{request_rules, responses};
-use dialects::Wire;
+use bytes::Bytes;
 use dialects::conversation::Conversation;
 use dialects::endpoints::REALTIME_TRANSCRIPTION;
 use dialects::litellm_fields::{PlainRequest, without_litellms};
+use dialects::request_outline::RequestOutline;
 use dialects::shape::Input;
+use dialects::{Route, Wire};
+use engine::admission::Session;
 use engine::app::App;
 use engine::attempts::Attempts;
 use engine::error::Error;
 use engine::off_reactor::pass_off_reactor;
 use engine::request_context::RequestContext;
+use engine::routing::{Pool, ResolvedModel};
 use engine::session_names::NamedSession;
 use engine::{body, priority, upstream};
 use http::{HeaderMap, HeaderName};
 use ledger::model::Priority;
 use std::sync::Arc;
-use store::identity::read_tag;
+use store::identity::{Caller, read_tag};
 
 /// Reads the body, resolves the pool and estimates the request's worst-case cost.
 pub(super) async fn read(
@@ -29,9 +34,10 @@ pub(super) async fn read(
     identified: Box<IdentifiedRequest>,
     context: &mut RequestContext,
 ) -> Result<Box<ReadRequest>, Error> {
-    let IdentifiedRequest { route, mut caller, mut headers, uri, body, upload, line } = *identified;
+    let IdentifiedRequest { route, origin, mut caller, mut headers, uri, body, upload } = *identified;
     let (mut body, files) = body::collect_any(&app.bodies, (&route, &headers), body, context).await?;
     let upload = upload.or(files);
+    // Parsed JSON can be many times larger than its text, so its memory is reserved before anything parses the body.
     let input = Input::from_route(&route);
     let mut parsing = body::reserve_for_parsing(&app.bodies.memory, caller.key_id, input, &body).await?;
     let end_user = match caller.people_by() {
@@ -40,98 +46,27 @@ pub(super) async fn read(
     };
     let (body, conversation) =
         responses::load_conversation(app, route.wire, &caller, context, body, &mut parsing).await?;
-    let is_array = route.is_array;
-    let (asked, plain) = pass_off_reactor(&body, {
-        let route = route.clone();
-        move |body| {
-            let asked = Wire::head(&route, body)?;
-            let Some(plain) = without_litellms(&asked, body) else { return Ok((asked, None)) };
-            Wire::head(&route, &plain.body).map(|asked| (asked, Some(plain)))
-        }
-    })
-    .await??;
-    let body = match plain {
-        None => body,
-        Some(PlainRequest { body, tag, left_out }) => {
-            if matches!(context.tag, Ok(None)) {
-                context.tag = Ok(tag.and_then(|tag| read_tag(&tag).ok()?));
-            }
-            context.without_counterpart.extend(left_out.into_iter().map(str::to_owned));
-            body.into()
-        }
-    };
-    context.without_counterpart.extend(of_litellm(&headers));
-    let asked = Arc::new(asked);
+    let (asked, body) = parse(&route, &headers, &body, context).await?;
     request_rules::check(app, &asked, &body, context).await?;
-    let head = &asked.head;
-    let by_time = app.timed_priorities.of(&caller).filter(|_| caller.pass.is_none());
-    let batch = context.batch.clone();
-    let priority = match batch {
-        None => priority::choose(&caller, by_time, &headers, head.service, app.priorities)?,
-        Some(_) => Priority::GAPS,
-    };
+    let priority = choose_priority(app, &origin, &caller, &headers, &asked)?;
     let mut max_wait = priority::max_wait(&headers, app.queue_wait, app.queue_wait_max)?;
-    let model: Arc<str> = head.model.as_str().into();
-    let found = match &line {
-        Some(line) => model_policy::check_line(app, &caller, line),
-        None => find(app, &caller, &model),
-    };
-    let requested = match found {
-        // The model may have just been added to the cluster.
-        Err(Error::UnknownModel { .. }) if line.is_none() => {
-            app.catch_up_models().await;
-            find(app, &caller, &model)?
-        }
-        found => found?,
-    };
-    // A realtime session stays at the model that accepted it.
-    let found = line.as_ref().map_or(&requested, |line| &line.found).clone();
+
+    let model: Arc<str> = asked.head.model.as_str().into();
+    let Resolution { name, requested, found, receiver } = resolve_model(app, &origin, &caller, &model).await?;
     context.pool = Some(found.pool.label.clone());
     context.model = Some(model.clone());
-    let said = (caller.pass.is_none() && app.caches.may_have(&caller)).then(|| body.clone());
-    if said.is_some() {
-        context.firewall_version = app.firewall.version();
-    }
-    let transcribers = match asked.kind == Some(&REALTIME_TRANSCRIPTION) {
-        true => model_policy::check_secondary(app, &caller, &model)?,
-        false => Vec::new(),
-    };
-    let name = line.as_ref().map_or(&model, |line| &line.asked).clone();
+    let unscreened_body = keep_for_cache(app, &origin, &caller, &body, context);
+    let transcribers = check_transcribers(app, &caller, &asked)?;
     let original = OriginalRequest { route, asked, body, name, requested, transcribers };
-    let receiver = ModelNames::new(line.as_ref().map_or(&model, |line| &line.model).clone(), &found);
     let policy = AppliedPolicy::current(app, &caller, &original, receiver).await?;
     let screened = policy.apply(app, (&caller, found.pool.tokenizer), &original, context).await?;
-    let ScreenedRequest { asked, body, screening, .. } = &screened;
-    context
-        .trace
-        .iter()
-        .filter(|_| asked.kind.is_none())
-        .for_each(|trace| trace.asked(asked.wire, body, screening.is_some()));
-    // A buyer gets only the model that it bought, because a fallback may be a vendor's model.
-    let mut attempts = if caller.pass.is_none() { Attempts::new(&found.pool) } else { Attempts::default() };
-    if let Some(line) = &line {
-        attempts = Attempts::only(line.target.clone());
-    }
-    let service = batch.as_ref().and_then(|line| line.service());
-    if let Some(target) = service {
-        attempts = Attempts::only(target.clone());
-    }
-    attempts.streamed = asked.head.stream;
-    if asked.kind.is_none() && (found.pool.targets.len() > 1 || found.pool.accounts.is_some()) {
-        let asked = asked.clone();
-        attempts.conversation = pass_off_reactor(body, move |body| Conversation::of(&asked, body)).await?;
-    }
-    let session = match (&batch, caller.session) {
-        (Some(line), _) => line.session().map(Box::new),
-        (None, Some(terms)) => {
-            let named = NamedSession::read(&headers, || asked.user_id(body))?;
-            Box::pin(app.admission.session(caller.key_id, terms, &named)).await?.map(Box::new)
-        }
-        (None, None) => None,
-    };
+    trace_content(context, &screened);
+
+    let affinity = identify_conversation(&screened, &found.pool).await?;
+    let session = find_session(app, &origin, &caller, &headers, &screened).await?;
     context.session_id = session.as_ref().and_then(|session| Some(session.tenants.first()?.scope.id));
     let payer = (&caller, session.as_deref());
-    let request = (&original, attached(upload.as_deref(), line.as_deref()));
+    let request = (&original, attached(upload.as_deref(), &origin));
     let (ScreenedRequest { asked, body, screening, policy }, fit) =
         screened.estimate(app, payer, request, (model, found), context).await?;
     context.pool = Some(fit.found.pool.label.clone());
@@ -139,38 +74,197 @@ pub(super) async fn read(
         // A replica must start first, so a request that sets no wait time gets the maximum.
         max_wait = priority::max_wait(&headers, app.queue_wait_max, app.queue_wait_max)?;
     }
-    let kept = upstream::kept(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back);
+
     let mut read = Box::new(ReadRequest {
+        origin,
         caller,
         presented: Presented { headers: HeaderMap::new(), uri, end_user },
+        is_array: original.route.is_array,
         original,
         policy,
         session,
-        headers: kept,
+        headers: upstream::kept(&headers, asked.wire.family(), &app.pools.client_headers(), &app.held_back),
         body,
         asked,
         conversation,
-        is_array,
         priority,
         max_wait,
         wait_until: None,
         fit,
-        attempts,
+        attempts: Attempts::default(),
         ahead: PreparedRequest::default(),
         parsing: parsing.into_cost(),
         renewal: None,
         checkout: None,
         screening,
         upload,
-        line,
         cache: None,
-        batch,
     });
-    if let Some(said) = said.filter(|_| !read.is_for_service()) {
-        Box::pin(cache::look(app, &mut read, (&headers, &said), context)).await;
+    if let Some(body) = unscreened_body {
+        Box::pin(cache::look(app, &mut read, (&headers, &body), context)).await;
     }
+    read.attempts = plan_attempts(app, &read, affinity);
     read.presented.headers = headers;
     Ok(read)
+}
+
+/// Decides which targets and fallback models may serve the request.
+fn plan_attempts(app: &App, read: &ReadRequest, conversation: Option<Conversation>) -> Attempts {
+    if read.is_cached() {
+        return Attempts::only(app.caches.target.clone());
+    }
+    // The requested model's fallbacks apply even if a long prompt has moved the request to a larger model.
+    let with_fallbacks = || Attempts::new(&read.original.requested.pool);
+    let mut attempts = match &read.origin {
+        Origin::Client => with_fallbacks(),
+        Origin::Batch(line) => line.service().cloned().map_or_else(with_fallbacks, Attempts::only),
+        Origin::Realtime(line) => Attempts::only(line.target.clone()),
+        // A buyer gets only the model that it bought, because a fallback may be a vendor's model.
+        Origin::Buyer => Attempts::default(),
+    };
+    attempts.streamed = read.asked.head.stream;
+    attempts.conversation = conversation;
+    attempts
+}
+
+/// Parses the request's outline. Also returns the body without LiteLLM's own fields, which providers would reject.
+async fn parse(
+    route: &Route,
+    headers: &HeaderMap,
+    body: &Bytes,
+    context: &mut RequestContext,
+) -> Result<(Arc<RequestOutline>, Bytes), Error> {
+    let route = route.clone();
+    let (outline, plain) = pass_off_reactor(body, move |body| {
+        let outline = Wire::head(&route, body)?;
+        let Some(plain) = without_litellms(&outline, body) else { return Ok((outline, None)) };
+        // An outline refers to positions in its body, so the changed body needs a new outline.
+        Wire::head(&route, &plain.body).map(|outline| (outline, Some(plain)))
+    })
+    .await??;
+    let body = match plain {
+        None => body.clone(),
+        Some(PlainRequest { body, tag, left_out }) => {
+            // A tag in the headers takes precedence over a tag in the body.
+            if matches!(context.tag, Ok(None)) {
+                context.tag = Ok(tag.and_then(|tag| read_tag(&tag).ok()?));
+            }
+            context.without_counterpart.extend(left_out.into_iter().map(str::to_owned));
+            body.into()
+        }
+    };
+    context.without_counterpart.extend(of_litellm(headers));
+    Ok((Arc::new(outline), body))
+}
+
+/// Returns the request's priority in the queue.
+fn choose_priority(
+    app: &App,
+    origin: &Origin,
+    caller: &Caller,
+    headers: &HeaderMap,
+    outline: &RequestOutline,
+) -> Result<Priority, Error> {
+    let scheduled = match origin {
+        Origin::Client | Origin::Realtime(_) => app.timed_priorities.of(caller),
+        Origin::Batch(_) => return Ok(Priority::GAPS),
+        // A schedule must not raise a buyer above the gateway's own clients.
+        Origin::Buyer => None,
+    };
+    priority::choose(caller, scheduled, headers, outline.head.service, app.priorities)
+}
+
+/// The model that the client requested and the model that receives the request. They differ only in a realtime session
+/// that another model accepted.
+struct Resolution {
+    /// The name that the client requested.
+    name: Arc<str>,
+    /// The model that `name` resolves to.
+    requested: ResolvedModel,
+    /// The model that receives the request.
+    found: ResolvedModel,
+    /// The names under which policy applies to `found`.
+    receiver: ModelNames,
+}
+
+/// Resolves the request's model, and checks that the caller may use it.
+async fn resolve_model(app: &App, origin: &Origin, caller: &Caller, model: &Arc<str>) -> Result<Resolution, Error> {
+    if let Origin::Realtime(line) = origin {
+        // A realtime session stays at the model that accepted it.
+        let requested = model_policy::check_line(app, caller, line)?;
+        let receiver = ModelNames::new(line.model.clone(), &line.found);
+        return Ok(Resolution { name: line.asked.clone(), requested, found: line.found.clone(), receiver });
+    }
+    let found = match find(app, caller, model) {
+        // The model may have just been added to the cluster.
+        Err(Error::UnknownModel { .. }) => {
+            app.catch_up_models().await;
+            find(app, caller, model)?
+        }
+        found => found?,
+    };
+    let receiver = ModelNames::new(model.clone(), &found);
+    Ok(Resolution { name: model.clone(), requested: found.clone(), found, receiver })
+}
+
+/// Returns the unscreened body for the cache key, if the request may use the response cache.
+fn keep_for_cache(
+    app: &App,
+    origin: &Origin,
+    caller: &Caller,
+    body: &Bytes,
+    context: &mut RequestContext,
+) -> Option<Bytes> {
+    if !origin.may_use_cache() || !app.caches.may_have(caller) {
+        return None;
+    }
+    // The version is read before screening, so that the cache can detect rules that changed in the meantime.
+    context.firewall_version = app.firewall.version();
+    Some(body.clone())
+}
+
+/// Checks and returns the transcription model, if the request transcribes speech in a realtime session.
+fn check_transcribers(app: &App, caller: &Caller, outline: &RequestOutline) -> Result<Vec<ModelNames>, Error> {
+    match outline.kind == Some(&REALTIME_TRANSCRIPTION) {
+        true => model_policy::check_secondary(app, caller, &outline.head.model),
+        false => Ok(Vec::new()),
+    }
+}
+
+/// Adds the request's content to its trace. It takes the screened request, so that redacted text is never exported.
+fn trace_content(context: &RequestContext, request: &ScreenedRequest) {
+    if let Some(trace) = &context.trace
+        && request.asked.kind.is_none()
+    {
+        trace.asked(request.asked.wire, &request.body, request.screening.is_some());
+    }
+}
+
+/// Identifies the request's conversation, so that routing can keep it at one target or account. This takes a pass over
+/// the body, so it is skipped if routing has no choice.
+async fn identify_conversation(request: &ScreenedRequest, pool: &Pool) -> Result<Option<Conversation>, Error> {
+    let has_choice = pool.targets.len() > 1 || pool.accounts.is_some();
+    if request.asked.kind.is_some() || !has_choice {
+        return Ok(None);
+    }
+    let outline = request.asked.clone();
+    pass_off_reactor(&request.body, move |body| Conversation::of(&outline, body)).await
+}
+
+/// Finds or starts the session that the request counts toward. All lines of a batch share the batch's session.
+async fn find_session(
+    app: &App,
+    origin: &Origin,
+    caller: &Caller,
+    headers: &HeaderMap,
+    request: &ScreenedRequest,
+) -> Result<Option<Box<Session>>, Error> {
+    if let Origin::Batch(line) = origin {
+        return Ok(line.session().map(Box::new));
+    }
+    let Some(terms) = caller.session else { return Ok(None) };
+    let named = NamedSession::read(headers, || request.asked.user_id(&request.body))?;
+    Ok(Box::pin(app.admission.session(caller.key_id, terms, &named)).await?.map(Box::new))
 }
 
 /// Returns the names of the request's LiteLLM headers that have no equivalent in this gateway.

@@ -3,6 +3,7 @@
 
 use super::ReadRequest;
 use super::policy::AppliedPolicy;
+use crate::origin::Origin;
 use crate::{credential, model_policy};
 use engine::app::App;
 use engine::attempts::ChosenTarget;
@@ -34,11 +35,10 @@ pub(super) enum Rechecked {
     Reroute,
 }
 
-/// Returns whether the request must be checked again. A marketplace buyer's pass is valid for its whole request, and a
-/// line for a provider's batch service is checked when it is submitted.
+/// Returns whether the request must be checked again.
 pub(super) fn is_due(read: &ReadRequest, context: &RequestContext) -> bool {
     let has_waited = context.was_queued || base::clock::boot_us().saturating_sub(context.arrival.at_us) > FRESH_US;
-    has_waited && read.caller.pass.is_none() && !read.is_for_service()
+    has_waited && read.origin.needs_recheck()
 }
 
 /// Updates the request to match its caller's current permissions.
@@ -54,14 +54,14 @@ pub(super) async fn recheck(
     let caller = current_caller(app, read, context).await?;
     context.caller = Some(caller.clone());
     let earlier = std::mem::replace(&mut read.caller, caller.clone());
-    let requested = match &read.line {
-        Some(line) => model_policy::check_line(app, &caller, line)?,
-        None => model_policy::find(app, &caller, &read.original.name)?,
+    let requested = match &read.origin {
+        Origin::Realtime(line) => model_policy::check_line(app, &caller, line)?,
+        Origin::Client | Origin::Batch(_) | Origin::Buyer => model_policy::find(app, &caller, &read.original.name)?,
     };
     if !read.original.transcribers.is_empty() {
         model_policy::check_secondary(app, &caller, &read.asked.head.model)?;
     }
-    if read.line.is_some() || is_on_route(read, &requested) && is_target_allowed(app, read, chosen, &earlier) {
+    if read.origin.is_realtime() || is_on_route(read, &requested) && is_target_allowed(app, read, chosen, &earlier) {
         let policy = AppliedPolicy::current(app, &caller, &read.original, read.policy.model.clone()).await?;
         let fit = &read.fit;
         let has_same_payer = (caller.user, caller.team) == (earlier.user, earlier.team)
@@ -75,7 +75,7 @@ pub(super) async fn recheck(
             let same_model = (fit.model.clone(), fit.found.clone());
             bypass_cache(read, context);
             read.move_to(app, policy.model.name(), same_model, context).await?;
-            if read.line.is_some() || Arc::ptr_eq(&pool, &read.fit.found.pool) {
+            if read.origin.is_realtime() || Arc::ptr_eq(&pool, &read.fit.found.pool) {
                 return Ok(Rechecked::Renew);
             }
         }
@@ -92,9 +92,11 @@ pub(super) async fn recheck(
 async fn current_caller(app: &App, read: &ReadRequest, context: &RequestContext) -> Result<Arc<Caller>, Error> {
     let Presented { headers, uri, end_user } = &read.presented;
     let group = RouteGroup::of(&read.original.route);
-    let found = match &read.batch {
-        Some(line) => line.caller().await,
-        None => credential::caller(&app.identity, headers, uri, group, context.arrival.client).await,
+    let found = match &read.origin {
+        Origin::Batch(line) => line.caller().await,
+        Origin::Client | Origin::Realtime(_) | Origin::Buyer => {
+            credential::caller(&app.identity, headers, uri, group, context.arrival.client).await
+        }
     };
     match (found, end_user) {
         // `fail_open` gives a key that cannot be checked another ID.

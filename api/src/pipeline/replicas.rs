@@ -49,7 +49,7 @@ pub(super) async fn need(app: &App, read: &ReadRequest) -> Result<Arc<ReplicaNee
         prefixes: hashes.into_iter().map(prefix).collect(),
         continues,
         // Batch lines have the lowest priority, so they neither get nor consume a team's share.
-        team: read.caller.team.filter(|_| read.batch.is_none()).map(|id| Scope { kind: ScopeKind::Team, id }),
+        team: read.caller.team.filter(|_| !read.origin.is_batch()).map(|id| Scope { kind: ScopeKind::Team, id }),
         avoided: read.attempts.replicas.failed.clone(),
     }))
 }

@@ -13,7 +13,7 @@ use http::Response;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::Instant;
 
-/// The destination of a provider WebSocket. As a request extension, it directs the request to that destination.
+/// The destination of a provider WebSocket, which serves every request of a realtime session.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
     /// The model that the client requested. `found` may be a fallback for this model.

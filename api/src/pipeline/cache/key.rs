@@ -74,9 +74,8 @@ pub(super) fn hasher(read: &ReadRequest, terms: &CacheTerms, firewall_version: u
         parsing: _,
         renewal: _,
         checkout: _,
-        line: _,
+        origin: _,
         cache: _,
-        batch: _,
     } = read;
     // Gemini has the model and the stream flag in the path. The other fields always come from the body.
     let Head { model, stream, wants_usage: _, output_max: _, choices: _, thinking: _, service: _ } = &asked.head;

@@ -6,6 +6,7 @@ use super::running_response::Running;
 use super::settings::OWN_UPDATE;
 use super::{Conversation, End};
 use crate::cost_estimate::SPOKEN_OUTPUT_MAX;
+use crate::origin::Origin;
 use crate::relay::{HeldCall, Line};
 use crate::request_rules;
 use crate::settlement::Ending;
@@ -138,7 +139,7 @@ impl Conversation {
         waits: bool,
     ) -> impl Future<Output = Response<Body>> + use<> {
         let mut request = self.asker.request(body.to_string().into());
-        request.extensions_mut().insert(Arc::new(Line { attached, ..self.line.clone() }));
+        request.extensions_mut().insert(Origin::Realtime(Arc::new(Line { attached, ..self.line.clone() })));
         if !waits {
             request.headers_mut().insert("x-tokligence-timeout-ms", HeaderValue::from_static("1000"));
         }

@@ -167,8 +167,7 @@ async fn once(mut line: Line, route: Option<Route>, context: &mut RequestContext
         text = reserved.over(text);
     }
     let body = text.slice_ref(input::request_in(&text).ok_or(Error::Internal)?);
-    context.batch = Some(Arc::new(line));
-    api::batches::serve_line(app, route, (work.headers.clone(), body), context).await
+    api::batches::serve_line(app, route, Arc::new(line), (work.headers.clone(), body), context).await
 }
 
 fn after_reply(response: &Response<Body>) -> Next {

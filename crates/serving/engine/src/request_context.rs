@@ -2,7 +2,6 @@
 //! successful response.
 
 use crate::admission::Admission;
-use crate::batch_line::BatchLine;
 use crate::error::{Error, Subject};
 use crate::marketplace::Deal;
 use crate::rejection::Refusal;
@@ -96,8 +95,6 @@ pub struct RequestContext {
     /// Whether an upstream has been called for a stream. From then on, the client can receive headers and pings before
     /// the response.
     pub called: CalledFlag,
-    /// The batch line that this request executes, if any.
-    pub batch: Option<Arc<dyn BatchLine>>,
 }
 
 impl RequestContext {
@@ -137,7 +134,6 @@ impl RequestContext {
             trace: None,
             deal: None,
             called: CalledFlag::default(),
-            batch: None,
         }
     }
 
