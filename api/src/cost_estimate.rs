@@ -2,42 +2,30 @@
 //! upstream.
 
 mod endpoints;
+mod estimator;
 mod surcharges;
 
-use crate::prompt_tokens;
+pub(crate) use estimator::estimate_cost;
+
 use crate::settlement::Learns;
 use crate::target_prices::TargetPrices;
 use crate::tool_costs::ToolCosts;
-use bytes::Bytes;
-use dialects::Wire;
 use dialects::chat::Usage;
-use dialects::endpoints::{Attached, Measure, Sent};
 use dialects::provider_tools::ToolCap;
-use dialects::request_outline::RequestOutline;
 use endpoints::OfKind;
-use engine::admission::{LimitOwner, Refusal, Session};
+use engine::admission::{LimitOwner, Refusal};
 use engine::app::App;
-use engine::error::{Error, short};
-use engine::off_reactor::{pass_off_reactor, words_off_reactor};
+use engine::error::Error;
 use engine::routing::{ResolvedModel, full_price, typical_output};
-use ledger::model::{Dimension, QuotaKind, QuotaUnit, QuotaWindow, Spend, TenantLimits, Tenants};
+use ledger::model::{Dimension, QuotaKind, Spend, TenantLimits, Tenants};
 use std::sync::Arc;
 use store::identity::Caller;
 use store::prices::{Price, Terms};
-use surcharges::{Surcharges, TokenOptions};
-
-/// The assumed maximum output of a model whose real maximum is unknown, in tokens.
-const UNKNOWN_OUTPUT_MAX: u64 = 32_768;
+use surcharges::TokenOptions;
 
 /// The highest numeric output cap that a voice response accepts. It corresponds to over three minutes of audio. Source:
 /// `realtime_response_create_params.py` in OpenAI's SDK.
 pub(crate) const SPOKEN_OUTPUT_MAX: u64 = 4_096;
-
-/// The output tokens that a response may use while other requests have reserved part of its quota.
-///
-/// If the client set no cap, the allowance is `TIMES_USUAL` times the typical output, up to this value.
-const OUTPUT_WHILE_HELD: u64 = 8_192;
-const TIMES_USUAL: u64 = 8;
 
 /// A request without a cap may reserve its remaining quota divided by this value, if that exceeds its usual allowance.
 const HELD_PART: u64 = 8;
@@ -87,7 +75,7 @@ struct WorstCase {
     /// The maximum output tokens per choice.
     output_max: u64,
     /// The part of `output_max` that the client allotted to reasoning. Claude requires a cap above this value.
-    thoughts: u64,
+    reasoning: u64,
     choices: u64,
     /// The output tokens, excluding reasoning, that are enough while other requests have reserved part of the quota.
     while_held: u64,
@@ -228,7 +216,7 @@ impl CostEstimate {
 
     /// Returns the lowest cap that allows `output` tokens per choice in addition to reasoning tokens.
     pub(crate) fn beside_thoughts(&self, output: u64) -> u64 {
-        self.worst.map_or(output, |worst| output.saturating_add(worst.thoughts))
+        self.worst.map_or(output, |worst| output.saturating_add(worst.reasoning))
     }
 
     /// Caps each choice at `output_max` tokens. Returns whether this lowered the cap.
@@ -247,7 +235,7 @@ impl CostEstimate {
     /// requests are unlikely to use their full reservations.
     pub(crate) fn output_while_held(&self) -> u64 {
         let most = self.output_max_at_worst();
-        self.worst.map_or(most, |worst| worst.while_held.saturating_add(worst.thoughts).min(most))
+        self.worst.map_or(most, |worst| worst.while_held.saturating_add(worst.reasoning).min(most))
     }
 
     /// Caps an uncapped request while other requests are running.
@@ -261,172 +249,6 @@ impl CostEstimate {
             self.cap_at(part.max(least));
         }
     }
-}
-
-/// Estimates the worst-case cost of a request at a pool. If the prompt is too long for the pool, the estimate is for
-/// the pool that serves larger prompts.
-pub(crate) async fn estimate_cost(
-    app: &App,
-    (caller, session): (&Caller, Option<&Session>),
-    asked: &Arc<RequestOutline>,
-    (body, attached): (&Bytes, Attached),
-    mut found: ResolvedModel,
-    model: Arc<str>,
-) -> Result<CostEstimate, Error> {
-    let head = &asked.head;
-    let is_embedding = asked.wire.is_embedding();
-    let tokenizer = found.pool.tokenizer;
-    let measure = match asked.kind {
-        Some(kind) => Some(Box::new(
-            Box::pin(words_off_reactor(body, move |body| Measure::of(kind, body, tokenizer, attached))).await?,
-        )),
-        None => None,
-    };
-    if let Some(measure) = measure.as_deref().filter(|measure| measure.kind.cap.is_none()) {
-        return endpoints::estimate(app, (caller, session), measure.clone(), (found, model));
-    }
-    // The final model is not known until the prompt is counted.
-    let tenants = || {
-        caller
-            .tenants
-            .iter()
-            .chain(caller.tenants_of_models())
-            .chain(session.iter().flat_map(|session| &session.tenants))
-    };
-    let of_money = refuses(tenants(), QuotaKind::is_money);
-    let of_tokens = refuses(tenants(), |kind| kind.unit() == QuotaUnit::Tokens);
-    let of_session = session.filter(|session| has_budget(session));
-    let prompt_tokens = match &measure {
-        Some(measure) => measure.text_tokens(),
-        None => prompt_tokens::count(asked, body, tokenizer).await?,
-    };
-    // Each prompt of a request has the full context, and providers truncate voice conversations as needed.
-    let is_spoken = asked.kind.is_some_and(|kind| kind.sent == Sent::Socket);
-    let in_context = if is_spoken { 0 } else { prompt_tokens / asked.prompt_count };
-    let outline = asked.clone();
-    let has_surcharges = tenants().any(has_money_quota) || Surcharges::affect_charge(asked, body);
-    let read = move |body: &[u8]| {
-        (outline.thoughts(body), if has_surcharges { Surcharges::read(&outline, body) } else { Surcharges::default() })
-    };
-    let (thoughts, Surcharges { options, tools, file }) =
-        if has_surcharges || of_tokens { pass_off_reactor(body, read).await? } else { (0, Surcharges::default()) };
-    // Release 1 does not support reservations that count differently for quotas and rate limits.
-    let holds_more = of_tokens && app.admission.has_release(2);
-    let is_ours = caller.request_tokens_max.is_some() || of_tokens && !holds_more;
-    let mut capped_by = None;
-    let output_max = loop {
-        // An estimate that becomes a cap must not shrink with the typical output.
-        let typical_output = if is_ours { typical_output::FIRST } else { found.pool.typical_output.tokens() };
-        match found.pool.output_max(in_context, if is_embedding { Some(0) } else { head.output_max }, typical_output) {
-            Ok(output_max) if head.output_max.is_none() => break output_max.saturating_add(head.thinking),
-            Ok(output_max) => break output_max,
-            Err(error) => match app.pools.larger(&found).filter(|_| caller.pass.is_none()) {
-                Some(larger) => found = larger,
-                // Agents request the longest output that any model supports, so cap it instead of rejecting.
-                None => {
-                    capped_by = Some("context");
-                    break found.pool.output_left(in_context).ok_or(error)?;
-                }
-            },
-        }
-    };
-    let output_max = match is_embedding {
-        true => 0,
-        false => within_allowance(caller, prompt_tokens, output_max, head.choices)?,
-    };
-    let is_chosen = head.output_max.or(found.pool.default_output).is_some();
-    let is_capped = is_chosen || is_ours;
-    let (price, target_prices) = match asked.kind {
-        Some(kind) => endpoints::prices_of(app, (caller, session), kind, (&model, &found))?,
-        None => prices(app, caller, &model, &found),
-    };
-    let of_kind = measure.map(|measure| Box::new(OfKind { measure: *measure, price: price.clone() }));
-    let price = if is_spoken { price.at_dearest_medium() } else { price };
-    let cap = is_capped.then_some(output_max);
-    // Agents set caps that they rarely reach. Rate limits reserve the typical output, and quotas reserve the maximum.
-    let is_large = output_max > typical_output::FIRST && !is_ours && !is_embedding;
-    let output_max = if is_large && (holds_more || !of_tokens) {
-        output_max.min(found.pool.typical_output.tokens().max(typical_output::FIRST))
-    } else {
-        output_max
-    };
-    let spend = price.spend(prompt_tokens, output_max.saturating_mul(head.choices));
-    let tools = (!tools.is_empty() && caller.pass.is_none()).then(|| {
-        Arc::new(ToolCosts::new(app, (tools, asked.wire == Wire::Responses), (&found.pool, &price), prompt_tokens))
-    });
-    let uncapped = tools.as_ref().and_then(|tools| tools.uncapped_nano_usd()).or(file.map(|_| 0));
-    let configured = match of_session {
-        Some(session) => {
-            let unbounded = tools.as_ref().and_then(|tools| tools.needs_session_reserve());
-            let unbounded = unbounded.or(file.filter(|file| *file != "cachedContent"));
-            session_reserve(session, &model, target_prices.unknown().unwrap_or(&price), unbounded)?
-        }
-        None => None,
-    };
-    let is_charged = price.is_known() && !price.is_free() && caller.pass.is_none();
-    let configured = configured.or((uncapped.is_some() && is_charged).then_some(app.budgets.tool_reserve_nano_usd));
-    let reserve_nano_usd = configured.max(uncapped).unwrap_or(0);
-    let tenants = caller.tenants_for(&[&model, &found.model, &found.pool.label]);
-    let binding = || tenants.iter().chain(session.iter().flat_map(|session| &session.tenants));
-    let is_hard_budget = refuses(binding(), QuotaKind::is_money);
-    let mut fit = CostEstimate {
-        is_budgeted: caller.pass.is_none() && binding().any(has_money_quota),
-        tool_cap: tools
-            .as_ref()
-            .filter(|_| is_hard_budget)
-            .and_then(|tools| tools.initial_cap(app.budgets.max_tool_calls)),
-        tools,
-        tenants,
-        found,
-        model,
-        prompt_tokens,
-        output_max,
-        cap,
-        price,
-        target_prices,
-        own_price: None,
-        spend,
-        worst: None,
-        capped_by,
-        of_kind,
-        is_fixed: false,
-    };
-    if holds_more || of_money {
-        let profile = fit.found.pool.profile(&fit.model);
-        let [for_minutes, for_hours] = profile.cache_write_percent();
-        let known = if is_spoken { SPOKEN_OUTPUT_MAX } else { profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX) };
-        let left = fit.found.pool.context_max.map_or(u64::MAX, |most| most.saturating_sub(in_context));
-        fit.hold(WorstCase {
-            tokens: holds_more,
-            money: of_money,
-            output_max: match is_embedding {
-                true => 0,
-                false => cap.unwrap_or(known.min(left).max(output_max)),
-            },
-            thoughts,
-            choices: head.choices,
-            while_held: match cap {
-                Some(_) => OUTPUT_WHILE_HELD,
-                None => {
-                    let usual = fit.found.pool.typical_output.tokens().saturating_mul(TIMES_USUAL);
-                    // Stay above `FIRST`: the pool does not learn its typical output from responses with such small
-                    // caps.
-                    usual.clamp(2 * typical_output::FIRST, OUTPUT_WHILE_HELD)
-                }
-            },
-            prompt_percent: if options.has_long_cache { for_hours } else { for_minutes },
-            options: options.or_in_region(fit.price.region_percent.is_some() && is_regional(&fit.found)),
-            is_hard: session.is_some(),
-            reserve_nano_usd,
-        });
-        // The provider's output cap must be exactly what the session reserves.
-        if (session.is_some() || is_spoken) && !is_embedding {
-            fit.cap = fit.worst.map(|worst| worst.output_max);
-        } else if cap.is_none() && !is_embedding {
-            fit.hold_part_of(free_beside_others(app, &fit.tenants.clone()));
-        }
-    }
-    Ok(fit)
 }
 
 /// Returns the price used for admission, and the per-target prices used for charging if they differ.
@@ -443,56 +265,6 @@ fn is_regional(found: &ResolvedModel) -> bool {
 
 fn has_money_quota(tenant: &TenantLimits) -> bool {
     tenant.quotas.iter().any(|(kind, _)| kind.is_money())
-}
-
-/// Returns the free amount of each hard token quota or budget of the caller that other requests have partly reserved.
-fn free_beside_others(app: &App, tenants: &[TenantLimits]) -> impl Iterator<Item = (QuotaKind, u64)> {
-    tenants.iter().flat_map(|limits| {
-        let hard = limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() != QuotaUnit::Requests);
-        let rooms = hard.filter_map(|(kind, _)| Some((kind, app.admission.quota_room(limits, kind)?)));
-        rooms.filter(|(_, room)| room.held > 0).map(|(kind, room)| (kind, room.free()))
-    })
-}
-
-fn has_budget(session: &Session) -> bool {
-    session.tenants.iter().any(|limits| limits.quotas.get(QuotaWindow::Total.money()).is_some())
-}
-
-/// Returns the amount that a request must reserve in addition to its tokens in a session with a budget, in nano-USD.
-///
-/// # Errors
-/// Returns [`Error::Invalid`] if the model has no price, or if the request has an unbounded cost and no reserve is
-/// configured.
-fn session_reserve(
-    session: &Session,
-    model: &str,
-    price: &Price,
-    unbounded: Option<&str>,
-) -> Result<Option<u64>, Error> {
-    if !price.is_known() {
-        let model = short(model);
-        let word = store::format::word(&model);
-        return Err(Error::invalid(
-            "model",
-            format!(
-                "Model \"{model}\" has no price, so it cannot be used in a session that has a budget. Ask an \
-                 administrator to set a price, e.g. with `gateway model price set {word} --input-price 3 \
-                 --output-price 15`, or with `--free` if the model costs nothing."
-            ),
-        ));
-    }
-    match (unbounded, session.terms.reserve_nano_usd) {
-        (None, _) => Ok(None),
-        (Some(_), Some(reserve)) => Ok(Some(reserve)),
-        (Some(part), None) => Err(Error::invalid(
-            "tools",
-            format!(
-                "The cost of `{part}` cannot be estimated in advance, and this session has a budget. Remove it from \
-                 the request, or ask an administrator to reserve an amount for it, e.g. with `gateway key update KEY \
-                 --session-reserve-usd 0.5`."
-            ),
-        )),
-    }
 }
 
 /// Returns whether the caller has a hard quota of a kind that `which` selects. Rate limits are ignored because they

@@ -21,6 +21,7 @@ use engine::error::Error;
 use engine::marketplace::Purchase;
 use engine::metrics::RequestEnd;
 use engine::request_context::RequestContext;
+use engine::routing::Target;
 use engine::send_gate::Passed;
 use engine::traces::TRACEPARENT;
 use engine::upstream::{self, Answer, Checkout, Destination, Payload};
@@ -28,6 +29,8 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response};
 use std::sync::Arc;
 use std::time::Duration;
+use store::prices::Price;
+use store::usage::decisions::Decision;
 use tokio::time::Instant;
 
 /// An upstream call and its outcome.
@@ -60,6 +63,7 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
     }
     let Some((outgoing, probe)) = prepare(app, &mut read, &chosen).await else { return Ok(Turn::Again(read)) };
     let Connected { checkout, has_waited } = connect(app, &mut read, &chosen, kept, context).await;
+    // An admission is valid only briefly, and may have expired while the connection was opening.
     if has_waited && checkout.as_ref().is_some_and(Checkout::is_connected) && !admitted.is_all_in_time() {
         // A target whose connections always close during the renewal would keep the request here forever.
         if Instant::now() >= read.attempts.deadline(read.fit.found.pool.request_max) {
@@ -73,8 +77,14 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         Some(line) => line.before_call(&outgoing.path, &outgoing.written.body).await?.map(Box::new),
         None => None,
     };
-    let Sent { mut call, mut terms, outcome } =
-        send(app, &mut read, &chosen, (admitted, probe, checkout), (outgoing, given), context).await?;
+    let sent = send(app, &mut read, &chosen, (admitted, probe, checkout), (outgoing, given), context).await?;
+    Ok(apply_verdict(app, RoutedRequest { read, chosen }, sent, context).await)
+}
+
+/// Delivers the response, repeats the call or routes the request again, according to the call's verdict.
+async fn apply_verdict(app: &App, routed: RoutedRequest, sent: Sent, context: &mut RequestContext) -> Turn {
+    let RoutedRequest { mut read, chosen } = routed;
+    let Sent { mut call, mut terms, outcome } = sent;
     read.attempts.calls = read.attempts.calls.saturating_add(1);
     let facts = facts(&read, &chosen, &call, &outcome);
     let verdict = verdict(&facts);
@@ -84,16 +94,17 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
             read.attempts.answered(&read.fit.found.pool, &chosen);
             terms.cache = cache_step(&mut read, &chosen);
             terms.on_line = is_on_socket(&read).then(|| on_line(&read, &chosen));
-            return Ok(Turn::Answered(Box::new(RunningCall { call, answer, terms })));
+            return Turn::Answered(Box::new(RunningCall { call, answer, terms }));
         }
         Ok(answer) => {
             call.is_not_the_last();
             let refused = Ending::Answered { http_status: answer.status().as_u16(), usage: Usage::default() };
+            // The supplier's pass is spent, which is not a failure of the target.
             if let Verdict::Again(why) = verdict {
                 read.attempts.repeats.note(why);
                 call.end(refused);
                 Box::pin(market::renew(app, &chosen.target)).await;
-                return Ok(Turn::Again(read));
+                return Turn::Again(read);
             }
             let response = if facts.key_is_refused {
                 log_refused_key(&read, &chosen);
@@ -108,19 +119,19 @@ pub(super) async fn call(app: &App, ready: ReadyRequest, context: &mut RequestCo
         Err(BrokenCall { ending, failed, .. }) => {
             call.is_not_the_last();
             if let Verdict::Again(why) = verdict {
-                return Ok(repeat(RoutedRequest { read, chosen }, call, why));
+                return repeat(RoutedRequest { read, chosen }, call, why);
             }
             call.gate().give_up_resending();
             call.end(ending);
             context.was_charged |= context.was_sent && failed.response.is_err();
             if verdict == Verdict::Deliver {
-                return Ok(Turn::Failed(Box::new(failed)));
+                return Turn::Failed(Box::new(failed));
             }
             failed
         }
     };
     read.attempts.failed(&chosen, failed);
-    Ok(Turn::Again(read))
+    Turn::Again(read)
 }
 
 /// Ends a call that its target did not process, so that the request can be sent again.
@@ -228,28 +239,15 @@ async fn send(
         context.provider = Some(replica.name(&target.name).into());
     }
     let mut headers = upstream::for_target(&read.headers, target, wire != read.asked.wire);
-    if !read.origin.is_buyer() {
-        // Discard the deal with any supplier that failed earlier.
-        context.deal = None;
-    }
-    if target.supplier.is_some()
-        && let Some(Purchase { headers: of_pass, deal }) =
-            Box::pin(market::purchase(app, target, context, read.attempts.calls.saturating_add(1), &body)).await
-    {
-        headers.extend(of_pass);
-        context.deal = Some(deal);
-    }
+    attach_pass(app, read, target, &body, &mut headers, context).await;
     let mut terms = Box::new(terms(read, (wire, turned), context, deadline));
     terms.lasts = pool.streams_last.then(|| app.board.clone());
     let mut call_terms = Box::new(call_terms(app, read, chosen, cache_write_percent, context));
-    call_terms.decision = context.decision.take().map(|mut decision| {
-        let price = if given.is_some() { decision_record::price_at_service } else { decision_record::price };
-        (decision.head.terms.target, decision.head.terms.price) = (Some(target.name.clone()), price(&call_terms.price));
-        decision
-    });
+    call_terms.decision = take_decision(context, target, &call_terms.price, given.is_some());
     if let Some(trace) = &call_terms.trace {
         headers.insert(TRACEPARENT, trace.header());
     }
+    // The intent is written before the request is sent, so that the call is still charged after a crash.
     let open = app.journal.intent(intent(read, &admitted, target, context)).map_err(|cause| {
         tracing::error!(request_id = %context.arrival.id, %cause, "failed to write to the usage journal");
         Error::JournalUnavailable
@@ -261,21 +259,17 @@ async fn send(
     let began_us = base::clock::boot_us();
     let begins_by = begins_by(app, read, chosen, &call, terms.deadline);
     let is_here = read.is_cached() || read.origin.is_realtime() || given.is_some();
-    let mut outcome = match (is_here, read.asked.kind) {
-        _ if given.is_some() => {
-            call.gate().pass_answered();
-            Ok(given.unwrap_or_default().map(Into::into))
-        }
+    let mut outcome = if let Some(response) = given {
+        call.gate().pass_answered();
+        Ok(response.map(Into::into))
+    } else if is_here {
         // The response is already available, or the socket's owner will request it.
-        (true, _) => call.gate().pass().then(Answer::default).ok_or(Error::UpstreamUnreachable),
-        (false, None) => {
-            app.client
-                .send((Destination { target, replica }, checkout), &path, headers, body.into(), call.gate(), begins_by)
-                .await
-        }
-        (false, Some(_)) => {
-            Box::pin(send_kind(app, (read, chosen, checkout), (&path, headers, body), &call, begins_by)).await
-        }
+        call.gate().pass().then(Answer::default).ok_or(Error::UpstreamUnreachable)
+    } else if read.asked.kind.is_some() {
+        Box::pin(send_kind(app, (read, chosen, checkout), (&path, headers, body), &call, begins_by)).await
+    } else {
+        let destination = Destination { target, replica };
+        app.client.send((destination, checkout), &path, headers, body.into(), call.gate(), begins_by).await
     };
     if let (Some(replica), Err(Error::UpstreamUnreachable)) = (replica, &outcome)
         && call.passed() == Passed::NotYet
@@ -284,17 +278,9 @@ async fn send(
     }
     let mut broken = None;
     if let Some(answer) = outcome.as_mut().ok().filter(|_| !is_here) {
-        context.id_at_provider = upstream::id_at_provider(answer.headers()).cloned();
-        // Builds before release 3 cannot read a journal that contains this ID.
-        let noted = context.id_at_provider.as_ref().filter(|_| app.admission.has_release(3));
-        call.has_answer(noted.and_then(|id| id.to_str().ok()));
+        record_provider_id(app, answer, &mut call, context);
         app.metrics.upstream_began(&target.name, base::clock::boot_us().saturating_sub(began_us));
-        let is_whole = !relay::is_stream(answer) && !relay::is_sound(&terms, answer.headers()) && !is_on_socket(read);
-        if is_whole && answer.status().is_success() {
-            broken = Box::pin(await_whole(app, answer, &terms, &call)).await;
-        } else if relay::is_stream(answer) && read.attempts.has_others(pool, &app.routing_policy) {
-            broken = Box::pin(await_first_words(app, answer, &mut terms, begins_by)).await;
-        }
+        broken = read_ahead(app, read, answer, &mut terms, &call, begins_by).await;
     }
     upstream::record_provider_limits(&app.admission, pool, target, &outcome).await;
     context.outside_us += base::clock::boot_us().saturating_sub(began_us);
@@ -304,6 +290,72 @@ async fn send(
         Err(error) => Err(BrokenCall::without_answer(error, call.passed())),
     };
     Ok(Sent { call, terms, outcome })
+}
+
+/// Adds the marketplace pass to the headers of a call to a supplier, and records the deal.
+async fn attach_pass(
+    app: &App,
+    read: &ReadRequest,
+    target: &Arc<Target>,
+    body: &Pieces,
+    headers: &mut HeaderMap,
+    context: &mut RequestContext,
+) {
+    if !read.origin.is_buyer() {
+        // Discard the deal with any supplier that failed earlier. A buyer's deal covers all of its calls.
+        context.deal = None;
+    }
+    if target.supplier.is_some()
+        && let Some(Purchase { headers: pass_headers, deal }) =
+            Box::pin(market::purchase(app, target, context, read.attempts.calls.saturating_add(1), body)).await
+    {
+        headers.extend(pass_headers);
+        context.deal = Some(deal);
+    }
+}
+
+/// Takes the request's admission decision, and adds the call's target and price to it.
+fn take_decision(
+    context: &mut RequestContext,
+    target: &Target,
+    price: &Price,
+    uses_batch_service: bool,
+) -> Option<Box<Decision>> {
+    let mut decision = context.decision.take()?;
+    decision.head.terms.target = Some(target.name.clone());
+    decision.head.terms.price =
+        if uses_batch_service { decision_record::price_at_service(price) } else { decision_record::price(price) };
+    Some(decision)
+}
+
+/// Records that the upstream has responded, together with the provider's request ID.
+fn record_provider_id(app: &App, response: &Answer, call: &mut Call, context: &mut RequestContext) {
+    context.id_at_provider = upstream::id_at_provider(response.headers()).cloned();
+    // Builds before release 3 cannot read a journal that contains this ID.
+    let journaled = context.id_at_provider.as_ref().filter(|_| app.admission.has_release(3));
+    call.has_answer(journaled.and_then(|id| id.to_str().ok()));
+}
+
+/// Reads enough of a response to detect a failure behind a success status, and returns that failure. A request can be
+/// retried only until the client receives its first byte.
+async fn read_ahead(
+    app: &App,
+    read: &ReadRequest,
+    response: &mut Answer,
+    terms: &mut Terms,
+    call: &Call,
+    first_token_deadline: Instant,
+) -> Option<BrokenCall> {
+    let is_stream = relay::is_stream(response);
+    let is_buffered = !is_stream && !relay::is_sound(terms, response.headers()) && !is_on_socket(read);
+    if is_buffered && response.status().is_success() {
+        Box::pin(await_whole(app, response, terms, call)).await
+    } else if is_stream && read.attempts.has_others(&read.fit.found.pool, &app.routing_policy) {
+        // Delaying a stream is worthwhile only if another target could serve it.
+        Box::pin(await_first_words(app, response, terms, first_token_deadline)).await
+    } else {
+        None
+    }
 }
 
 /// Sends a call to an endpoint type as JSON, as a multipart form with files, or as a WebSocket upgrade.

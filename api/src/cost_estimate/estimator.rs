@@ -1,0 +1,355 @@
+//! Builds the cost estimate of a request: counts its prompt, chooses its pool and output cap, and computes its worst
+//! case.
+
+use super::endpoints::{self, OfKind};
+use super::surcharges::{Surcharges, TokenOptions};
+use super::{
+    CostEstimate, SPOKEN_OUTPUT_MAX, WorstCase, has_money_quota, is_regional, prices, refuses, within_allowance,
+};
+use crate::prompt_tokens;
+use crate::tool_costs::ToolCosts;
+use bytes::Bytes;
+use dialects::Wire;
+use dialects::endpoints::{Attached, Measure, Sent};
+use dialects::provider_tools::ProviderTool;
+use dialects::request_outline::RequestOutline;
+use engine::admission::Session;
+use engine::app::App;
+use engine::error::{Error, short};
+use engine::off_reactor::{pass_off_reactor, words_off_reactor};
+use engine::routing::{Pool, ResolvedModel, typical_output};
+use ledger::model::{QuotaKind, QuotaUnit, QuotaWindow, TenantLimits};
+use std::sync::Arc;
+use store::identity::Caller;
+use store::prices::Price;
+
+/// The assumed maximum output of a model whose real maximum is unknown, in tokens.
+const UNKNOWN_OUTPUT_MAX: u64 = 32_768;
+
+/// The output tokens that a response may use while other requests have reserved part of its quota.
+///
+/// If the client set no cap, the allowance is `TIMES_USUAL` times the typical output, up to this value.
+const OUTPUT_WHILE_HELD: u64 = 8_192;
+const TIMES_USUAL: u64 = 8;
+
+/// Estimates the worst-case cost of a request at a pool. If the prompt is too long for the pool, the estimate is for
+/// the pool that serves larger prompts.
+pub(crate) async fn estimate_cost(
+    app: &App,
+    (caller, session): (&Caller, Option<&Session>),
+    outline: &Arc<RequestOutline>,
+    (body, attached): (&Bytes, Attached),
+    found: ResolvedModel,
+    model: Arc<str>,
+) -> Result<CostEstimate, Error> {
+    let tokenizer = found.pool.tokenizer;
+    let measure = match outline.kind {
+        Some(kind) => Some(Box::new(
+            Box::pin(words_off_reactor(body, move |body| Measure::of(kind, body, tokenizer, attached))).await?,
+        )),
+        None => None,
+    };
+    if let Some(measure) = measure.as_deref().filter(|measure| measure.kind.cap.is_none()) {
+        return endpoints::estimate(app, (caller, session), measure.clone(), (found, model));
+    }
+    let prompt_tokens = match &measure {
+        Some(measure) => measure.text_tokens(),
+        None => prompt_tokens::count(outline, body, tokenizer).await?,
+    };
+
+    // The final model is not known yet, so the caller's limits for every model are considered.
+    let tenants = || caller.tenants.iter().chain(caller.tenants_of_models()).chain(session_limits(session));
+    let has_hard_budget = refuses(tenants(), QuotaKind::is_money);
+    let has_hard_token_quota = refuses(tenants(), |kind| kind.unit() == QuotaUnit::Tokens);
+    let has_surcharges = tenants().any(has_money_quota) || Surcharges::affect_charge(outline, body);
+    // Another pass over the body is made only if its result can change the reservation or the charge.
+    let (reasoning, Surcharges { options, tools, file }) = if has_surcharges || has_hard_token_quota {
+        let outline = outline.clone();
+        pass_off_reactor(body, move |body| {
+            let surcharges = if has_surcharges { Surcharges::read(&outline, body) } else { Surcharges::default() };
+            (outline.thoughts(body), surcharges)
+        })
+        .await?
+    } else {
+        (0, Surcharges::default())
+    };
+
+    // Release 1 does not support reservations that count differently for quotas and rate limits.
+    let reserves_extra_tokens = has_hard_token_quota && app.admission.has_release(2);
+    let enforces_estimate = caller.request_tokens_max.is_some() || has_hard_token_quota && !reserves_extra_tokens;
+    let estimator = Estimator {
+        app,
+        caller,
+        session,
+        outline,
+        prompt_tokens,
+        has_hard_budget,
+        reserves_extra_tokens,
+        enforces_estimate,
+    };
+    let mut estimate = estimator.estimate_expected(found, model, measure, tools)?;
+    let reserve_nano_usd = estimator.unbounded_reserve(&estimate, file)?;
+    if reserves_extra_tokens || has_hard_budget {
+        estimate.hold(estimator.worst_case(&estimate, reasoning, options, reserve_nano_usd));
+        estimator.cap_to_reservation(&mut estimate);
+    }
+    Ok(estimate)
+}
+
+/// The inputs that the steps of an estimate share.
+struct Estimator<'a> {
+    app: &'a App,
+    caller: &'a Caller,
+    session: Option<&'a Session>,
+    outline: &'a RequestOutline,
+    prompt_tokens: u64,
+    /// Whether the session or the caller has a hard budget, for any model.
+    has_hard_budget: bool,
+    /// Whether token quotas reserve the worst case while rate limits reserve only the expected usage.
+    reserves_extra_tokens: bool,
+    /// Whether the estimated output is sent upstream as a cap, because nothing else enforces the caller's token limit.
+    enforces_estimate: bool,
+}
+
+/// The model whose context fits a prompt, and the output that the model allows.
+struct ContextFit {
+    found: ResolvedModel,
+    output_max: u64,
+    /// Whether the output was shortened to fit into the context.
+    is_shortened: bool,
+}
+
+impl Estimator<'_> {
+    fn is_embedding(&self) -> bool {
+        self.outline.wire.is_embedding()
+    }
+
+    fn is_voice(&self) -> bool {
+        self.outline.kind.is_some_and(|kind| kind.sent == Sent::Socket)
+    }
+
+    /// Returns whether a marketplace pass fixes the model and the price.
+    fn has_pass(&self) -> bool {
+        self.caller.pass.is_some()
+    }
+
+    /// Returns the input tokens that must fit into the model's context.
+    fn context_tokens(&self) -> u64 {
+        // Each prompt of a request has the full context, and providers truncate voice conversations as needed.
+        if self.is_voice() { 0 } else { self.prompt_tokens / self.outline.prompt_count }
+    }
+
+    /// Builds the estimate for the expected usage, without a worst case.
+    fn estimate_expected(
+        &self,
+        found: ResolvedModel,
+        model: Arc<str>,
+        measure: Option<Box<Measure>>,
+        tools: Vec<ProviderTool>,
+    ) -> Result<CostEstimate, Error> {
+        let Self { app, caller, session, outline, prompt_tokens, .. } = *self;
+        let head = &outline.head;
+        let ContextFit { found, output_max, is_shortened } = self.fit_context(found)?;
+        let output_max = match self.is_embedding() {
+            true => 0,
+            false => within_allowance(caller, prompt_tokens, output_max, head.choices)?,
+        };
+        let is_capped = head.output_max.or(found.pool.default_output).is_some() || self.enforces_estimate;
+        let expected_output = self.expected_output(&found.pool, output_max);
+
+        let (price, target_prices) = match outline.kind {
+            Some(kind) => endpoints::prices_of(app, (caller, session), kind, (&model, &found))?,
+            None => prices(app, caller, &model, &found),
+        };
+        let of_kind = measure.map(|measure| Box::new(OfKind { measure: *measure, price: price.clone() }));
+        // The mix of text and audio is not known in advance, so the reservation assumes the most expensive medium.
+        let price = if self.is_voice() { price.at_dearest_medium() } else { price };
+        let tools = (!tools.is_empty() && !self.has_pass()).then(|| {
+            let tools = (tools, outline.wire == Wire::Responses);
+            Arc::new(ToolCosts::new(app, tools, (&found.pool, &price), prompt_tokens))
+        });
+
+        let tenants = caller.tenants_for(&[&model, &found.model, &found.pool.label]);
+        let limits = || tenants.iter().chain(session_limits(session));
+        let capped_tools = tools.as_ref().filter(|_| refuses(limits(), QuotaKind::is_money));
+        Ok(CostEstimate {
+            is_budgeted: !self.has_pass() && limits().any(has_money_quota),
+            tool_cap: capped_tools.and_then(|tools| tools.initial_cap(app.budgets.max_tool_calls)),
+            spend: price.spend(prompt_tokens, expected_output.saturating_mul(head.choices)),
+            tools,
+            tenants,
+            found,
+            model,
+            prompt_tokens,
+            output_max: expected_output,
+            cap: is_capped.then_some(output_max),
+            price,
+            target_prices,
+            own_price: None,
+            worst: None,
+            capped_by: is_shortened.then_some("context"),
+            of_kind,
+            is_fixed: false,
+        })
+    }
+
+    /// Follows the chain of larger models from `found` until the prompt and its output fit into the context.
+    fn fit_context(&self, mut found: ResolvedModel) -> Result<ContextFit, Error> {
+        let head = &self.outline.head;
+        let requested = if self.is_embedding() { Some(0) } else { head.output_max };
+        // A client's cap includes its reasoning tokens, but a default does not.
+        let reasoning = if head.output_max.is_none() { head.thinking } else { 0 };
+        loop {
+            // An estimate that becomes a cap must not shrink with the typical output.
+            let typical =
+                if self.enforces_estimate { typical_output::FIRST } else { found.pool.typical_output.tokens() };
+            let error = match found.pool.output_max(self.context_tokens(), requested, typical) {
+                Ok(output) => {
+                    return Ok(ContextFit { found, output_max: output.saturating_add(reasoning), is_shortened: false });
+                }
+                Err(error) => error,
+            };
+            let Some(larger) = self.app.pools.larger(&found).filter(|_| !self.has_pass()) else {
+                // Agents request the longest output that any model supports, so cap it instead of rejecting.
+                let output_max = found.pool.output_left(self.context_tokens()).ok_or(error)?;
+                return Ok(ContextFit { found, output_max, is_shortened: true });
+            };
+            found = larger;
+        }
+    }
+
+    /// Returns the output tokens per choice that rate limits reserve.
+    fn expected_output(&self, pool: &Pool, output_max: u64) -> u64 {
+        if self.enforces_estimate || output_max <= typical_output::FIRST {
+            return output_max;
+        }
+        // Agents set caps that they rarely reach, so only quotas reserve the maximum.
+        output_max.min(pool.typical_output.tokens().max(typical_output::FIRST))
+    }
+
+    /// Returns the reservation for tools without a cap and for a referenced file, in nano-USD.
+    ///
+    /// # Errors
+    /// Returns the errors of [`session_reserve`].
+    fn unbounded_reserve(&self, estimate: &CostEstimate, file: Option<&str>) -> Result<u64, Error> {
+        let CostEstimate { tools, model, price, target_prices, .. } = estimate;
+        let uncapped = tools.as_ref().and_then(|tools| tools.uncapped_nano_usd()).or(file.map(|_| 0));
+        let configured = match self.session.filter(|session| has_budget(session)) {
+            Some(session) => {
+                let unbounded = tools.as_ref().and_then(|tools| tools.needs_session_reserve());
+                let unbounded = unbounded.or(file.filter(|file| *file != "cachedContent"));
+                session_reserve(session, model, target_prices.unknown().unwrap_or(price), unbounded)?
+            }
+            None => None,
+        };
+        let is_charged = price.is_known() && !price.is_free() && !self.has_pass();
+        let default = (uncapped.is_some() && is_charged).then_some(self.app.budgets.tool_reserve_nano_usd);
+        Ok(configured.or(default).max(uncapped).unwrap_or(0))
+    }
+
+    /// Returns the most that the request can use, which hard quotas and budgets reserve.
+    fn worst_case(
+        &self,
+        estimate: &CostEstimate,
+        reasoning: u64,
+        options: TokenOptions,
+        reserve_nano_usd: u64,
+    ) -> WorstCase {
+        let pool = &estimate.found.pool;
+        let profile = pool.profile(&estimate.model);
+        let [for_minutes, for_hours] = profile.cache_write_percent();
+        let model_max =
+            if self.is_voice() { SPOKEN_OUTPUT_MAX } else { profile.limits().1.unwrap_or(UNKNOWN_OUTPUT_MAX) };
+        let context_left = pool.context_max.map_or(u64::MAX, |most| most.saturating_sub(self.context_tokens()));
+        WorstCase {
+            tokens: self.reserves_extra_tokens,
+            money: self.has_hard_budget,
+            output_max: match self.is_embedding() {
+                true => 0,
+                false => estimate.cap.unwrap_or(model_max.min(context_left).max(estimate.output_max)),
+            },
+            reasoning,
+            choices: self.outline.head.choices,
+            while_held: match estimate.cap {
+                Some(_) => OUTPUT_WHILE_HELD,
+                None => {
+                    let usual = pool.typical_output.tokens().saturating_mul(TIMES_USUAL);
+                    // Stay above `FIRST`: the pool does not learn its typical output from responses with such small
+                    // caps.
+                    usual.clamp(2 * typical_output::FIRST, OUTPUT_WHILE_HELD)
+                }
+            },
+            prompt_percent: if options.has_long_cache { for_hours } else { for_minutes },
+            options: options.or_in_region(estimate.price.region_percent.is_some() && is_regional(&estimate.found)),
+            is_hard: self.session.is_some(),
+            reserve_nano_usd,
+        }
+    }
+
+    /// Sets the upstream output cap of a request that reserves its worst case, if the request needs a cap.
+    fn cap_to_reservation(&self, estimate: &mut CostEstimate) {
+        if self.is_embedding() {
+            return;
+        }
+        if self.session.is_some() || self.is_voice() {
+            // The provider's output cap must be exactly what the session reserves.
+            estimate.cap = estimate.worst.map(|worst| worst.output_max);
+        } else if estimate.cap.is_none() {
+            estimate.hold_part_of(free_beside_others(self.app, &estimate.tenants.clone()));
+        }
+    }
+}
+
+fn session_limits(session: Option<&Session>) -> &[TenantLimits] {
+    session.map_or(&[], |session| &session.tenants[..])
+}
+
+/// Returns the free amount of each hard token quota or budget of the caller that other requests have partly reserved.
+fn free_beside_others(app: &App, tenants: &[TenantLimits]) -> impl Iterator<Item = (QuotaKind, u64)> {
+    tenants.iter().flat_map(|limits| {
+        let hard = limits.quotas.iter().filter(|(kind, limit)| !limit.soft && kind.unit() != QuotaUnit::Requests);
+        let rooms = hard.filter_map(|(kind, _)| Some((kind, app.admission.quota_room(limits, kind)?)));
+        rooms.filter(|(_, room)| room.held > 0).map(|(kind, room)| (kind, room.free()))
+    })
+}
+
+fn has_budget(session: &Session) -> bool {
+    session.tenants.iter().any(|limits| limits.quotas.get(QuotaWindow::Total.money()).is_some())
+}
+
+/// Returns the amount that a request must reserve in addition to its tokens in a session with a budget, in nano-USD.
+///
+/// # Errors
+/// Returns [`Error::Invalid`] if the model has no price, or if the request has an unbounded cost and no reserve is
+/// configured.
+fn session_reserve(
+    session: &Session,
+    model: &str,
+    price: &Price,
+    unbounded: Option<&str>,
+) -> Result<Option<u64>, Error> {
+    if !price.is_known() {
+        let model = short(model);
+        let word = store::format::word(&model);
+        return Err(Error::invalid(
+            "model",
+            format!(
+                "Model \"{model}\" has no price, so it cannot be used in a session that has a budget. Ask an \
+                 administrator to set a price, e.g. with `gateway model price set {word} --input-price 3 \
+                 --output-price 15`, or with `--free` if the model costs nothing."
+            ),
+        ));
+    }
+    match (unbounded, session.terms.reserve_nano_usd) {
+        (None, _) => Ok(None),
+        (Some(_), Some(reserve)) => Ok(Some(reserve)),
+        (Some(part), None) => Err(Error::invalid(
+            "tools",
+            format!(
+                "The cost of `{part}` cannot be estimated in advance, and this session has a budget. Remove it from \
+                 the request, or ask an administrator to reserve an amount for it, e.g. with `gateway key update KEY \
+                 --session-reserve-usd 0.5`."
+            ),
+        )),
+    }
+}
