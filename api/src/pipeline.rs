@@ -22,6 +22,7 @@ mod policy;
 mod read;
 mod recheck;
 mod replicas;
+mod reserve;
 mod route;
 mod verdict;
 

@@ -1,7 +1,7 @@
 //! Replica support in the pipeline. The request states what it needs from a replica, and the ledger chooses the replica
 //! when it admits the request (decision 0045).
 
-use super::admit::ask;
+use super::reserve::ask;
 use super::{ReadRequest, RoutedRequest};
 use dialects::endpoints::Sent;
 use dialects::prefixes::Prefixes;

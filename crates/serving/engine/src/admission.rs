@@ -4,10 +4,12 @@
 
 mod batches;
 mod binding_limit;
+mod lease_loop;
 mod pool_and_target;
 mod providers;
 mod remaining_quota;
 mod renewal;
+mod report_throttle;
 pub(crate) mod restart_refunds;
 mod sessions;
 mod shares;
@@ -29,6 +31,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 use waiting::{QueuePlace, SharedAdmission};
+
+/// The time that startup waits for the cluster to have a leader before the node starts serving without one.
+const START_WITHIN: Duration = Duration::from_secs(5);
 
 /// A request for admission.
 #[derive(Clone, Debug)]

@@ -8,13 +8,9 @@ use super::waiting::SharedAdmission;
 use ledger::entry::{Op, ProviderReport};
 use ledger::model::{BucketLimit, ByRate};
 use ledger::state::State;
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// The interval at which a provider's remaining capacity is reported to the ledger. It is not a timeout.
-const REPORTED_EVERY: Duration = Duration::from_millis(250);
 
 /// The maximum time that a request waits for the ledger to record its provider's rejection. Three measured round trips
 /// are added to it.
@@ -28,21 +24,6 @@ const NEAR_ITS_END: u64 = 8;
 /// For most limits, this is half a second of refill. A report reaches the ledger late, so applying it would discard the
 /// refill that accrued in the meantime.
 const NOT_WORTH_REPORTING: u64 = 128;
-
-/// The time of the last report to the ledger for each provider.
-#[derive(Debug, Default)]
-pub(super) struct ReportedProviders(Mutex<HashMap<Arc<str>, Instant>>);
-
-impl ReportedProviders {
-    fn is_due(&self, pool: &Arc<str>, now: Instant) -> bool {
-        let mut last_reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_due = last_reports.get(pool).is_none_or(|last| now >= *last + REPORTED_EVERY);
-        if is_due {
-            last_reports.insert(pool.clone(), now);
-        }
-        is_due
-    }
-}
 
 impl Admission {
     /// Returns whether requests queue in the gateway when a provider has reached its rate limit.

@@ -1,9 +1,8 @@
 //! Tracks this node's shares of pools. A share is read from the node's copy of the ledger, and is used only after it
 //! has been written to disk.
 
-use super::clock_now;
-use super::start::START_WITHIN;
 use super::waiting::SharedAdmission;
+use super::{START_WITHIN, clock_now};
 use ledger::model::{DegradedMode, NodeId, PoolId, PoolLimits};
 use ledger::state::State;
 use ledger::time::Boot;

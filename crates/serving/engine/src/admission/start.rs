@@ -1,10 +1,10 @@
 //! Admission startup: announces the node to the ledger, seeds the pools and settles the reservations of earlier
 //! incarnations.
 
-use super::Admission;
 use super::restart_refunds::Past;
 use super::shares::Shares;
 use super::waiting::SharedAdmission;
+use super::{Admission, START_WITHIN};
 use base::clock;
 use futures_util::future::BoxFuture;
 use ledger::entry::{Op, Outcome};
@@ -24,9 +24,6 @@ use store::usage::{Journal, LastLife};
 /// The retry interval for announcing the node while there is no leader. It starts after a failure, so distance cannot
 /// affect it.
 const AGAIN: Duration = Duration::from_millis(200);
-
-/// The time that startup waits for the cluster to have a leader before the node starts serving without one.
-pub(super) const START_WITHIN: Duration = Duration::from_secs(5);
 
 /// The admission settings of this node.
 #[derive(Clone)]

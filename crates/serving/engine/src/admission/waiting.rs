@@ -5,8 +5,7 @@ mod urgent;
 
 pub use queues::WaitingKey;
 
-use super::providers::ReportedProviders;
-use super::shares::Shares;
+use super::report_throttle::ReportedProviders;
 use super::{LimitOwner, Refusal, clock_now};
 use crate::error::is_quota;
 use base::clock;
@@ -14,7 +13,6 @@ use ledger::entry::{Reply, Retry};
 use ledger::holder::{Estimate, LeaseHolder, Request, WaitId, WaitOutcome};
 use ledger::model::{DegradedMode, Dimension, Incarnation, NodeId, PoolId, Scope, ScopeKind, Windows};
 use ledger::policy::Config;
-use ledger::state::NodeStatus;
 use ledger::time::Stamp;
 use raft::shares::OwnPool;
 use raft::{Leader, Replica};
@@ -235,11 +233,11 @@ impl SharedAdmission {
     }
 
     /// Returns the index of the last log entry that was applied to this node's copy of the ledger.
-    fn applied(&self) -> u64 {
+    pub(super) fn applied(&self) -> u64 {
         self.leader().map_or(0, |leader| leader.with_state(|state| state.at().index))
     }
 
-    fn wake(&self, state: &mut AdmissionState, outcomes: Vec<(WaitId, WaitOutcome)>) {
+    pub(super) fn wake(&self, state: &mut AdmissionState, outcomes: Vec<(WaitId, WaitOutcome)>) {
         for (id, outcome) in outcomes {
             let Some(waiter) = state.forget(id) else {
                 discard(&mut state.holder, outcome);
@@ -316,53 +314,8 @@ impl SharedAdmission {
         }
     }
 
-    /// Keeps the lease renewed and the pools up to date for as long as the node runs.
-    pub(super) async fn run(self: Arc<Self>, mut shares: Shares) {
-        let Some(leader) = self.leader() else { return };
-        let mut changes = leader.group().with_machine(Replica::changes);
-        let mut reconnected = leader.reconnected();
-        let mut modes = None;
-        let paced = leader.group().jobs().critical("lease-messages", self.clone().send_paced());
-        loop {
-            tokio::select! {
-                _ = tokio::time::timeout(self.rest(), changes.changed()) => {}
-                // A new leader has no record of the requests queued here. Resend them without waiting for the previous
-                // leader's reply.
-                Ok(()) = reconnected.changed() => self.with(|state| state.holder.resend_unanswered()),
-            }
-            self.learn_pools();
-            shares.look(&self).await;
-            if self.is_fenced() {
-                break;
-            }
-            self.look_at_calendar();
-            self.give_overflow();
-            log_modes(&mut modes, self.modes());
-            let applied = self.applied();
-            let mut state = self.lock();
-            state.holder.set_round_trip(self.round_trip().and_then(|time| u64::try_from(time.as_micros()).ok()));
-            let outcomes = state.holder.set_applied(clock_now(), applied);
-            self.wake(&mut state, outcomes);
-            self.serve_degraded(&mut state);
-            self.send_contact(&mut state);
-            self.send_urgent(&mut state);
-        }
-        paced.abort();
-    }
-
-    /// Donates the overflow of this node's shares to the common parts of their pools.
-    fn give_overflow(&self) {
-        let Some(leader) = self.leader() else { return };
-        let now = leader.stamp();
-        let shared = leader.with_state(|state| state.shared_pools(now));
-        if !shared.is_empty() {
-            let mut state = self.lock();
-            shared.into_iter().for_each(|(pool, is_short)| state.holder.give_overflow(clock_now(), pool, is_short));
-        }
-    }
-
     /// Returns how long the loop can sleep, unless the ledger's pools change.
-    fn rest(&self) -> Duration {
+    pub(super) fn rest(&self) -> Duration {
         let state = self.lock();
         let now = clock_now();
         if !state.waiters.is_empty() {
@@ -372,22 +325,8 @@ impl SharedAdmission {
         due.unwrap_or(REST_MAX).clamp(LOOK, REST_MAX)
     }
 
-    /// Returns whether an operator has fenced this process, and if so leaves the cluster because other nodes now have
-    /// the process's capacity.
-    fn is_fenced(&self) -> bool {
-        let (Some(leader), who) = (self.leader(), self.lock().holder.who()) else { return false };
-        let now = leader.with_state(|state| (state.node_status(who.node), state.who(who.node)));
-        let is_fenced = matches!(now, (Some(NodeStatus::Fenced), Some(now)) if now.incarnation == who.incarnation);
-        if is_fenced {
-            leader
-                .group()
-                .leave("this process was fenced, and its reserved capacity was given to other nodes. Restart it");
-        }
-        is_fenced
-    }
-
     /// Admits the queued requests that the node can serve on its own, and rejects those that can no longer be served.
-    fn serve_degraded(&self, state: &mut AdmissionState) {
+    pub(super) fn serve_degraded(&self, state: &mut AdmissionState) {
         let now = clock_now();
         let served = state.holder.serve(now);
         self.wake(state, served);
@@ -428,7 +367,7 @@ impl SharedAdmission {
         });
     }
 
-    fn send_contact(&self, state: &mut AdmissionState) {
+    pub(super) fn send_contact(&self, state: &mut AdmissionState) {
         if let Some(leader) = self.leader().filter(|_| state.open_batches == 0)
             && let Some(contact) = state.holder.contact(clock_now())
         {
@@ -482,21 +421,6 @@ impl Drop for QueuePlace {
     }
 }
 
-/// Logs when the node enters or leaves degraded mode.
-fn log_modes(before: &mut Option<Vec<DegradedMode>>, now: Option<Vec<DegradedMode>>) {
-    match (before.as_ref(), &now) {
-        (None, Some(modes)) if modes.contains(&DegradedMode::FailOpen) => {
-            tracing::error!(
-                "cannot reach a majority of the cluster; models in fail_open mode are being served WITHOUT LIMITS"
-            );
-        }
-        (None, Some(_)) => tracing::error!("cannot reach a majority of the cluster; running in degraded mode"),
-        (Some(_), None) => tracing::info!("reconnected to a majority of the cluster; leaving degraded mode"),
-        (None, None) | (Some(_), Some(_)) => {}
-    }
-    *before = now;
-}
-
 /// Releases a grant that no request is waiting for.
 fn discard(holder: &mut LeaseHolder, outcome: WaitOutcome) {
     if let WaitOutcome::Granted { ticket, .. } = outcome {
@@ -507,6 +431,7 @@ fn discard(holder: &mut LeaseHolder, outcome: WaitOutcome) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admission::shares::Shares;
     use ledger::entry::{Op, Outcome};
     use ledger::holder::Decision;
     use ledger::model::{BucketLimit, PoolLimits, Priority, Rate, Spend};

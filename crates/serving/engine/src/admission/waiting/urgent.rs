@@ -28,7 +28,7 @@ impl SharedAdmission {
         self.leader()?.group().decision_round_trip()
     }
 
-    pub(super) fn send_urgent(&self, state: &mut AdmissionState) {
+    pub(in crate::admission) fn send_urgent(&self, state: &mut AdmissionState) {
         if state.holder.is_urgent() {
             self.send_contact(state);
         }
@@ -43,7 +43,7 @@ impl SharedAdmission {
     }
 
     /// Sends the urgent messages that had to keep their spacing from the previous one.
-    pub(super) async fn send_paced(self: Arc<Self>) {
+    pub(in crate::admission) async fn send_paced(self: Arc<Self>) {
         loop {
             self.paced.notified().await;
             let now = clock_now();

@@ -1,0 +1,78 @@
+//! Builds a routed request's ledger request and waits for its reservation, as part of pipeline step 4.
+
+use super::decision_record;
+use super::{RoutedRequest, output_estimate};
+use engine::admission::{Admission, Admitted, Ask, Refusal};
+use engine::app::App;
+use engine::attempts::{Needs, Repeat, Targets};
+use ledger::holder::Request;
+use ledger::model::{PoolId, Priority, Scope, ScopeKind, Spend};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Reserves the capacity that the request needs. Lowers the output estimate if a rate limit could never admit the usual
+/// estimate.
+pub(super) async fn ask(app: &App, routed: &mut RoutedRequest) -> Result<Box<Admitted>, Refusal> {
+    let mut spend = decision_record::spend(app, &routed.read);
+    loop {
+        match reserve(app, routed, spend).await {
+            Ok(admitted) => return Ok(admitted),
+            Err(refusal) => spend = output_estimate::lowered(app, routed, spend, &refusal).ok_or(refusal)?,
+        }
+    }
+}
+
+async fn reserve(app: &App, routed: &mut RoutedRequest, spend: Spend) -> Result<Box<Admitted>, Refusal> {
+    let read = &mut routed.read;
+    let caller = &read.caller;
+    let now = Instant::now();
+    let wait_until = *read.wait_until.get_or_insert(now + read.max_wait);
+    let renewal = read.renewal.as_deref();
+    let request = Request {
+        pool: PoolId::default(),
+        tenant: Some(Scope { kind: ScopeKind::Key, id: caller.key_id }),
+        tenants: match (&read.session, routed.chosen.target.supplier.as_ref().and_then(|_| app.marketplace.free_tier()))
+        {
+            (None, None) => read.fit.tenants.clone(),
+            (session, free_tier) => {
+                let of_session = session.iter().flat_map(|session| &session.tenants).copied();
+                read.fit.tenants.iter().copied().chain(of_session).chain(free_tier).collect()
+            }
+        },
+        // A renewal has already had its turn, so it goes first. Batch lines still use only spare capacity.
+        priority: if renewal.is_some() && !read.origin.is_batch() { Priority(0) } else { read.priority },
+        spend,
+        replica: read.attempts.replicas.need.clone(),
+        weight: read.fit.spend.tokens.saturating_add(read.fit.spend.tokens.saturating_sub(read.fit.prompt_tokens)),
+    };
+    let max_wait = renewal.map_or(wait_until, |renewal| renewal.until).saturating_duration_since(now);
+    let waited = match renewal {
+        Some(renewal) => renewal.age,
+        None if read.attempts.repeats.has(Repeat::NewAdmission) => read.max_wait.saturating_sub(max_wait),
+        None => Duration::ZERO,
+    };
+    let renews = renewal.map(|renewal| renewal.expired.clone());
+    let ask = Ask { pool: read.fit.found.pool.label.clone(), max_wait, waited, request, renews };
+    if read.is_for_service() {
+        return Box::pin(app.admission.admit(Ask { pool: Admission::service_pool(&ask.pool), ..ask }))
+            .await
+            .map(Box::new);
+    }
+    match routed.chosen.own_pool(&app.admission) {
+        None => app.admission.admit(ask).await.map(Box::new),
+        Some(_) => {
+            let needs = Needs { wire: read.asked.wire, tokens: spend.tokens, waits_here: None, bars_suppliers: None };
+            let attempts = &mut read.attempts;
+            let pool = &*read.fit.found.pool;
+            let mut targets = Targets {
+                admission: &app.admission,
+                attempts,
+                pool,
+                routing_policy: &app.routing_policy,
+                needs,
+                chosen: &mut routed.chosen,
+            };
+            Box::pin(app.admission.admit_to(ask, &mut targets)).await.map(Box::new)
+        }
+    }
+}

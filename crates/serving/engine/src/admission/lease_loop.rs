@@ -1,0 +1,85 @@
+//! The background loop that renews this node's lease, and applies the ledger's changes to its pools and shares.
+
+use super::clock_now;
+use super::shares::Shares;
+use super::waiting::SharedAdmission;
+use ledger::model::DegradedMode;
+use ledger::state::NodeStatus;
+use raft::Replica;
+use std::sync::Arc;
+
+impl SharedAdmission {
+    /// Keeps the lease renewed and the pools up to date for as long as the node runs.
+    pub(super) async fn run(self: Arc<Self>, mut shares: Shares) {
+        let Some(leader) = self.leader() else { return };
+        let mut changes = leader.group().with_machine(Replica::changes);
+        let mut reconnected = leader.reconnected();
+        let mut modes = None;
+        let paced = leader.group().jobs().critical("lease-messages", self.clone().send_paced());
+        loop {
+            tokio::select! {
+                _ = tokio::time::timeout(self.rest(), changes.changed()) => {}
+                // A new leader has no record of the requests queued here. Resend them without waiting for the previous
+                // leader's reply.
+                Ok(()) = reconnected.changed() => self.with(|state| state.holder.resend_unanswered()),
+            }
+            self.learn_pools();
+            shares.look(&self).await;
+            if self.is_fenced() {
+                break;
+            }
+            self.look_at_calendar();
+            self.give_overflow();
+            log_modes(&mut modes, self.modes());
+            let applied = self.applied();
+            let mut state = self.lock();
+            state.holder.set_round_trip(self.round_trip().and_then(|time| u64::try_from(time.as_micros()).ok()));
+            let outcomes = state.holder.set_applied(clock_now(), applied);
+            self.wake(&mut state, outcomes);
+            self.serve_degraded(&mut state);
+            self.send_contact(&mut state);
+            self.send_urgent(&mut state);
+        }
+        paced.abort();
+    }
+
+    /// Donates the overflow of this node's shares to the common parts of their pools.
+    fn give_overflow(&self) {
+        let Some(leader) = self.leader() else { return };
+        let now = leader.stamp();
+        let shared = leader.with_state(|state| state.shared_pools(now));
+        if !shared.is_empty() {
+            let mut state = self.lock();
+            shared.into_iter().for_each(|(pool, is_short)| state.holder.give_overflow(clock_now(), pool, is_short));
+        }
+    }
+
+    /// Returns whether an operator has fenced this process, and if so leaves the cluster because other nodes now have
+    /// the process's capacity.
+    fn is_fenced(&self) -> bool {
+        let (Some(leader), who) = (self.leader(), self.lock().holder.who()) else { return false };
+        let now = leader.with_state(|state| (state.node_status(who.node), state.who(who.node)));
+        let is_fenced = matches!(now, (Some(NodeStatus::Fenced), Some(now)) if now.incarnation == who.incarnation);
+        if is_fenced {
+            leader
+                .group()
+                .leave("this process was fenced, and its reserved capacity was given to other nodes. Restart it");
+        }
+        is_fenced
+    }
+}
+
+/// Logs when the node enters or leaves degraded mode.
+fn log_modes(before: &mut Option<Vec<DegradedMode>>, now: Option<Vec<DegradedMode>>) {
+    match (before.as_ref(), &now) {
+        (None, Some(modes)) if modes.contains(&DegradedMode::FailOpen) => {
+            tracing::error!(
+                "cannot reach a majority of the cluster; models in fail_open mode are being served WITHOUT LIMITS"
+            );
+        }
+        (None, Some(_)) => tracing::error!("cannot reach a majority of the cluster; running in degraded mode"),
+        (Some(_), None) => tracing::info!("reconnected to a majority of the cluster; leaving degraded mode"),
+        (None, None) | (Some(_), Some(_)) => {}
+    }
+    *before = now;
+}

@@ -1,0 +1,25 @@
+//! Limits how often a provider's remaining capacity is written to the Raft log.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The interval at which a provider's remaining capacity is reported to the ledger. It is not a timeout.
+const REPORTED_EVERY: Duration = Duration::from_millis(250);
+
+/// The time of the last report to the ledger for each provider.
+#[derive(Debug, Default)]
+pub(super) struct ReportedProviders(Mutex<HashMap<Arc<str>, Instant>>);
+
+impl ReportedProviders {
+    /// Returns whether a report for the pool is due, and if so starts the next interval.
+    pub(super) fn is_due(&self, pool: &Arc<str>, now: Instant) -> bool {
+        let mut last_reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = last_reports.get(pool).is_none_or(|last| now >= *last + REPORTED_EVERY);
+        if is_due {
+            last_reports.insert(pool.clone(), now);
+        }
+        is_due
+    }
+}
