@@ -30,8 +30,9 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use metered_connection::Counted;
+use parking_lot::Mutex;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::identity::{Caller, RouteGroup};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
@@ -76,7 +77,7 @@ impl Handover {
 
     /// Serves the WebSocket, if the connection was upgraded.
     pub(crate) async fn serve(self) {
-        let serving = self.serving.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let serving = self.serving.lock().take();
         if let Some(serving) = serving {
             serving.await;
         }
@@ -178,7 +179,7 @@ impl Handshake {
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             serve(asker, ClientSocket { stream, key_id, stopping, looks, opened: now, last_sent: now }).await;
         };
-        *handover.serving.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::pin(serving));
+        *handover.serving.lock() = Some(Box::pin(serving));
         let mut response = Response::new(Body::empty());
         (*response.status_mut(), *response.headers_mut()) = (StatusCode::SWITCHING_PROTOCOLS, headers);
         response

@@ -10,7 +10,8 @@ use engine::routing::{ResolvedModel, Target};
 use engine::screening::AnswerRules;
 use engine::upstream::{Answer, ProviderSocket, take_socket};
 use http::Response;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// The destination of a provider WebSocket, which serves every request of a realtime session.
@@ -61,6 +62,6 @@ impl HeldCall {
 
     /// Takes the call from a response. Returns `None` for a rejection.
     pub(crate) fn take(reply: &mut Response<Body>) -> Option<Self> {
-        reply.extensions_mut().remove::<InReply>()?.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        reply.extensions_mut().remove::<InReply>()?.0.lock().take()
     }
 }

@@ -4,10 +4,11 @@
 use axum::body::Body;
 use base::clock::boot_us;
 use hyper::body::{Body as HttpBody, Bytes, Frame, SizeHint};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
@@ -69,13 +70,13 @@ impl Connections {
         let closing = stopping.child_token();
         let activity =
             Arc::new(Activity { idle_since_us: AtomicU64::new(BUSY), streams: AtomicUsize::new(0), closing });
-        self.open().insert(id, activity.clone());
+        self.open.lock().insert(id, activity.clone());
         Slot { activity, id, connections: self.clone(), _permit: permit }
     }
 
     /// Starts closing the connections that have been idle the longest.
     pub(super) fn evict_idle(&self) {
-        let open = self.open();
+        let open = self.open.lock();
         let idle = open.values().filter_map(|activity| Some((activity.idle_for()?, activity)));
         let mut idle: Vec<_> =
             idle.filter(|(time, activity)| *time >= EVICTABLE_AFTER && !activity.closing.is_cancelled()).collect();
@@ -83,10 +84,6 @@ impl Connections {
         for (_, activity) in idle.into_iter().take(open.len().div_ceil(EVICTED_ONE_IN)) {
             activity.closing.cancel();
         }
-    }
-
-    fn open(&self) -> MutexGuard<'_, HashMap<u64, Arc<Activity>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -100,7 +97,7 @@ pub(super) struct Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.connections.open().remove(&self.id);
+        self.connections.open.lock().remove(&self.id);
     }
 }
 

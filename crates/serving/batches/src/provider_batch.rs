@@ -18,9 +18,10 @@ use futures_util::future::{BoxFuture, WeakShared};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 use ledger::model::TenantLimits;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::batches::{Batch, SAMPLE_LINES};
 use store::identity::Caller;
@@ -182,7 +183,7 @@ impl Service {
         let id = slot.state().remote.clone()?;
         slot.enter(Stage::AtService);
         let answers = {
-            let mut awaited = locked(&self.awaited);
+            let mut awaited = self.awaited.lock();
             awaited.get(&id).and_then(WeakShared::upgrade).unwrap_or_else(|| {
                 let answers = await_end(slot.work.clone(), target.clone(), id.clone()).boxed().shared();
                 awaited.retain(|_, known| known.upgrade().is_some());
@@ -199,7 +200,7 @@ impl Service {
 
     fn gather(self: &Arc<Self>, line: Gathered) {
         let work = line.slot.work.clone();
-        let mut gathered = locked(&self.gathered);
+        let mut gathered = self.gathered.lock();
         if gathered.is_empty() {
             tokio::spawn(self.clone().submit_all(work));
         }
@@ -210,11 +211,11 @@ impl Service {
         let mut before = 0;
         for _ in 0..WAITS_MAX {
             sleep(QUIET).await;
-            if std::mem::replace(&mut before, locked(&self.gathered).len()) == before {
+            if std::mem::replace(&mut before, self.gathered.lock().len()) == before {
                 break;
             }
         }
-        let gathered = std::mem::take(&mut *locked(&self.gathered));
+        let gathered = std::mem::take(&mut *self.gathered.lock());
         let current = work.caller().await.ok().map(|caller| CheckedPolicy::current(&work.shared.app, &caller));
         let (gathered, outdated): (Vec<_>, Vec<_>) =
             gathered.into_iter().partition(|line| current.as_ref() == Some(&line.checked));
@@ -293,10 +294,6 @@ async fn await_end(work: Arc<Work>, target: Arc<Target>, id: String) -> Arc<Answ
         let _ = tokio::time::timeout(pause, news).await;
         pause = (pause * 3 / 2).min(POLL_MAX);
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

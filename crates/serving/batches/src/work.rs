@@ -9,8 +9,9 @@ use engine::error::Error;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ledger::model::Tenants;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::batches::{Batch, Line, LineResult, Progress, Report};
 use store::identity::{Caller, KeyHash, KeyRef, LookupError, RouteGroup, StoreError};
@@ -133,8 +134,7 @@ impl Work {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        // The state has only counters and lists, which remain usable after a panic.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Returns the caller that pays for the lines, as if a request with the batch's API key were authenticated now. The
@@ -221,7 +221,7 @@ impl Slot {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, SlotState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Moves the line to `stage`. Returns `false` if the line is already `Gone`.

@@ -1,9 +1,9 @@
 //! Tracks a node's active issues and the time at which each started. Each issue is logged once.
 
 use ledger::model::Scope;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use store::format::word;
 
 /// An issue that needs an operator's attention.
@@ -48,7 +48,7 @@ impl KnownFindings {
     /// Replaces the active issues with `found`, which pairs each issue with its subject. Logs the issues that are new
     /// or resolved.
     pub fn update(&self, found: Vec<(String, Finding)>, wall_us: u64) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let mut before = std::mem::take(&mut *known);
         for (about, mut finding) in found {
             let place = (finding.kind.clone(), about);
@@ -75,7 +75,7 @@ impl KnownFindings {
 
     /// Returns all issues, sorted by severity and then by age, with the most severe and oldest first.
     pub fn all(&self) -> Vec<Finding> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         let mut all: Vec<&(u64, Finding)> = known.values().collect();
         all.sort_by(|(since, a), (other, b)| (&a.severity, since).cmp(&(&b.severity, other)));
         all.into_iter().map(|(_, finding)| finding.clone()).collect()
@@ -83,13 +83,13 @@ impl KnownFindings {
 
     /// Returns all issues, each paired with its subject.
     pub fn table(&self) -> Vec<(String, Finding)> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         known.iter().map(|((_, about), (_, finding))| (about.clone(), finding.clone())).collect()
     }
 
     /// Returns the kinds of the active issues, without resource names.
     pub fn kinds(&self) -> Vec<String> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         let mut kinds: Vec<String> = known.keys().map(|(kind, _)| kind.clone()).collect();
         kinds.dedup();
         kinds

@@ -29,10 +29,11 @@ use futures_util::future::BoxFuture;
 use http::HeaderValue;
 use jobs::{Job, Jobs};
 use ledger::model::NodeId;
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::config::{self, Config};
 use store::identity::Identity;
@@ -282,12 +283,12 @@ impl App {
 
     /// Returns the messages of the notices that need an operator's attention, by kind.
     pub fn notices(&self) -> BTreeMap<&'static str, Vec<String>> {
-        self.notices.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.notices.read().clone()
     }
 
     /// Replaces all notices of one kind.
     pub fn set_notices(&self, kind: &'static str, sentences: Vec<String>) {
-        self.notices.write().unwrap_or_else(PoisonError::into_inner).insert(kind, sentences);
+        self.notices.write().insert(kind, sentences);
     }
 
     /// Marks the node as shutting down. The readiness check fails, and running requests continue.

@@ -5,10 +5,11 @@
 
 use crate::routing::Target;
 use ledger::model::Scope;
+use parking_lot::RwLock;
 use prometheus::{IntCounterVec, Opts, Registry};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use store::cache_settings::CacheTerms;
 use store::identity::{Caller, Identity};
@@ -56,7 +57,7 @@ impl Caches {
         let within = self.identity.allow_for_distance(READ_WITHIN);
         let read = tokio::time::timeout(within, self.identity.while_up(self.identity.database().caches())).await;
         let Ok(Ok(all)) = read else { return false };
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         if known.read_at <= read_at {
             *known = Known { by_id: all.into_iter().map(|terms| (terms.scope.id, Arc::new(terms))).collect(), read_at };
         }
@@ -88,7 +89,7 @@ impl Caches {
 
     /// Returns the caller's loaded cache settings and whether they are still valid.
     fn known(&self, caller: &Caller) -> (Option<Arc<CacheTerms>>, bool) {
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read();
         let Some(terms) = known.by_id.get(&caller.key_id).or_else(|| known.by_id.get(caller.team.as_ref()?)) else {
             return (None, true);
         };
@@ -97,7 +98,7 @@ impl Caches {
 
     /// Returns the API keys and teams that have a cache.
     pub fn scopes(&self) -> Vec<Scope> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).by_id.values().map(|terms| terms.scope).collect()
+        self.known.read().by_id.values().map(|terms| terms.scope).collect()
     }
 
     /// Counts the cache outcome of a request.

@@ -8,11 +8,12 @@ use base::clock;
 use ledger::entry::{Op, Outcome, ProbeId};
 use ledger::model::{CircuitLimits, Incarnation, NodeId};
 use ledger::state::Phase;
+use parking_lot::Mutex;
 use raft::{Leader, Unproposed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -107,11 +108,6 @@ impl CallResults {
         }
         Self { answered: self.answered, failures: self.failures.saturating_add(later.failures) }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // The protected data stays valid if a thread panics while holding the lock.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Circuits {
@@ -228,7 +224,7 @@ impl Circuits {
         {
             return;
         }
-        let mut pending = lock(&shared.pending);
+        let mut pending = shared.pending.lock();
         let calls = pending.calls.entry(target.clone()).or_default();
         *calls = calls.then(went, shared.limits.failures);
         drop(pending);
@@ -245,7 +241,7 @@ impl CircuitReporter {
     /// Returns whether the target has pending or recorded results, in which case a successful response must be
     /// reported.
     fn counts_failures_of(&self, target: &str) -> bool {
-        let pending = lock(&self.pending).calls.contains_key(target);
+        let pending = self.pending.lock().calls.contains_key(target);
         pending || !self.is_quiet() && self.leader.with_state(|state| state.circuit(target).is_some())
     }
 
@@ -253,7 +249,7 @@ impl CircuitReporter {
     async fn report(&self, reporter: &jobs::Reporter) {
         loop {
             loop {
-                let pending = std::mem::take(&mut *lock(&self.pending));
+                let pending = std::mem::take(&mut *self.pending.lock());
                 let ops = pending.ops(self.limits);
                 if ops.is_empty() {
                     break;
@@ -275,7 +271,7 @@ impl CircuitReporter {
     }
 
     fn keep(&self, earlier: PendingReports) {
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.lock();
         for (target, went) in earlier.calls {
             let later = pending.calls.remove(&target).unwrap_or_default();
             pending.calls.insert(target, went.then(later, self.limits.failures));
@@ -304,7 +300,7 @@ struct Asking<'a> {
 
 impl<'a> Asking<'a> {
     fn begin(shared: &'a CircuitReporter, target: &'a Arc<str>) -> Option<Self> {
-        let is_first = lock(&shared.asking).insert(target.clone());
+        let is_first = shared.asking.lock().insert(target.clone());
         // Create the guard only for the first request, and outside the lock. Dropping a guard removes the first
         // request's entry and takes the lock again.
         is_first.then(|| Self { shared, target })
@@ -313,7 +309,7 @@ impl<'a> Asking<'a> {
 
 impl Drop for Asking<'_> {
     fn drop(&mut self) {
-        lock(&self.shared.asking).remove(self.target);
+        self.shared.asking.lock().remove(self.target);
     }
 }
 
@@ -345,7 +341,7 @@ impl fmt::Debug for Probe {
 impl Drop for Probe {
     fn drop(&mut self) {
         let Some(went) = self.went.take() else { return };
-        lock(&self.shared.pending).probes.push((self.target.clone(), self.id, went));
+        self.shared.pending.lock().probes.push((self.target.clone(), self.id, went));
         self.shared.wake.notify_one();
     }
 }

@@ -17,8 +17,9 @@ pub(crate) use signature::{Signed, body_hash};
 pub(crate) use token::{Proof, Token};
 pub(crate) use token_client::TokenClient;
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use store::config::{self, Auth, CloudVariables};
 
 /// The parameters that determine which token is requested. Targets with equal parameters share a token.
@@ -50,7 +51,7 @@ impl CloudIdentities {
             Auth::Google | Auth::Key => String::new(),
         };
         let wanted = Wanted { auth: target.auth, role: target.role.clone(), within, is_for_s3: false };
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         known.retain(|_, identity| identity.strong_count() > 0);
         known.get(&wanted).and_then(Weak::upgrade).or_else(|| {
             let identity = Arc::new(CloudIdentity::new(wanted.clone(), config.cloud_variables.clone()));

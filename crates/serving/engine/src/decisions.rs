@@ -9,9 +9,10 @@ use crate::error::{Error, short};
 use crate::rejection::Refusal;
 use crate::request_context::RequestContext;
 use base::clock::{boot_us, wall_us};
+use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::identity::Caller;
 use store::usage::Journal;
@@ -109,7 +110,7 @@ impl Decisions {
     }
 
     fn refuse(&self, decision: Decision, reason: &'static str) {
-        let mut flood = self.lock();
+        let mut flood = self.0.flood.lock();
         let was_calm = flood.counted.is_empty();
         let single = flood.take(boot_us() / SECOND_US, decision, reason);
         let begins = was_calm && !flood.counted.is_empty();
@@ -126,7 +127,7 @@ impl Decisions {
 
     /// Writes the rejections that have only been counted so far.
     pub fn write_counted(&self) {
-        let counted = std::mem::take(&mut self.lock().counted);
+        let counted = std::mem::take(&mut self.0.flood.lock().counted);
         counted.into_values().for_each(|decision| self.write(decision));
     }
 
@@ -134,11 +135,6 @@ impl Decisions {
         if let Err(cause) = self.0.journal.decided(decision) {
             tracing::debug!(%cause, "failed to record an admission decision");
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Flood> {
-        // The counts stay valid if a thread panics while holding the lock.
-        self.0.flood.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

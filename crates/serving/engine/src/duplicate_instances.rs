@@ -3,8 +3,9 @@
 //!
 //! Each duplicate would admit the full amount of every limit.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The detected duplicates by kind, each with a description. Clones share the same state.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +21,7 @@ impl Doubles {
 
     /// Sets the description for a kind of duplicate, or clears it if `what` is `None`.
     pub fn set(&self, kind: &'static str, what: Option<String>) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         match what {
             Some(what) => drop(known.insert(kind, what)),
             None => drop(known.remove(kind)),
@@ -29,7 +30,7 @@ impl Doubles {
 
     /// Returns all current duplicates.
     pub fn all(&self) -> Vec<(&'static str, String)> {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.lock();
         known.iter().map(|(kind, what)| (*kind, what.clone())).collect()
     }
 }

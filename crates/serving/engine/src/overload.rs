@@ -17,9 +17,10 @@ pub use throttle::Verdict;
 use crate::{cores, off_reactor};
 use base::clock::boot_us;
 use dialects::tokens::INLINE_BYTES_MAX;
+use parking_lot::Mutex;
 use prometheus::{Histogram, HistogramOpts, IntCounterVec, IntGauge, Opts, Registry};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use throttle::{PAUSE_DELAY_US, Throttle};
 use tokio::runtime::Handle;
@@ -159,7 +160,7 @@ impl Overload {
         let priority = class.key.map_or_else(|| "none".to_owned(), |_| class.priority.0.to_string());
         self.shed.with_label_values(&[&priority]).inc();
         let now_us = boot_us();
-        let mut episode = lock(&self.episode);
+        let mut episode = self.episode.lock();
         if episode.by_key.is_empty() || now_us.saturating_sub(episode.last_us) > EPISODE_GAP_US {
             *episode = Episode { started_us: now_us, ..Episode::default() };
         }
@@ -170,7 +171,7 @@ impl Overload {
     /// Summarizes the current episode, if a request was shed in the last minute.
     pub fn recently_shed(&self) -> Option<ShedSummary> {
         let now_us = boot_us();
-        let episode = lock(&self.episode);
+        let episode = self.episode.lock();
         let (key, count) = episode.by_key.iter().max_by_key(|(_, count)| **count)?;
         (now_us.saturating_sub(episode.last_us) <= EPISODE_GAP_US).then(|| ShedSummary {
             requests: episode.by_key.values().sum(),
@@ -181,13 +182,13 @@ impl Overload {
 
     /// Returns whether requests have been waiting for CPU for longer than a burst lasts.
     pub fn is_sustained(&self) -> bool {
-        self.throttles.iter().any(|throttles| lock(throttles).0.iter().any(Throttle::is_standing))
+        self.throttles.iter().any(|throttles| throttles.lock().0.iter().any(Throttle::is_standing))
     }
 
     /// Changes one of this runtime's throttles, and starts its rounds if it needs them.
     fn with_throttle<T>(&self, stage: Stage, change: impl FnOnce(&mut Throttle) -> T) -> T {
         let shared = &self.throttles[cores::here()];
-        let mut throttles = lock(shared);
+        let mut throttles = shared.lock();
         let throttle = throttles.at(stage);
         let outcome = change(throttle);
         if throttle.start_rounds() {
@@ -209,7 +210,7 @@ async fn run_rounds(throttles: Arc<Mutex<Throttles>>, mut queued_us: u64) {
         let delay_us = now_us.saturating_sub(queued_us);
         // Tasks that other threads wake are in a second queue, which this task does not pass through.
         if runtime.global_queue_depth() <= REMOTE_TASKS_MAX || delay_us > PAUSE_DELAY_US {
-            if !lock(&throttles).at(Stage::Runtime).end_round(delay_us) {
+            if !throttles.lock().at(Stage::Runtime).end_round(delay_us) {
                 return;
             }
             queued_us = now_us;
@@ -227,17 +228,13 @@ async fn run_worker_rounds(throttles: Arc<Mutex<Throttles>>) {
         tokio::task::yield_now().await;
         let queued_us = boot_us();
         off_reactor::wait_for_worker().await;
-        let mut throttles = lock(&throttles);
+        let mut throttles = throttles.lock();
         let throttle = throttles.at(Stage::Workers);
         throttle.pass_time(queued_us.saturating_sub(started_us));
         if !throttle.end_round(boot_us().saturating_sub(queued_us)) {
             return;
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A guard that keeps a gauge incremented until it is dropped.

@@ -6,9 +6,10 @@ use dialects::chat::Service;
 use http::{HeaderMap, HeaderName};
 use ledger::model::{Priority, Scope, ScopeKind, TimedKind, TimedSubject, TimedValue};
 use ledger::state::TimeRules;
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use store::config::Scheduling;
 use store::identity::Caller;
@@ -63,7 +64,7 @@ impl TimedPriorities {
         });
         let in_force: BTreeMap<_, _> = in_force.collect();
         self.is_set.store(!in_force.is_empty(), Ordering::Release);
-        *self.of.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(in_force);
+        *self.of.write() = Arc::new(in_force);
     }
 
     /// Returns the scheduled priority of a caller's key, if any.
@@ -74,7 +75,7 @@ impl TimedPriorities {
         if !self.is_set.load(Ordering::Acquire) {
             return None;
         }
-        let of = self.of.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let of = self.of.read().clone();
         let key = TimedSubject::Tenant(Scope { kind: ScopeKind::Key, id: caller.key_id });
         let of_tier = || {
             let is_its = caller.priority == caller.tier.priority();

@@ -1,8 +1,9 @@
 //! Logs unrecognized clients once per address and event, so that stray traffic is visible but does not flood the log.
 
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The maximum number of address and event pairs that are remembered. Further pairs are not logged.
 const REMEMBERED_MAX: usize = 1_000;
@@ -14,7 +15,7 @@ pub struct RejectedClients(Arc<Mutex<BTreeSet<(IpAddr, &'static str)>>>);
 impl RejectedClients {
     /// Logs the event `did` for a client address, unless that pair has already been logged.
     pub fn log(&self, client: IpAddr, did: &'static str, cause: &dyn std::fmt::Display) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known.len() < REMEMBERED_MAX && known.insert((client, did)) {
             tracing::warn!(%client, %cause, "{did}");
         }
@@ -33,6 +34,6 @@ mod tests {
             rejected_clients.log([10, 0, 0, 1].into(), "rang", &"once");
             rejected_clients.log([10, 0, 0, 2].into(), "knocked", &"twice");
         }
-        assert_eq!(rejected_clients.0.lock().unwrap().len(), 3);
+        assert_eq!(rejected_clients.0.lock().len(), 3);
     }
 }

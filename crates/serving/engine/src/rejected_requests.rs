@@ -6,9 +6,10 @@ use crate::error::Error;
 use crate::rejection::Refusal;
 use crate::request_context::RequestContext;
 use ledger::model::Scope;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::usage::RequestId;
 
@@ -62,11 +63,6 @@ struct Inner {
     bursts: Mutex<BTreeMap<Alike, Burst>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is harmless because the data stays valid if a thread panics.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl RefusedRequests {
     pub fn note(&self, context: &RequestContext, error: &Error) {
         let (status, reason) = envelope::status_and_reason(error);
@@ -86,7 +82,7 @@ impl RefusedRequests {
             limit_of,
         };
         self.add_to_burst(&refused);
-        let mut kept = lock(&self.0.kept);
+        let mut kept = self.0.kept.lock();
         if kept.len() == KEPT {
             kept.pop_front();
         }
@@ -95,7 +91,7 @@ impl RefusedRequests {
 
     fn add_to_burst(&self, refused: &RefusedRequest) {
         let alike = (refused.key.as_ref().map(|(id, _)| *id), refused.reason, refused.limit_of);
-        let mut bursts = lock(&self.0.bursts);
+        let mut bursts = self.0.bursts.lock();
         let is_first = bursts.is_empty();
         let burst = bursts.entry(alike).or_insert_with(|| Burst { count: 0, first: refused.clone(), last: refused.id });
         (burst.count, burst.last) = (burst.count + 1, refused.id);
@@ -110,7 +106,7 @@ impl RefusedRequests {
     }
 
     fn log_bursts(&self) {
-        let mut bursts: Vec<Burst> = std::mem::take(&mut *lock(&self.0.bursts)).into_values().collect();
+        let mut bursts: Vec<Burst> = std::mem::take(&mut *self.0.bursts.lock()).into_values().collect();
         bursts.sort_by_key(|burst| std::cmp::Reverse(burst.count));
         for Burst { count, first, last } in bursts.iter().take(LINES_MAX) {
             let key = first.key.as_ref().map_or("", |(_, name)| name);
@@ -127,14 +123,14 @@ impl RefusedRequests {
 
     /// Returns up to `most` rejected requests that match `is_wanted`, newest first.
     pub fn latest(&self, most: usize, is_wanted: impl Fn(&RefusedRequest) -> bool) -> Vec<RefusedRequest> {
-        lock(&self.0.kept).iter().rev().filter(|refused| is_wanted(refused)).take(most).cloned().collect()
+        self.0.kept.lock().iter().rev().filter(|refused| is_wanted(refused)).take(most).cloned().collect()
     }
 
     /// Groups the rejections since `wall_us` by key, reason and limit owner. Returns the count and the latest request
     /// of each group, largest group first.
     pub fn since(&self, wall_us: u64) -> Vec<(u64, RefusedRequest)> {
         let mut counts: BTreeMap<Alike, (u64, RefusedRequest)> = BTreeMap::new();
-        for refused in lock(&self.0.kept).iter().rev().take_while(|refused| refused.at_us >= wall_us) {
+        for refused in self.0.kept.lock().iter().rev().take_while(|refused| refused.at_us >= wall_us) {
             let alike = (refused.key.as_ref().map(|(id, _)| *id), refused.reason, refused.limit_of);
             counts.entry(alike).or_insert_with(|| (0, refused.clone())).0 += 1;
         }

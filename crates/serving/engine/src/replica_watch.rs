@@ -14,9 +14,10 @@ use engines::{Engine, Trouble};
 use jobs::{Job, Reporter};
 use ledger::entry::{Op, Reading, ReplicaChange, ReplicaCheck, ReplicaId};
 use ledger::state::{ReplicaRow, ReplicaSet, ReplicaStatus};
+use parking_lot::Mutex;
 use raft::Leader;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::config::Replicas;
 use tokio::sync::watch;
@@ -155,7 +156,7 @@ impl Model {
         let (addresses, problem) = match found {
             Ok(found) => {
                 let unready = found.iter().filter(|(_, is_ready)| !**is_ready).map(|(address, _)| address.clone());
-                *self.unready.lock().unwrap_or_else(PoisonError::into_inner) = unready.collect();
+                *self.unready.lock() = unready.collect();
                 (found.into_keys().collect(), None)
             }
             // The known replicas keep serving as long as they pass their health checks.
@@ -236,7 +237,7 @@ impl Model {
                 if tick == 0
                     || self.with_row(id, |row| row.placed() > 0 || row.status != ReplicaStatus::Ready) == Some(true)
                 {
-                    let is_unready = self.unready.lock().unwrap_or_else(PoisonError::into_inner).contains(&address);
+                    let is_unready = self.unready.lock().contains(&address);
                     self.read(
                         id,
                         &engine,

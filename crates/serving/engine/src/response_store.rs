@@ -20,6 +20,7 @@ use jobs::{Job, Schedule};
 use ledger::entry::{Op, Outcome};
 use ledger::model::NodeId;
 use ledger::state::IdempotencyClaim;
+use parking_lot::Mutex;
 use raft::{Leader, Unproposed};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -27,8 +28,8 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use store::config;
 use store::encryption;
@@ -219,11 +220,6 @@ impl StoredAnswer {
 }
 
 impl AnswerStore {
-    fn running(&self) -> MutexGuard<'_, HashMap<[u8; 16], watch::Receiver<()>>> {
-        // The map stays valid if a thread panics while holding the lock.
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the current claim on an idempotency key, according to this node's copy of the ledger.
     pub fn standing(&self, key: [u8; 16]) -> Option<IdempotencyClaim> {
         let now = self.leader.stamp();
@@ -301,7 +297,7 @@ impl AnswerStore {
 impl raft::AnswerSource for AnswerStore {
     fn fetch(&self, name: [u8; 16]) -> Pin<Box<dyn Future<Output = Option<Vec<u8>>> + Send + '_>> {
         Box::pin(async move {
-            let running = self.running().get(&name).cloned();
+            let running = self.running.lock().get(&name).cloned();
             if let Some(mut running) = running {
                 // No value is ever sent. Dropping the sender signals that the request has finished.
                 let _ = running.changed().await;
@@ -396,7 +392,7 @@ pub struct AnswerRight {
 impl AnswerRight {
     fn begin(store: &Arc<AnswerStore>, KeyedRequest { owner, key, .. }: KeyedRequest, request: RequestId) -> Self {
         let (sender, receiver) = watch::channel(());
-        store.running().insert(request.0, receiver);
+        store.running.lock().insert(request.0, receiver);
         Self { store: store.clone(), owner, key, request, _running: sender }
     }
 
@@ -458,7 +454,7 @@ impl AnswerRight {
 
 impl Drop for AnswerRight {
     fn drop(&mut self) {
-        self.store.running().remove(&self.request.0);
+        self.store.running.lock().remove(&self.request.0);
     }
 }
 

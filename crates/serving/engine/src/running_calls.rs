@@ -1,7 +1,8 @@
 //! Counts in-flight upstream requests by model and API key, to show which keys are using a model's capacity.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 type Place = (Arc<str>, [u8; 16]);
 
@@ -11,12 +12,12 @@ pub struct RunningCalls(Arc<Mutex<BTreeMap<Place, u64>>>);
 
 impl RunningCalls {
     pub fn begin(&self, pool: &Arc<str>, key: [u8; 16]) {
-        let mut calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = self.0.lock();
         *calls.entry((pool.clone(), key)).or_default() += 1;
     }
 
     pub fn end(&self, pool: &Arc<str>, key: [u8; 16]) {
-        let mut calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut calls = self.0.lock();
         let place = (pool.clone(), key);
         let left = calls.get_mut(&place).map(|count| {
             *count -= 1;
@@ -29,7 +30,7 @@ impl RunningCalls {
 
     /// Returns the pool, key ID and request count of each entry, highest count first.
     pub fn busiest(&self) -> Vec<(Arc<str>, [u8; 16], u64)> {
-        let calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let calls = self.0.lock();
         let mut calls: Vec<_> = calls.iter().map(|((pool, key), count)| (pool.clone(), *key, *count)).collect();
         calls.sort_by_key(|(.., count)| std::cmp::Reverse(*count));
         calls

@@ -4,7 +4,8 @@
 use crate::admission::Admitted;
 use crate::circuits::{CircuitStatus, Circuits, Probe};
 use crate::routing::{Cause, Target, Unprocessed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 
 /// The final check that a request must pass before it is sent.
 #[derive(Clone, Debug)]
@@ -117,7 +118,6 @@ impl Gate {
     }
 
     pub fn lock(&self) -> MutexGuard<'_, Hold> {
-        // The state stays valid if a thread panics while holding the lock.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -20,8 +20,9 @@ use bytes::Bytes;
 use content::{Content, CopiedBody, Room};
 use dialects::Wire;
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use store::config;
 use store::usage::RequestId;
 use tokio::sync::{mpsc, oneshot};
@@ -191,12 +192,8 @@ impl RequestTrace {
 
     /// Sets the name, attributes and error status of the request's span.
     pub fn note(&self, name: Name, attributes: Vec<Attribute>, is_error: bool) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         (known.name, known.attributes, known.is_error) = (Some(name), attributes, is_error);
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Captures the request body if content capture is enabled.
@@ -205,20 +202,20 @@ impl RequestTrace {
     /// model.
     pub fn asked(&self, wire: Wire, body: &Bytes, is_screened: bool) {
         if self.exporter.content.is_some() {
-            self.known().answer = (!is_screened).then_some(wire);
+            self.known.lock().answer = (!is_screened).then_some(wire);
             self.hold(wire, body.clone(), false);
         }
     }
 
     /// Wraps a successful response so that its body is also captured, if that is enabled.
     pub fn answered(self: &Arc<Self>, response: Response<Body>) -> Response<Body> {
-        let Some(wire) = self.known().answer.filter(|_| response.status().is_success()) else { return response };
+        let Some(wire) = self.known.lock().answer.filter(|_| response.status().is_success()) else { return response };
         response.map(|body| Body::new(CopiedBody::new(body, self.clone(), wire)))
     }
 
     fn hold(&self, wire: Wire, text: Bytes, is_answer: bool) {
         let held = self.exporter.content.as_ref().and_then(|room| room.hold(wire, text, is_answer));
-        self.known().content.extend(held.map(|content| ("", Said::Content(Arc::new(content)))));
+        self.known.lock().content.extend(held.map(|content| ("", Said::Content(Arc::new(content)))));
     }
 
     /// Exports a child span that runs from `began_us` until now.
@@ -240,7 +237,7 @@ impl RequestTrace {
 
 impl Drop for RequestTrace {
     fn drop(&mut self) {
-        let Known { name, mut attributes, is_error, content, .. } = std::mem::take(&mut *self.known());
+        let Known { name, mut attributes, is_error, content, .. } = std::mem::take(&mut *self.known.lock());
         attributes.extend(content);
         let span = self.span(name.unwrap_or(("request", None)), SpanKind::Server, self.began_us);
         self.exporter.send(Span { attributes, is_error, ..span });

@@ -3,7 +3,8 @@
 use super::{Admission, Admitted};
 use ledger::holder::LeaseHolder;
 use ledger::model::{Spend, TenantLimits};
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 
 /// An unused admission that is exchanged for a new one.
 ///
@@ -21,7 +22,7 @@ impl ExpiredAdmission {
 
     /// Releases the capacity, unless that was already done. The caller holds the lease holder's lock.
     pub(super) fn release(&self, holder: &mut LeaseHolder) {
-        let mut next = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let mut next = self.0.lock().take();
         while let Some(mut admitted) = next {
             if let Some((_, ticket)) = admitted.held.take() {
                 holder.give_back(ticket);

@@ -1,7 +1,8 @@
 //! Limits how often a provider's remaining capacity is written to the Raft log.
 
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -15,7 +16,7 @@ pub(super) struct ReportedProviders(Mutex<HashMap<Arc<str>, Instant>>);
 impl ReportedProviders {
     /// Returns whether a report for the pool is due, and if so starts the next interval.
     pub(super) fn is_due(&self, pool: &Arc<str>, now: Instant) -> bool {
-        let mut last_reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_reports = self.0.lock();
         let is_due = last_reports.get(pool).is_none_or(|last| now >= *last + REPORTED_EVERY);
         if is_due {
             last_reports.insert(pool.clone(), now);

@@ -14,13 +14,14 @@ use ledger::holder::{Estimate, LeaseHolder, Request, WaitId, WaitOutcome};
 use ledger::model::{DegradedMode, Dimension, Incarnation, NodeId, PoolId, Scope, ScopeKind, Windows};
 use ledger::policy::Config;
 use ledger::time::Stamp;
+use parking_lot::{Mutex, MutexGuard};
+use raft::Leader;
 use raft::shares::OwnPool;
-use raft::{Leader, Replica};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::calendar::Calendar;
 use tokio::sync::{Notify, oneshot};
@@ -142,8 +143,7 @@ impl SharedAdmission {
 
     /// Locks the admission state. All admissions on this node are blocked until the guard is dropped.
     pub fn lock(&self) -> MutexGuard<'_, AdmissionState> {
-        // The lease holder's counters stay valid if a thread panics while holding the lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Runs `work` on the locked state, then sends any message that has become urgent.
@@ -437,8 +437,8 @@ mod tests {
     use ledger::model::{BucketLimit, PoolLimits, Priority, Rate, Spend};
     use ledger::policy::Discipline;
     use ledger::time::Boot;
-    use raft::Group;
     use raft::group::{Peer, Settings};
+    use raft::{Group, Replica};
     use std::net::TcpListener;
 
     const SOON: Duration = Duration::from_secs(20);

@@ -6,8 +6,9 @@
 use super::memory_limit;
 use crate::error::Error;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum size of a body that needs no reservation. Thousands of small bodies use less memory than a few large
@@ -144,7 +145,7 @@ impl BodyMemory {
 
     /// Returns the number of reserved bytes.
     pub fn taken(&self) -> u64 {
-        self.0.lock().all
+        self.0.taken.lock().all
     }
 
     /// Reserves memory for a body of an API key.
@@ -178,7 +179,7 @@ impl BodyMemory {
     /// Counts memory that is used whether or not the budget has room. New requests are rejected until it is released.
     pub(super) fn overdraw(&self, key: KeyId, bytes: usize) -> HeldMemory {
         let bytes = bytes as u64;
-        let mut taken = self.0.lock();
+        let mut taken = self.0.taken.lock();
         taken.all += bytes;
         *taken.by_key.entry(key).or_default() += bytes;
         HeldMemory { room: self.0.clone(), key, bytes }
@@ -197,13 +198,6 @@ impl BodyMemory {
     }
 }
 
-impl MemoryState {
-    fn lock(&self) -> MutexGuard<'_, MemoryUse> {
-        // The totals stay valid if a thread panics while holding the lock.
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl HeldMemory {
     /// Increases the reservation by `bytes`.
     ///
@@ -212,7 +206,7 @@ impl HeldMemory {
     pub(super) fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         let more = bytes as u64;
         let most = self.room.most;
-        let mut taken = self.room.lock();
+        let mut taken = self.room.taken.lock();
         let of_key = taken.by_key.get(&self.key).copied().unwrap_or(0).saturating_add(more);
         let all = taken.all.saturating_add(more);
         let is_of_key = all <= most;
@@ -234,7 +228,7 @@ impl HeldMemory {
 
 impl Drop for HeldMemory {
     fn drop(&mut self) {
-        let mut taken = self.room.lock();
+        let mut taken = self.room.taken.lock();
         taken.all -= self.bytes;
         if let Some(of_key) = taken.by_key.get_mut(&self.key) {
             *of_key -= self.bytes;
@@ -274,7 +268,7 @@ mod tests {
         assert!(matches!(room.take(other, MB), Err(Error::NoMemory { is_of_key: true, .. })));
         assert!(matches!(room.take([3; 16], 3 * MB), Err(Error::NoMemory { is_of_key: false, .. })));
         drop(held);
-        assert_eq!((room.taken(), room.0.lock().by_key.len()), (0, 0));
+        assert_eq!((room.taken(), room.0.taken.lock().by_key.len()), (0, 0));
         assert!(room.take(one, room.largest()).is_ok());
     }
 

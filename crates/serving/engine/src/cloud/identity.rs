@@ -5,7 +5,8 @@
 
 use super::{Token, TokenClient, Wanted, fetch};
 use jobs::{Job, Jobs, Reporter};
-use std::sync::{Arc, Mutex, Once, PoisonError, Weak};
+use parking_lot::Mutex;
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 use store::config::{Auth, CloudVariables};
 use tokio::sync::watch;
@@ -115,7 +116,7 @@ impl CloudIdentity {
             return Some(newer);
         }
         let round = {
-            let mut forced = self.forced.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut forced = self.forced.lock();
             let now = base::clock::boot();
             let recent = forced.filter(|(at, _)| now < *at + FORCED_EVERY);
             forced.insert(recent.unwrap_or_else(|| (now, self.state.borrow().rounds + 1))).1

@@ -5,9 +5,10 @@ use crate::routing::Supplier;
 use market_protocol::SigningKey;
 use market_protocol::money::{Price, Tokens};
 use market_protocol::settlement::sign_receipt;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::oneshot::Receiver;
 use tokio_util::sync::CancellationToken;
 
@@ -101,13 +102,13 @@ impl Deal {
                 reports.put("supplier", &row)
             }
         };
-        *report_written.lock().unwrap_or_else(PoisonError::into_inner) = Some(written);
+        *report_written.lock() = Some(written);
         commission.store(price.commission(price.of(tokens)), Ordering::Release);
     }
 
     /// Returns a receiver that completes when the report is on disk. Only the first call after [`Self::end`] gets one.
     pub fn take_report_write(&self) -> Option<Receiver<()>> {
-        self.0.report_written.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.report_written.lock().take()
     }
 
     /// Returns the marketplace's commission in nano-USD, once it is known. Suppliers pay no commission.

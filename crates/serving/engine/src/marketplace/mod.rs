@@ -29,6 +29,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use ledger::model::{QuotaWindow, TenantLimits};
 use market_protocol::SigningKey;
 use market_protocol::pass::{HEADERS, Request};
+use parking_lot::RwLock;
 use raft::Leader;
 use reports::Reports;
 use sales::Sales;
@@ -36,7 +37,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use store::config::{self, Config, Publication};
 use store::identity::{Caller, Identity, Limits, ZoneName};
@@ -172,12 +173,12 @@ impl Marketplace {
             is_introduced: AtomicBool::new(false),
             began_s: clock::wall_us() / 1_000_000,
         };
-        *self.0.member.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(member));
+        *self.0.member.write() = Some(Arc::new(member));
         Ok(())
     }
 
     fn member(&self) -> Option<Arc<Member>> {
-        self.0.member.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.member.read().clone()
     }
 
     fn config(&self) -> Option<&Config> {
@@ -379,12 +380,12 @@ pub enum NotChanged {
 
 impl Member {
     fn agreement(&self) -> Arc<Agreement> {
-        self.agreement.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.agreement.read().clone()
     }
 
     /// Replaces the cached agreement unless `agreement` is older.
     fn keep(&self, agreement: Agreement) {
-        let mut known = self.agreement.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.agreement.write();
         if agreement.version >= known.version {
             *known = Arc::new(agreement);
         }

@@ -2,12 +2,13 @@
 //! acknowledges it.
 
 use super::client::Service;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot::{self, Receiver, Sender};
 
 /// The maximum number of rows in one request to the marketplace.
@@ -42,23 +43,19 @@ struct Inner {
 }
 
 impl Inner {
-    fn queue(&self) -> MutexGuard<'_, VecDeque<Unwritten>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Writes the queued rows to disk. A row that cannot be written stays in the queue.
     fn write_queue(&self) -> std::io::Result<()> {
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writer = self.writer.lock();
         self.is_write_due.store(false, Ordering::SeqCst);
         loop {
-            let next = self.queue().front().map(|row| (self.folder.join(&row.file_name), row.contents.clone()));
+            let next = self.queue.lock().front().map(|row| (self.folder.join(&row.file_name), row.contents.clone()));
             let Some((path, row)) = next else { return Ok(()) };
             let half = path.with_extension("tmp");
             std::fs::create_dir_all(&self.folder)?;
             std::fs::write(&half, row)?;
             std::fs::rename(half, path)?;
             self.is_waiting.store(true, Ordering::Release);
-            if let Some(row) = self.queue().pop_front() {
+            if let Some(row) = self.queue.lock().pop_front() {
                 let _ = row.written.send(());
             }
         }
@@ -85,7 +82,7 @@ impl Reports {
         let name = Sha256::new().chain_update(side).chain_update(row["pass_id"].to_string());
         let file_name = hex::encode(name.chain_update(request.to_string()).finalize());
         let (written, receiver) = oneshot::channel();
-        let mut queue = self.0.queue();
+        let mut queue = self.0.queue.lock();
         if queue.len() >= QUEUED_MAX {
             tracing::error!(side, %request, "too many marketplace reports are waiting to be written to disk; this response will not be paid for");
             return receiver;
@@ -104,7 +101,7 @@ impl Reports {
 
     /// Waits until all queued rows are on disk.
     pub(super) async fn flush(&self) -> std::io::Result<()> {
-        if self.0.queue().is_empty() {
+        if self.0.queue.lock().is_empty() {
             return Ok(());
         }
         let inner = self.0.clone();

@@ -1,9 +1,10 @@
 //! Tracks the responses that this node runs for buyers, so that the newest can be preempted when a local request lacks
 //! capacity.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio_util::sync::CancellationToken;
 
 /// The sold responses that are in progress. Clones share the same state.
@@ -33,22 +34,17 @@ pub struct RunningSale {
 }
 
 impl Sales {
-    fn running(&self) -> MutexGuard<'_, BTreeMap<u64, Sale>> {
-        // Poisoning is harmless because each update is a single insertion or removal.
-        self.0.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn begin(&self, pool: &Arc<str>) -> RunningSale {
         let number = self.0.next.fetch_add(1, Ordering::Relaxed);
         let ended = CancellationToken::new();
         let sale = Sale { pool: pool.clone(), ended: ended.clone() };
-        self.running().insert(number, sale);
+        self.0.running.lock().insert(number, sale);
         RunningSale { sales: self.clone(), number, ended }
     }
 
     /// Preempts the newest sale in `pool`. Returns `false` if there is none.
     pub(super) fn end_youngest(&self, pool: &str) -> bool {
-        let running = self.running();
+        let running = self.0.running.lock();
         let youngest = running.values().rfind(|sale| *sale.pool == *pool && !sale.ended.is_cancelled());
         youngest.inspect(|sale| sale.ended.cancel()).is_some()
     }
@@ -56,7 +52,7 @@ impl Sales {
 
 impl Drop for RunningSale {
     fn drop(&mut self) {
-        self.sales.running().remove(&self.number);
+        self.sales.0.running.lock().remove(&self.number);
     }
 }
 
@@ -75,6 +71,6 @@ mod tests {
         assert!(sales.end_youngest("a") && old.ended.is_cancelled());
         assert!(!sales.end_youngest("a") && !other.ended.is_cancelled());
         drop((old, young, other));
-        assert!(sales.running().is_empty());
+        assert!(sales.0.running.lock().is_empty());
     }
 }

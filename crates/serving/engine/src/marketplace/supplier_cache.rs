@@ -6,11 +6,12 @@ use crate::routing::{HeldPass, Supplier, Target};
 use base::clock;
 use http::Method;
 use market_protocol::money::{COMMISSION_PERCENT, Price};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use store::config::{self, MarketplaceMode};
 use store::private_file;
 
@@ -92,11 +93,6 @@ struct Inner {
     asking: tokio::sync::Mutex<()>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is harmless because each update is a single insertion.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Supply {
     pub(super) fn open(service: Service, config: &config::Marketplace, file: PathBuf) -> Self {
         let is_kept = config.offline_mode || config.degradation_mode == MarketplaceMode::Cached;
@@ -137,7 +133,7 @@ impl Supply {
             return Ok((if age < KEPT_US { known.suppliers } else { Vec::new() }, true));
         }
         if self.0.mode == MarketplaceMode::FailClosed
-            && let Some(cause) = locked(&self.0.away).clone()
+            && let Some(cause) = self.0.away.lock().clone()
         {
             return Err(cause);
         }
@@ -163,7 +159,7 @@ impl Supply {
     pub(super) async fn look(&self) {
         if self.0.mode == MarketplaceMode::FailClosed && !self.0.is_offline {
             let answer = self.0.service.ask(Method::GET, "/health", None).await;
-            *locked(&self.0.away) = answer.err();
+            *self.0.away.lock() = answer.err();
         }
     }
 
@@ -178,7 +174,7 @@ impl Supply {
     /// Returns and resets each supplier's request statistics, in the format of the marketplace's health reports.
     pub(super) fn take_health(&self) -> Vec<Value> {
         let known: Vec<Arc<Target>> =
-            locked(&self.0.known).values().flat_map(|known| known.suppliers.iter().cloned()).collect();
+            self.0.known.lock().values().flat_map(|known| known.suppliers.iter().cloned()).collect();
         let health = known.iter().filter_map(|target| {
             let supplier = target.supplier.as_ref()?;
             let calls = supplier.take_calls();
@@ -192,7 +188,7 @@ impl Supply {
     }
 
     fn known(&self, model: &str) -> Known {
-        locked(&self.0.known).get(model).cloned().unwrap_or_default()
+        self.0.known.lock().get(model).cloned().unwrap_or_default()
     }
 
     /// Queries the marketplace for a model's suppliers, unless another task has refreshed them in the meantime.
@@ -224,12 +220,12 @@ impl Supply {
                 let suppliers = suppliers(&providers, &known.suppliers);
                 self.keep(model, Said { at_us: now, providers }).await;
                 let found = Known { at_us: now, suppliers: suppliers.clone(), failed: None };
-                locked(&self.0.known).insert(model.clone(), found);
+                self.0.known.lock().insert(model.clone(), found);
                 Ok(suppliers)
             }
             Err(cause) => {
                 tracing::warn!(model = &**model, %cause, "supplier discovery failed");
-                locked(&self.0.known).entry(model.clone()).or_default().failed = Some((now, cause.clone()));
+                self.0.known.lock().entry(model.clone()).or_default().failed = Some((now, cause.clone()));
                 Err(cause)
             }
         }
@@ -240,7 +236,7 @@ impl Supply {
         let inner = self.0.clone();
         let model = model.to_owned();
         jobs::blocking::run(move || {
-            let mut all = locked(&inner.said);
+            let mut all = inner.said.lock();
             all.insert(model, said);
             let written = serde_json::to_vec(&*all).map_err(std::io::Error::other);
             if let Err(error) = written.and_then(|bytes| private_file::write(&file, &bytes)) {

@@ -1,11 +1,11 @@
 //! Tracks the disk space that stored responses use on this node, per API key. File sizes are rounded up to whole
 //! blocks.
 
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use store::disk_share::{reserve, to_free};
 
 /// The smallest unit of space that file systems allocate.
@@ -46,15 +46,11 @@ impl DiskSpace {
         Self { most, held: Mutex::default() }
     }
 
-    fn held(&self) -> MutexGuard<'_, StoredSize> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Accounts for a new response and returns the responses to evict: first the owner's oldest, then the oldest
     /// overall. Returns `None` if the response does not fit even after eviction.
     pub(super) fn take(&self, owner: Owner, name: Name, bytes: u64) -> Option<Vec<Name>> {
         let size = bytes.div_ceil(BLOCK) * BLOCK;
-        let mut held = self.held();
+        let mut held = self.held.lock();
         let mut gone = Vec::new();
         loop {
             let own = held.owners.get(&owner).map_or(0, |owned| owned.total);
@@ -71,12 +67,12 @@ impl DiskSpace {
 
     /// Returns the number of an owner's responses and the space that they use.
     pub(super) fn held_by(&self, owner: Owner) -> (u64, u64) {
-        self.held().owners.get(&owner).map_or((0, 0), |owned| (owned.answers.len() as u64, owned.total))
+        self.held.lock().owners.get(&owner).map_or((0, 0), |owned| (owned.answers.len() as u64, owned.total))
     }
 
     /// Stops tracking an owner's responses and returns their names.
     pub(super) fn forget(&self, owner: Owner) -> Vec<Name> {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         let owned = held.owners.remove(&owner).unwrap_or_default();
         held.total -= owned.total;
         owned.answers.into_keys().collect()
@@ -84,7 +80,7 @@ impl DiskSpace {
 
     /// Stops tracking the responses of all requests older than `name`.
     pub(super) fn forget_before(&self, name: Name) {
-        let mut held = self.held();
+        let mut held = self.held.lock();
         let held = &mut *held;
         held.owners.retain(|_, owned| {
             let later = owned.answers.split_off(&name);
@@ -108,7 +104,7 @@ impl DiskSpace {
                 // A file that was deleted during the scan uses no space.
                 if let (true, Ok(about)) = (is_answer, file.metadata()) {
                     let size = about.len().div_ceil(BLOCK) * BLOCK;
-                    self.held().add(owner(&file.path()).unwrap_or_default(), name, size);
+                    self.held.lock().add(owner(&file.path()).unwrap_or_default(), name, size);
                 }
             }
         }
@@ -180,6 +176,6 @@ mod tests {
         assert_eq!(room.take([4; 16], name(9), 1), Some(vec![]));
         assert_eq!(room.take([5; 16], name(10), 1), Some(vec![name(1)]));
         room.forget_before(name(7));
-        assert_eq!(room.held().total, 5 * BLOCK);
+        assert_eq!(room.held.lock().total, 5 * BLOCK);
     }
 }

@@ -7,8 +7,9 @@
 
 use dialects::conversation::Conversation;
 use lru::LruCache;
+use parking_lot::Mutex;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use store::config::Dialect;
 
 /// The maximum number of conversations that are tracked.
@@ -51,7 +52,7 @@ impl Default for Accounts {
 impl Accounts {
     /// Returns the origin of a conversation's signatures, or `None` if no model has responded in it yet.
     pub(crate) fn of(&self, conversation: Conversation) -> Option<Seals> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let answered = conversation.answered?;
         known.get(&answered).cloned().or_else(|| known.get(&conversation.begun).cloned())
     }
@@ -63,10 +64,10 @@ impl Accounts {
     pub(crate) fn note(&self, conversation: Conversation, account: &Account) {
         let before = match conversation.answered {
             Some(_) => self.of(conversation),
-            None => self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&conversation.begun).cloned(),
+            None => self.0.lock().get(&conversation.begun).cloned(),
         };
         let is_mixed = before.is_some_and(|before| before.is_mixed || before.of != *account);
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         known.put(conversation.answered.unwrap_or(conversation.begun), Seals { of: account.clone(), is_mixed });
         if known.len() > MOST.get() {
             known.pop_lru();

@@ -4,8 +4,8 @@
 //! provider rejects the new key.
 
 use http::header::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::RwLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
 use store::config::{Dialect, Secret};
 
 /// The minimum interval between log messages about falling back to the previous key.
@@ -116,12 +116,12 @@ impl Credentials {
 
     /// Returns the keys that are currently in effect.
     pub fn in_force(&self) -> InForce {
-        self.in_force.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.in_force.read().clone()
     }
 
     /// Replaces the keys for future requests.
     pub fn set(&self, in_force: InForce) {
-        *self.in_force.write().unwrap_or_else(PoisonError::into_inner) = in_force;
+        *self.in_force.write() = in_force;
     }
 
     /// Returns the key to try first and the key to retry with if the provider rejects the first.

@@ -1,8 +1,9 @@
 //! Classifies and counts the failures of upstream requests to a target.
 
+use parking_lot::Mutex;
 use std::error::Error;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 /// The cause of a failure that is attributed to the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,7 +136,7 @@ impl Faults {
     pub(crate) fn note(&self, cause: Cause, said: String) {
         self.counts[cause as usize].fetch_add(1, Ordering::Relaxed);
         self.in_a_row.fetch_add(1, Ordering::Relaxed);
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(said);
+        *self.last.lock() = Some(said);
     }
 
     pub(crate) fn went_well(&self) {
@@ -159,7 +160,7 @@ impl Faults {
         if self.in_a_row.load(Ordering::Relaxed) == 0 {
             return None;
         }
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last.lock().clone()
     }
 }
 

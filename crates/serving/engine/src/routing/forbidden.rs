@@ -5,8 +5,8 @@
 //! Each node decides from its own observations. A bad key soon shows on all nodes, and a node with little traffic only
 //! forwards a few more rejections.
 
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -28,7 +28,7 @@ pub struct RefusedCallers {
 impl RefusedCallers {
     /// Records a 403 for `caller`. Returns whether the gateway's key is considered at fault.
     pub(crate) fn note(&self, caller: [u8; 16], now: Instant) -> bool {
-        let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.callers.lock();
         if callers.len() < CALLERS {
             callers.retain(|(other, at)| *other != caller && now < *at + WITHIN);
             callers.push((caller, now));
@@ -45,7 +45,7 @@ impl RefusedCallers {
     /// Resets the state after a successful request or a key change.
     pub fn clear(&self) {
         if self.count.load(Ordering::Acquire) > 0 {
-            self.callers.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            self.callers.lock().clear();
             self.count.store(0, Ordering::Release);
         }
     }

@@ -7,8 +7,8 @@ use crate::server_time::retry_after;
 use http::header::HeaderMap;
 use ledger::entry::ProviderReport;
 use ledger::model::{BucketLimit, ByRate, PoolLimits, Rate};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -81,7 +81,7 @@ impl Pace {
         if !self.is_known.load(Ordering::Acquire) {
             return None;
         }
-        let said = self.lock();
+        let said = self.said.lock();
         let limits = said.limits.iter().zip(TAKES_TOKENS).filter_map(|(left, takes_tokens)| {
             let left = left.as_ref()?;
             let units = if takes_tokens { tokens } else { 1 };
@@ -98,7 +98,7 @@ impl Pace {
 
     /// Records that the provider account is out of credit. Returns `true` if this was not already known.
     pub(crate) fn note_without_credit(&self, now: Instant) -> bool {
-        let before = self.lock().without_credit_until.replace(now + REST_MAX);
+        let before = self.said.lock().without_credit_until.replace(now + REST_MAX);
         self.is_known.store(true, Ordering::Release);
         before.is_none()
     }
@@ -106,7 +106,7 @@ impl Pace {
     /// Returns whether the account was out of credit at the last request. The state expires after a minute, so that one
     /// request can check again.
     pub fn is_without_credit(&self, now: Instant) -> bool {
-        self.is_known() && self.lock().without_credit_until.is_some_and(|until| now < until)
+        self.is_known() && self.said.lock().without_credit_until.is_some_and(|until| now < until)
     }
 
     /// Deducts a starting request of `tokens` from the remaining limits.
@@ -114,7 +114,7 @@ impl Pace {
         if !self.is_known.load(Ordering::Acquire) {
             return;
         }
-        for (left, takes_tokens) in self.lock().limits.iter_mut().zip(TAKES_TOKENS) {
+        for (left, takes_tokens) in self.said.lock().limits.iter_mut().zip(TAKES_TOKENS) {
             if let Some(left) = left {
                 left.units = left.units.saturating_sub(if takes_tokens { tokens } else { 1 });
             }
@@ -129,12 +129,12 @@ impl Pace {
         let rest = if refused { retry_after(headers, wall_us).or_else(unsaid) } else { None };
         if !names_limits && rest.is_none() {
             if self.is_known() && status < 400 {
-                self.lock().without_credit_until = None;
+                self.said.lock().without_credit_until = None;
             }
             return;
         }
         let limits = limit_headers::limits(headers, wall_us);
-        let mut said = self.lock();
+        let mut said = self.said.lock();
         for (left, SaidLimit { units, most, full_in, .. }) in
             said.limits.iter_mut().zip(limits).filter_map(|(left, said)| Some((left, said?)))
         {
@@ -153,11 +153,6 @@ impl Pace {
     /// Returns whether the upstream has ever reported a limit.
     pub(crate) fn is_known(&self) -> bool {
         self.is_known.load(Ordering::Acquire)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ReportedLimit> {
-        // Poisoning is harmless because the state consists of plain values.
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

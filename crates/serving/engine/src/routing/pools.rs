@@ -6,9 +6,10 @@
 
 use super::{Accounts, Place, Pool, ResolvedModel, Target};
 use crate::cloud::CloudIdentities;
+use parking_lot::{Mutex, RwLock};
 use reqwest::Url;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use store::config::{AddedModels, Config, HeaderPattern, Problem};
 use tokio::sync::watch;
@@ -84,7 +85,7 @@ impl Pools {
 
     /// Returns the served configuration and its sources.
     pub fn configured(&self) -> Arc<Configured> {
-        self.configured.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.configured.lock().clone()
     }
 
     /// Returns a receiver that is notified of each change.
@@ -101,7 +102,7 @@ impl Pools {
         change: impl FnOnce(&mut Config, &mut AddedModels),
         prepare: impl FnOnce(&Config, &[Arc<Pool>]),
     ) -> Arc<Configured> {
-        let _only_change = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _only_change = self.changing.lock();
         let configured = self.configured();
         let mut file = configured.file.clone();
         let mut added = configured.added.clone();
@@ -115,8 +116,8 @@ impl Pools {
         }
         table.all().for_each(|pool| dialects::tokens::warm_up(pool.tokenizer));
         prepare(&served, &table.all().cloned().collect::<Vec<_>>());
-        let mut current = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
-        *self.table.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
+        let mut current = self.configured.lock();
+        *self.table.write() = Arc::new(table);
         *current = Arc::new(Configured { file, added, served, problems });
         self.changes.send_modify(|version| *version += 1);
         current.clone()
@@ -151,8 +152,7 @@ impl Pools {
     }
 
     fn table(&self) -> Arc<Table> {
-        // Poisoning is harmless because the table is replaced as a whole.
-        self.table.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.table.read().clone()
     }
 
     /// Finds the pool of a model.

@@ -2,8 +2,8 @@
 //! only from its second occurrence.
 
 use lru::LruCache;
+use parking_lot::Mutex;
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ impl Default for PromptPrefixes {
 
 impl PromptPrefixes {
     fn was_there_at(&self, hash: u64, now: Instant) -> bool {
-        let mut beginnings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut beginnings = self.0.lock();
         let last = beginnings.put(hash, now);
         if beginnings.len() > MOST.get() {
             beginnings.pop_lru();

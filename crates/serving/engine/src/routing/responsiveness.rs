@@ -5,7 +5,8 @@
 
 use super::latency_averages::AnswerTimes;
 use super::stall_detection::Silence;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -63,7 +64,7 @@ impl Responsiveness {
     /// Records the start of an upstream request.
     pub fn begin(&self, streamed: bool, now: Instant) -> PendingAnswer {
         let kind = usize::from(streamed);
-        let mut record = self.lock();
+        let mut record = self.record.lock();
         record.reckon(self.patience, now);
         record.waiting[kind] += 1;
         PendingAnswer { at: self.clone(), kind, began: now }
@@ -71,7 +72,7 @@ impl Responsiveness {
 
     /// Returns the time for which the target has been unresponsive, or `None` if it is not known to be unresponsive.
     pub fn silence(&self, now: Instant) -> Option<Duration> {
-        let mut record = self.lock();
+        let mut record = self.record.lock();
         record.reckon(self.patience, now);
         record.silence.is_total().then_some(record.silence.lasts)
     }
@@ -80,14 +81,14 @@ impl Responsiveness {
     /// recently affected.
     pub fn silence_met(&self, now: Instant) -> Option<(Duration, u32)> {
         let lasts = self.silence(now)?;
-        let record = self.lock();
+        let record = self.record.lock();
         record.waited.filter(|at| now.saturating_duration_since(*at) < TOLD_FOR)?;
         Some((lasts, record.waiting.iter().sum()))
     }
 
     /// Acquires the exclusive right to probe an unresponsive target. Returns `None` while another request is probing.
     pub(crate) fn try_alone(&self, streamed: bool, now: Instant) -> Option<Trial> {
-        let mut record = self.lock();
+        let mut record = self.record.lock();
         if record.trial.is_some_and(|(_, until)| now < until) {
             return None;
         }
@@ -102,28 +103,23 @@ impl Responsiveness {
 
     /// Returns the timeout for a request that probes whether the target has recovered.
     pub fn trial_lasts(&self, streamed: bool) -> Duration {
-        self.lock().times[usize::from(streamed)].trial(self.patience)
+        self.record.lock().times[usize::from(streamed)].trial(self.patience)
     }
 
     /// Returns the expected wait of the next request, based on the latest responses.
     pub(crate) fn expected(&self, streamed: bool, now: Instant) -> Option<Duration> {
-        let record = self.lock();
+        let record = self.record.lock();
         record.times[usize::from(streamed)].expected(record.waiting == [0, 0], now)
     }
 
     /// Returns the long-term average wait.
     pub(crate) fn usual(&self, streamed: bool) -> Option<Duration> {
-        self.lock().times[usize::from(streamed)].usual()
+        self.record.lock().times[usize::from(streamed)].usual()
     }
 
     /// Returns the recent and long-term average waits if the recent average is much higher.
     pub fn slowness(&self) -> Option<[Duration; 2]> {
-        self.lock().times.iter().find_map(AnswerTimes::slowness)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Record> {
-        // Poisoning is harmless because the record consists of plain values.
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.lock().times.iter().find_map(AnswerTimes::slowness)
     }
 }
 
@@ -140,7 +136,7 @@ impl PendingAnswer {
     /// Records that a response has started. Its latency is recorded only if the model produced it (`is_models`),
     /// because other responses are not representative.
     pub fn answered(self, is_models: bool, now: Instant) {
-        let mut record = self.at.lock();
+        let mut record = self.at.record.lock();
         record.reckon(self.at.patience, now);
         record.silence = Silence::default();
         if is_models {
@@ -151,7 +147,7 @@ impl PendingAnswer {
 
 impl Drop for PendingAnswer {
     fn drop(&mut self) {
-        let mut record = self.at.lock();
+        let mut record = self.at.record.lock();
         record.reckon(self.at.patience, Instant::now());
         record.waiting[self.kind] -= 1;
     }
@@ -166,7 +162,7 @@ pub struct Trial {
 
 impl Drop for Trial {
     fn drop(&mut self) {
-        let mut record = self.of.lock();
+        let mut record = self.of.record.lock();
         record.trial = record.trial.filter(|(number, _)| *number != self.number);
     }
 }

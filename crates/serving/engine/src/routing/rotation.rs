@@ -1,8 +1,9 @@
 //! Smooth weighted round-robin over the targets of a pool. The order is deterministic, so the same requests go to the
 //! same targets on every run.
 
+use parking_lot::RwLock;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 /// A cycle of target indexes and the current position in it.
 #[derive(Debug)]
@@ -25,13 +26,12 @@ impl Rotation {
         let weights = self.weights.iter().enumerate().map(|(target, own)| weight(target).unwrap_or(*own));
         let changed = cycle(&weights.collect::<Vec<_>>());
         if *self.cycle() != *changed {
-            *self.cycle.write().unwrap_or_else(PoisonError::into_inner) = changed;
+            *self.cycle.write() = changed;
         }
     }
 
     fn cycle(&self) -> Arc<[u16]> {
-        // Poisoning is harmless because the cycle is replaced as a whole.
-        self.cycle.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.cycle.read().clone()
     }
 
     /// Returns the next request's position in the cycle. A request keeps its position for all attempts, so that retries

@@ -5,8 +5,8 @@
 //! thinking).
 
 use lru::LruCache;
+use parking_lot::Mutex;
 use std::num::NonZeroUsize;
-use std::sync::{Mutex, PoisonError};
 
 /// The maximum number of conversations that are remembered.
 const MOST: NonZeroUsize = NonZeroUsize::new(16_384).unwrap();
@@ -24,11 +24,11 @@ impl Default for StickyTargets {
 
 impl StickyTargets {
     pub(crate) fn of(&self, conversation: u64) -> Option<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&conversation).copied()
+        self.0.lock().get(&conversation).copied()
     }
 
     pub(crate) fn note(&self, conversation: u64, target: usize) {
-        let mut sticky_targets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sticky_targets = self.0.lock();
         sticky_targets.put(conversation, target);
         if sticky_targets.len() > MOST.get() {
             sticky_targets.pop_lru();

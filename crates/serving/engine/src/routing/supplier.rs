@@ -2,8 +2,9 @@
 //! it requires a pass instead of an API key.
 
 use market_protocol::money;
+use parking_lot::{Mutex, RwLock};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 use store::prices::Price;
 
@@ -83,7 +84,7 @@ impl Supplier {
     }
 
     pub(crate) fn pass(&self) -> Arc<HeldPass> {
-        self.pass.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.pass.read().clone()
     }
 
     /// Returns whether the pass should be renewed early. Other nodes spend from the same pass, so this node uses only a
@@ -94,12 +95,12 @@ impl Supplier {
 
     pub(crate) fn renew(&self, pass: HeldPass) {
         self.spent.store(0, Ordering::Relaxed);
-        *self.pass.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(pass);
+        *self.pass.write() = Arc::new(pass);
     }
 
     /// Records a request's time to first byte, or a failure if `answered_after` is `None`.
     pub(crate) fn note_call(&self, answered_after: Option<Duration>) {
-        let mut calls = self.calls();
+        let mut calls = self.calls.lock();
         match answered_after {
             Some(time) => {
                 calls.answered += 1;
@@ -113,12 +114,7 @@ impl Supplier {
 
     /// Returns and resets the request statistics.
     pub(crate) fn take_calls(&self) -> SupplierCalls {
-        std::mem::take(&mut *self.calls())
-    }
-
-    fn calls(&self) -> MutexGuard<'_, SupplierCalls> {
-        // Poisoning is harmless because the counts are valid after each step.
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+        std::mem::take(&mut *self.calls.lock())
     }
 
     /// Returns the supplier's token prices, including the marketplace commission.

@@ -6,11 +6,12 @@
 use super::findings::Findings;
 use firewall::rules::Mode;
 use jobs::{Job, Jobs, Schedule};
+use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Opts, Registry};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::db::sql::{Query, Row, sql, sql_of};
 use store::db::{Change, Database};
@@ -78,7 +79,7 @@ impl Counts {
     /// request.
     fn add(&self, findings: &Findings, mut is_first: impl FnMut(&Arc<str>, Mode) -> bool) {
         let hour = base::clock::wall_us() / HOUR_US;
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         for (rule, mode, count) in findings.iter() {
             self.found.with_label_values(&[&**rule, mode.as_str()]).inc_by(count.into());
             let [requests, found] = waiting.counts.entry((hour, rule.clone(), mode.as_str())).or_default();
@@ -90,11 +91,7 @@ impl Counts {
     /// Records that a rule blocked a team's request or its response. The event is later sent to the webhook.
     pub fn refused(&self, rule: &Arc<str>, team: Option<[u8; 16]>) {
         self.blocked.with_label_values(&[&**rule]).inc();
-        *self.waiting().refusals.entry((rule.clone(), team)).or_default() += 1;
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Batch> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.waiting.lock().refusals.entry((rule.clone(), team)).or_default() += 1;
     }
 }
 
@@ -115,7 +112,7 @@ impl AnswerCounts {
     /// Records the matches in a chunk of the response or in the whole response.
     pub(crate) fn note(&self, findings: &Findings) {
         if !findings.is_empty() {
-            let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.known.lock();
             self.counts.add(findings, |rule, mode| known.insert((rule.clone(), mode)));
         }
     }
@@ -160,7 +157,7 @@ impl CountShipper {
     async fn ship(&mut self) -> Result<(), sqlx::Error> {
         loop {
             if self.batch.is_none() {
-                let next = take(&mut *self.counts.waiting());
+                let next = take(&mut *self.counts.waiting.lock());
                 if next == Batch::default() {
                     return Ok(());
                 }
@@ -312,7 +309,7 @@ mod tests {
         for _ in 0..3 {
             answer.note(&findings(&[("email", Mode::Redact), ("card", Mode::Monitor), ("card", Mode::Monitor)]));
         }
-        let waiting = counts.waiting();
+        let waiting = counts.waiting.lock();
         let counted: Vec<_> = waiting.counts.iter().map(|((_, rule, _), count)| (&**rule, *count)).collect();
         assert_eq!(counted, [("card", [1, 6]), ("email", [1, 4])]);
     }
@@ -323,7 +320,7 @@ mod tests {
         let database = Database::open(&format!("sqlite:{}", dir.path().join("i.db").display())).await.unwrap();
         let mut node = CountShipper::new(counts().0, database.clone(), [1; 16]);
         node.counts.note(&findings(&[("email", Mode::Enforce)]));
-        let batch = node.counts.waiting().clone();
+        let batch = node.counts.waiting.lock().clone();
         node.ship().await.unwrap();
         // Simulate a connection that broke before the acknowledgment arrived.
         node.batch = Some(batch);

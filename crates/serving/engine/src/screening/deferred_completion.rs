@@ -4,8 +4,9 @@
 //! The upstream response has already ended by then.
 
 use super::findings::Findings;
+use parking_lot::Mutex;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// A callback that completes an attempt. It receives the matches that external guardrails found in the response.
 type End = Box<dyn FnOnce(Findings) + Send>;
@@ -25,12 +26,12 @@ impl LateEnd {
     /// Registers the completion callback. Call this when the upstream has ended and the last chunk is on its way
     /// to the guardrails.
     pub fn is_due(&self, end: impl FnOnce(Findings) + Send + 'static) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(end));
+        *self.0.lock() = Some(Box::new(end));
     }
 
     /// Completes the attempt if a callback is registered.
     pub(super) fn end(&self, found: &mut Findings) {
-        let end = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let end = self.0.lock().take();
         if let Some(end) = end {
             end(std::mem::take(found));
         }

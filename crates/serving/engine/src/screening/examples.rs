@@ -2,9 +2,10 @@
 //! in this node's memory.
 
 use lru::LruCache;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 /// The maximum number of examples per rule and API key.
 pub const EACH: usize = 5;
@@ -40,7 +41,7 @@ impl Default for Examples {
 
 impl Examples {
     pub(super) fn note(&self, example: Example) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let own = all.get_or_insert_mut((example.rule.clone(), example.key), Vec::new);
         // A conversation repeats the same match on every turn, so remove duplicates.
         own.retain(|other| other.text != example.text);
@@ -50,6 +51,6 @@ impl Examples {
 
     /// Returns all examples.
     pub fn all(&self) -> Vec<Example> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().flat_map(|(_, own)| own).cloned().collect()
+        self.0.lock().iter().flat_map(|(_, own)| own).cloned().collect()
     }
 }

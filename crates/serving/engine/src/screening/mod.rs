@@ -27,9 +27,10 @@ pub use streams::AnswerStream;
 
 use firewall::rules::{BadRule, RuleSet};
 use firewall::scan::Scanner;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 /// The guardrail rules in the form that nodes exchange. `Debug` does not show the secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,11 +100,11 @@ impl Firewall {
 
     /// Returns the rules that are currently in effect.
     pub fn now(&self) -> Arc<InForce> {
-        self.in_force.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.in_force.read().clone()
     }
 
     fn replace(&self, in_force: InForce) {
-        *self.in_force.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(in_force);
+        *self.in_force.write() = Arc::new(in_force);
     }
 }
 

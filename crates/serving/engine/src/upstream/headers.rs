@@ -3,8 +3,9 @@
 use crate::routing::Target;
 use dialects::Family;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
 use std::collections::HashSet;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 use store::config::HeaderPattern;
 
 /// The maximum number of withheld header names that are remembered.
@@ -20,7 +21,7 @@ pub struct HeldBack(Mutex<HashSet<HeaderName>>);
 impl HeldBack {
     /// Logs each withheld header name once, with the setting that would forward it.
     fn note(&self, names: &[&HeaderName]) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let room = NAMES_MAX.saturating_sub(known.len());
         let new: Vec<&str> = names.iter().filter(|name| !known.contains(**name)).map(|name| name.as_str()).collect();
         if new.is_empty() || room == 0 {

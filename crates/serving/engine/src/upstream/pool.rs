@@ -24,11 +24,12 @@ use http::{HeaderValue, Request};
 use ipnet::IpNet;
 use jobs::{Job, Jobs, Reporter};
 use origin::{Origin, Transport};
+use parking_lot::RwLock;
 use reqwest::Url;
 use rustls::ClientConfig;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use store::config;
 
@@ -77,7 +78,7 @@ impl ConnectionPool {
 
     /// Returns a connection to the origin of `url` if one is free right now.
     pub(super) fn try_checkout(&self, url: &Url, trust: Trust) -> Option<Connection> {
-        let origins = self.origins[trust as usize].read().unwrap_or_else(PoisonError::into_inner);
+        let origins = self.origins[trust as usize].read();
         origins.get(origin_of(url))?.try_checkout()
     }
 
@@ -91,7 +92,7 @@ impl ConnectionPool {
 
     /// Returns whether the origin of `url` has an idle or shared connection.
     pub(super) fn is_warm(&self, url: &Url, trust: Trust) -> bool {
-        let origins = self.origins[trust as usize].read().unwrap_or_else(PoisonError::into_inner);
+        let origins = self.origins[trust as usize].read();
         origins.get(origin_of(url)).is_some_and(|origin| origin.is_warm())
     }
 
@@ -104,7 +105,7 @@ impl ConnectionPool {
     }
 
     fn origin(&self, url: &Url, trust: Trust) -> Result<Arc<Origin>, CallFailure> {
-        let mut origins = self.origins[trust as usize].write().unwrap_or_else(PoisonError::into_inner);
+        let mut origins = self.origins[trust as usize].write();
         if let Some(origin) = origins.get(origin_of(url)) {
             return Ok(origin.clone());
         }
@@ -136,7 +137,7 @@ async fn sweep(origins: &Weak<Origins>, origin: &Arc<Origin>, reporter: &Reporte
         if !is_unused {
             continue;
         }
-        let mut origins = origins[endpoint.trust as usize].write().unwrap_or_else(PoisonError::into_inner);
+        let mut origins = origins[endpoint.trust as usize].write();
         // Only the map and this task refer to the origin, and the lock prevents any new reference.
         if Arc::strong_count(origin) == 2 && origin.close_expired() {
             origins.remove(&endpoint.origin);

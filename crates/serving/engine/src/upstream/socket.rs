@@ -8,8 +8,9 @@ use crate::routing::{CallFailure, Cause, Place, Target};
 use crate::send_gate::Gate;
 use http::header::{CONNECTION, CONTENT_TYPE, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use parking_lot::Mutex;
 use reqwest::Url;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::time::Instant;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::client::generate_key;
@@ -25,7 +26,7 @@ struct Opened(Arc<Mutex<Option<ProviderSocket>>>);
 
 /// Takes the WebSocket out of a response that opened one.
 pub fn take_socket(answer: &Answer) -> Option<ProviderSocket> {
-    answer.extensions().get::<Opened>()?.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    answer.extensions().get::<Opened>()?.0.lock().take()
 }
 
 impl Client {

@@ -1,8 +1,9 @@
 //! A circuit breaker for external guardrails. After several consecutive failures, a service is skipped for a while and
 //! then probed by one request.
 
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The number of consecutive failures that opens the circuit breaker.
 const FAILURES_MAX: u32 = 5;
@@ -26,12 +27,6 @@ struct State {
     has_refused: bool,
 }
 
-impl Health {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// A permit to call a service once. Dropping it without an outcome does not affect the service's health.
 #[derive(Debug)]
 pub(super) struct Turn {
@@ -42,7 +37,7 @@ pub(super) struct Turn {
 impl Turn {
     /// Acquires a permit. Returns `None` while the circuit breaker is open.
     pub(super) fn take(health: &Arc<Health>, now_us: u64) -> Option<Self> {
-        let mut state = health.state();
+        let mut state = health.state.lock();
         let is_trial = state.failures >= FAILURES_MAX;
         if is_trial && (state.is_tried || now_us < state.rests_until_us) {
             return None;
@@ -54,7 +49,7 @@ impl Turn {
     /// Records the outcome. Returns `true` if it is worth logging: the first failure, the failure that opens the
     /// circuit breaker, or the first success after failures.
     pub(super) fn end(self, is_ok: bool, now_us: u64) -> bool {
-        let mut state = self.health.state();
+        let mut state = self.health.state.lock();
         if is_ok {
             state.has_refused = false;
             return std::mem::take(&mut state.failures) > 0;
@@ -67,14 +62,14 @@ impl Turn {
     /// Records that the service rejected these particular texts, which does not affect its health. Returns `true` for
     /// the first such rejection since the last verdict.
     pub(super) fn refuse(self) -> bool {
-        !std::mem::replace(&mut self.health.state().has_refused, true)
+        !std::mem::replace(&mut self.health.state.lock().has_refused, true)
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
         if self.is_trial {
-            self.health.state().is_tried = false;
+            self.health.state.lock().is_tried = false;
         }
     }
 }

@@ -22,13 +22,14 @@ use crate::upstream::Client;
 use base::clock::boot_us;
 use firewall::rules::{Finds, Service};
 use health::{Health, Turn};
+use parking_lot::Mutex;
 use reqwest::{Method, Url};
 use service_client::Line;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use store::config::{Auth, CloudVariables};
 use store::identity::Caller;
@@ -247,7 +248,7 @@ impl Services {
         };
         let hashes: Vec<[u8; 32]> = texts.iter().map(hash).collect();
         let mut verdicts = {
-            let mut kept = self.kept();
+            let mut kept = self.kept.lock();
             let now_us = boot_us();
             let known = |(one, hash): (&Text<'_>, _)| {
                 if one.text.is_empty() { Some(Verdict::Clean) } else { kept.get(hash, now_us) }
@@ -260,7 +261,7 @@ impl Services {
             let said = self.call(filter, &asked, source).await?;
             // If several texts were blocked together, the offending text is unknown, so no verdict can be cached.
             let is_known = open.len() == 1 || !said.contains(&Verdict::Blocked);
-            let mut kept = self.kept();
+            let mut kept = self.kept.lock();
             let now_us = boot_us();
             for (&at, verdict) in open.iter().zip(said) {
                 if is_known && !matches!(verdict, Verdict::InPart(_)) {
@@ -329,22 +330,18 @@ impl Services {
             Filter::Bedrock(service) if service.key.is_empty() => (Auth::Aws, service.region()),
             _ => return None,
         };
-        let mut known = self.identities.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.identities.lock();
         let new = || self.client.identity_of_machine(auth, within, &self.variables);
         Some(known.entry(within.to_owned()).or_insert_with(new).clone())
     }
 
     fn health_of(&self, service: &Service) -> Arc<Health> {
         let settings = serde_json::json!(service).to_string();
-        let mut known = self.health.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.health.lock();
         if known.len() >= SERVICES_MAX && !known.contains_key(&settings) {
             // Discard the entries that earlier versions of the rules left behind.
             known.clear();
         }
         known.entry(settings).or_default().clone()
-    }
-
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

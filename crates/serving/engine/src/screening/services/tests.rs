@@ -52,7 +52,7 @@ impl Server {
 
     /// Returns the requests received since the last call.
     fn asked(&self) -> Vec<Asked> {
-        std::mem::take(&mut *self.asked.lock().unwrap())
+        std::mem::take(&mut *self.asked.lock())
     }
 }
 
@@ -67,7 +67,7 @@ async fn note(
     let question = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
     let query = uri.query().unwrap_or_default().to_owned();
     let asked = Asked { path: uri.path().to_owned(), query, headers, key, connection: from.port(), question };
-    all.lock().unwrap().push(asked.clone());
+    all.lock().push(asked.clone());
     if asked.question.to_string().contains("hang") {
         std::future::pending::<()>().await;
     }

@@ -6,9 +6,10 @@ use super::http1::Http1;
 use super::http2::Http2;
 use crate::cores;
 use crate::routing::CallFailure;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -71,7 +72,7 @@ impl Origin {
 
     /// Returns a connection if one is free.
     pub(super) fn try_checkout(self: &Arc<Self>) -> Option<Connection> {
-        let transport = self.lock().take_free(self.idle_timeout)?;
+        let transport = self.state.lock().take_free(self.idle_timeout)?;
         Some(Connection { origin: self.clone(), transport: Some(transport) })
     }
 
@@ -79,7 +80,7 @@ impl Origin {
     pub(super) async fn checkout(self: Arc<Self>) -> Result<Connection, CallFailure> {
         let (waiter, connection) = oneshot::channel();
         {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.waiters.push_back(waiter);
             self.serve_waiters(state);
         }
@@ -89,7 +90,7 @@ impl Origin {
     /// Returns whether the pool has an idle or shared connection. A connection that the server has just closed may
     /// still be counted.
     pub(super) fn is_warm(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         !state.multiplexed.is_empty() || state.idle.iter().any(|idle| !idle.is_empty())
     }
 
@@ -98,7 +99,7 @@ impl Origin {
     pub(super) async fn warm_up(self: Arc<Self>) {
         let attempt_ended = self.attempt_ended.notified();
         let is_first = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let is_first = state.connecting == 0;
             state.connecting += usize::from(is_first);
             is_first
@@ -116,13 +117,13 @@ impl Origin {
                 if !connection.is_ready() {
                     return;
                 }
-                let mut state = self.lock();
+                let mut state = self.state.lock();
                 state.keep_idle(connection);
                 state
             }
             Transport::Http2(connection) => {
                 connection.release_stream();
-                self.lock()
+                self.state.lock()
             }
         };
         self.serve_waiters(state);
@@ -130,7 +131,7 @@ impl Origin {
 
     /// Closes idle connections that expired or that the server closed. Returns whether none are left.
     pub(super) fn close_expired(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         for idle in &mut state.idle {
             idle.retain_mut(|connection| connection.idle_time() < self.idle_timeout && connection.is_ready());
         }
@@ -170,7 +171,7 @@ impl Origin {
             true => Ok(transport),
             false => Err(io::Error::other("the server closed the new connection")),
         });
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.connecting -= 1;
         match opened {
             Ok(Transport::Http1(connection)) => {
@@ -185,11 +186,6 @@ impl Origin {
         }
         self.serve_waiters(state);
         self.attempt_ended.notify_waiters();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // The lists stay consistent if a thread panics while it holds the lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
