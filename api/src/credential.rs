@@ -87,9 +87,5 @@ pub(crate) fn presented(headers: &HeaderMap) -> Option<&str> {
 /// Returns the API key from the query string, where Gemini clients may put it.
 fn in_query(uri: &Uri) -> Option<&str> {
     let is_geminis = ["/v1beta/models", "/v1/models"].iter().any(|start| uri.path().starts_with(start));
-    uri.query()
-        .filter(|_| is_geminis)?
-        .split('&')
-        .find_map(|pair| pair.strip_prefix("key="))
-        .filter(|key| !key.is_empty())
+    base::query::get_raw(uri.query().filter(|_| is_geminis)?, "key").filter(|key| !key.is_empty())
 }

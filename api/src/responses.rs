@@ -309,7 +309,7 @@ fn page(uri: &Uri, mut all: Vec<String>) -> Result<Response<Body>, Error> {
 }
 
 fn value_of<'a>(uri: &'a Uri, name: &str) -> Option<&'a str> {
-    uri.query()?.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+    base::query::get_raw(uri.query()?, name)
 }
 
 fn json_text(text: String) -> Response<Body> {

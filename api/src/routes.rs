@@ -181,7 +181,7 @@ async fn gemini(State(app): Shared, id: Result<Path<String>, PathRejection>, req
     let named =
         id.ok().and_then(|Path(id)| Some((id.rsplit_once(':')?.0.to_owned(), id.rsplit_once(':')?.1.to_owned())));
     let Some((model, verb)) = named else { return unknown(State(app), request).await };
-    let is_sse = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "alt=sse"));
+    let is_sse = base::query::raw_pairs(request.uri().query().unwrap_or_default()).any(|pair| pair == ("alt", "sse"));
     let route = |wire| Route { model: Some(model.clone()), ..Route::of(wire) };
     match verb.as_str() {
         "generateContent" => infer(app, route(Wire::Gemini), Box::new(request)).await,

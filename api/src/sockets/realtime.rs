@@ -49,8 +49,8 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 /// Opens a realtime session. If the request is rejected, the handshake fails with the rejection's status.
 pub(crate) async fn open(app: Arc<App>, request: Request<Body>) -> Response<Body> {
     let context = inference::context(&app, &request, Family::Openai);
-    let named = request.uri().query().unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("model="));
-    let model = percent_encoding::percent_decode_str(named.unwrap_or_default()).decode_utf8_lossy().into_owned();
+    let query = request.uri().query().unwrap_or_default();
+    let model = base::query::get_with_literal_plus(query, "model").unwrap_or_default();
     let handshake = match Handshake::of(app.clone(), request) {
         Ok(handshake) => handshake,
         Err(error) => return response_headers::finish(&app, &context, Err(error)),

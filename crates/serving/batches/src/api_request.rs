@@ -40,7 +40,7 @@ impl Asked {
 
     /// Returns the value of a query parameter, unless it is missing or empty.
     pub(crate) fn parameter(&self, name: &str) -> Option<&str> {
-        let mut pairs = self.head.uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
+        let mut pairs = base::query::raw_pairs(self.head.uri.query()?);
         pairs.find(|(known, value)| *known == name && !value.is_empty()).map(|(_, value)| value)
     }
 

@@ -12,6 +12,7 @@ pub use tee_body::CopiedBody;
 
 use crate::error::Error;
 use axum::body::Body;
+use base::atomic_file::{AtomicFile, Durability};
 use base::clock;
 use disk_space::{DiskSpace, Name, Owner};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
@@ -363,9 +364,7 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
-    let half = path.with_extension("tmp");
-    std::fs::write(&half, bytes)?;
-    std::fs::rename(half, path)
+    AtomicFile::new(path, Durability::Unsynced).write(bytes)
 }
 
 /// The result of claiming an idempotency key.

@@ -1,10 +1,11 @@
 //! Stores pieces on this node's disk. Each file has a directory that only its owner can read.
 
 use super::Listing;
+use base::atomic_file::{AtomicFile, Durability};
 use bytes::Bytes;
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use store::batches::Id;
 use store::identity::parse_id;
@@ -20,12 +21,8 @@ impl Disk {
         blocking(move || {
             let is_new = !folder.exists();
             DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-            let temporary = folder.join(format!("{number}.tmp"));
-            let mut written =
-                OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-            written.write_all(&packed)?;
-            written.sync_all()?;
-            fs::rename(temporary, folder.join(number.to_string()))?;
+            AtomicFile::new(&folder.join(number.to_string()), Durability::SyncFile).mode(0o600).write(&packed)?;
+            // A new directory survives a power loss only if its parents are synced too.
             let changed =
                 if is_new { folder.ancestors().take_while(|above| above.starts_with(&root)).count() + 1 } else { 1 };
             let mut folders = folder.ancestors().take(changed).filter(|folder| !folder.as_os_str().is_empty());

@@ -2,6 +2,7 @@
 //! acknowledges it.
 
 use super::client::Service;
+use base::atomic_file::{AtomicFile, Durability};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -50,10 +51,8 @@ impl Inner {
         loop {
             let next = self.queue.lock().front().map(|row| (self.folder.join(&row.file_name), row.contents.clone()));
             let Some((path, row)) = next else { return Ok(()) };
-            let half = path.with_extension("tmp");
             std::fs::create_dir_all(&self.folder)?;
-            std::fs::write(&half, row)?;
-            std::fs::rename(half, path)?;
+            AtomicFile::new(&path, Durability::Unsynced).write(row)?;
             self.is_waiting.store(true, Ordering::Release);
             if let Some(row) = self.queue.lock().pop_front() {
                 let _ = row.written.send(());
