@@ -4,7 +4,7 @@
 //! key has a limit, so each request adds a Reserve and a Settle to the log of all three nodes. The target in
 //! docs/operations/sizing.md (Sizing) is 50,000 such pairs per second.
 
-#![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a bench prints, and stops where it cannot go on")]
+#![expect(clippy::print_stdout, clippy::unwrap_used, reason = "a benchmark prints its results and panics on errors")]
 
 use base::clock::boot_us;
 use engine::admission::{Admission, Ask, Options, Seed};

@@ -70,7 +70,7 @@ pub(crate) fn now() -> u64 {
 }
 
 /// Logs a database error, and converts it to the error that clients receive.
-#[expect(clippy::needless_pass_by_value, reason = "stands in map_err")]
+#[expect(clippy::needless_pass_by_value, reason = "passed to map_err")]
 pub(crate) fn database_fails(cause: sqlx::Error) -> Error {
     tracing::warn!(%cause, "files and batches are unavailable");
     Error::BatchesUnavailable { why: "the database is not responding" }

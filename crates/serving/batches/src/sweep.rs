@@ -22,10 +22,10 @@ pub(crate) fn start(shared: &Arc<Shared>) {
 }
 
 async fn run(shared: &Shared, reporter: &Reporter) {
-    // `before` has the peers that responded in the previous round. `mended` has the peers among which every piece has a
-    // second copy.
+    // `before` has the peers that responded in the previous round. `repaired` has the peers among which every chunk has
+    // a second copy.
     let mut before = BTreeSet::new();
-    let mut mended = BTreeSet::new();
+    let mut repaired = BTreeSet::new();
     for round in 0_u64.. {
         let is_thorough = round % THOROUGH == 0;
         let mut is_purged = false;
@@ -37,12 +37,12 @@ async fn run(shared: &Shared, reporter: &Reporter) {
         if is_purged && !shared.pieces.files_here().await.is_empty() {
             let present = shared.pieces.present().await;
             // Wait until the set of peers is stable, because a node that only restarts is back by the next round.
-            let is_due = present == before && !present.is_empty() && (present != mended || is_thorough);
+            let is_due = present == before && !present.is_empty() && (present != repaired || is_thorough);
             if is_due && drop_purged(shared).await.is_ok() && shared.pieces.mend().await {
-                mended.clone_from(&present);
+                repaired.clone_from(&present);
             }
             if present != before {
-                mended.clear();
+                repaired.clear();
             }
             before = present;
         }

@@ -121,7 +121,7 @@ mod tests {
         answers(&mut times, &mut now, (4, 9_000, 1));
         let expected = |is_idle| times.expected(is_idle, now).unwrap();
         assert!(expected(false) > Duration::from_secs(6), "{times:?}");
-        assert!(expected(true) < Duration::from_secs(1), "nobody stands in line there now: {times:?}");
+        assert!(expected(true) < Duration::from_secs(1), "no requests are queued there now: {times:?}");
         assert_eq!(times.expected(false, now + Duration::from_secs(21)), None);
     }
 

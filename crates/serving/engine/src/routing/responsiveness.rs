@@ -200,6 +200,6 @@ mod tests {
         assert_eq!(target.silence(at(80)), None);
 
         let _waiting: Vec<_> = (0..90).map(|_| target.begin(true, at(80))).collect();
-        assert_eq!(target.silence(at(900)), None, "this process stood still");
+        assert_eq!(target.silence(at(900)), None, "this process was paused");
     }
 }

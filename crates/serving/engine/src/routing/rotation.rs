@@ -88,7 +88,7 @@ mod tests {
         rotation.set(|target| (target == 1).then_some(3));
         assert_eq!(order(0), [1, 0, 1, 1]);
         rotation.set(|_| None);
-        assert_eq!(order(3), [1, 0], "a request goes on that has begun with another cycle");
+        assert_eq!(order(3), [1, 0], "a request that started with another cycle continues");
     }
 
     #[test]
