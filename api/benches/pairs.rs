@@ -8,6 +8,7 @@
 
 use base::clock::boot_us;
 use engine::admission::{Admission, Ask, Options, Seed};
+use gateway_config::{Config, DegradedMode};
 use ledger::holder::Request;
 use ledger::model::{
     BucketLimit, NodeId, PoolId, PoolLimits, Priority, Rate, Scope, ScopeKind, Spend, TenantLimits, Tenants,
@@ -19,7 +20,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use store::config::{Config, DegradedMode};
 use store::usage::{Journal, JournalOptions};
 
 /// The same allocator that `gatewayd` uses.

@@ -4,7 +4,7 @@ use crate::tool_costs::{ToolCosts, kind_of};
 use dialects::chat::{BilledAs, Usage};
 use engine::price_lookup::secondary_list_price;
 use engine::routing::Target;
-use store::prices::{Charge, Price, Prices, Terms};
+use gateway_config::prices::{Charge, Price, Prices, Terms};
 use store::usage::Billed;
 
 /// The prices that apply to one call.

@@ -4,9 +4,9 @@
 //! a page without a key can read nothing.
 
 use axum::body::Body;
+use gateway_config::Http;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, Response};
-use store::config::Http;
 
 /// The path prefixes of client routes. Operator routes do not allow cross-origin requests.
 const FOR_PAGES: [&str; 7] = ["/v1", "/anthropic", "/chat/", "/responses", "/embeddings", "/messages", "/models"];

@@ -17,10 +17,10 @@ use engine::admission::{LimitOwner, Refusal};
 use engine::app::App;
 use engine::error::Error;
 use engine::routing::{ResolvedModel, full_price, typical_output};
+use gateway_config::prices::{Price, Terms};
 use ledger::model::{Dimension, QuotaKind, Spend, TenantLimits, Tenants};
 use std::sync::Arc;
 use store::identity::Caller;
-use store::prices::{Price, Terms};
 use surcharges::TokenOptions;
 
 /// The highest numeric output cap that a voice response accepts. It corresponds to over three minutes of audio. Source:

@@ -5,11 +5,11 @@ use axum::body::Body;
 use engine::app::App;
 use engine::limit_status::{Health, mode_name};
 use engine::metrics::{findings, replicas, targets};
+use gateway_config::KeyMode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 use ledger::model::DegradedMode;
 use serde_json::json;
-use store::config::KeyMode;
 
 /// Reports that the process is running.
 pub(crate) fn live() -> Response<Body> {

@@ -4,9 +4,9 @@
 use dialects::chat::{Units, Usage};
 use engine::price_lookup::{list_price, own_price, target_price};
 use engine::routing::{ResolvedModel, Target};
+use gateway_config::Dialect;
+use gateway_config::prices::{Price, Prices};
 use std::sync::Arc;
-use store::config::Dialect;
-use store::prices::{Price, Prices};
 
 /// The price at each of a pool's targets when a request arrived. The list is empty if all targets use the model's
 /// price.

@@ -7,9 +7,9 @@ mod sockets;
 
 use engine::routing::Pools;
 use fixture::{Gateway, chat};
+use gateway_config::{Config, Pool};
 use serde_json::{Value, json};
 use std::time::Duration;
-use store::config::{Config, Pool};
 
 #[tokio::test]
 async fn a_non_streaming_response_has_the_gateway_headers() {

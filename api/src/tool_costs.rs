@@ -7,7 +7,7 @@ use dialects::provider_tools::{ProviderTool, ToolCap};
 use engine::app::App;
 use engine::price_lookup::{own_secondary_price, secondary_list_price};
 use engine::routing::Pool;
-use store::prices::{Price, Terms};
+use gateway_config::prices::{Price, Terms};
 
 /// The input tokens that are reserved for the result of each call.
 const RESULT_TOKENS: u64 = 10_000;

@@ -8,7 +8,9 @@ use crate::tidy::{files, is_test};
 use exceptions::{BLOCKING, DETACHED};
 use std::collections::{BTreeMap, BTreeSet};
 
-const SERVERS: [&str; 10] = [
+const SERVERS: [&str; 12] = [
+    "crates/platform/config/src/",
+    "crates/platform/config-loader/src/",
     "api/src/",
     "crates/serving/batches/src/",
     "crates/admin/console/src/",
@@ -24,7 +26,8 @@ const SERVERS: [&str; 10] = [
 const SPAWNS: [&str; 4] = [".spawn(", "::spawn(", ".spawn_on(", "spawn_local("];
 
 /// Calls that wait for a disk, a child process, a name server or another thread.
-const BLOCKING_CALLS: [&str; 28] = [
+const BLOCKING_CALLS: [&str; 29] = [
+    "AtomicFile::new(",
     " fs::",
     "(fs::",
     "std::fs::",

@@ -10,41 +10,18 @@ const TOP_LEVEL_FOLDERS_MAX: usize = 12;
 const FUNCTION_LINES_MAX: usize = 70;
 
 /// Functions that may exceed [`FUNCTION_LINES_MAX`], grouped by reason.
-const LONG_FUNCTIONS: &[(&str, &[&str])] = &[
-    (
-        "A flat table or `match` with one entry for each case.",
-        &[
-            "crates/admin/admin/src/routes/cluster_routes.rs: routes",
-            "crates/admin/admin/src/routes/route_table.rs: routes",
-            "crates/serving/engine/src/envelope.rs: shape",
-            "crates/serving/engine/src/metrics.rs: new",
-            "node/src/bin/gateway/main.rs: run",
-            "proto/src/op.rs: from",
-            "proto/src/op.rs: try_from",
-        ],
-    ),
-    (
-        "Predates this check, and still needs to be split. Do not add to this group.",
-        &[
-            "api/src/cost_estimate.rs: estimate_cost",
-            "api/src/pipeline/call.rs: call",
-            "api/src/pipeline/call.rs: send",
-            "api/src/pipeline/read.rs: read",
-            "api/src/settlement.rs: settle",
-            "crates/admin/admin/src/reports/reconcile.rs: of_class",
-            "crates/admin/admin/src/routes/owners/sync.rs: owners",
-            "crates/platform/store/src/config/check.rs: config",
-            "crates/platform/store/src/config/cloud_check.rs: problems",
-            "crates/platform/store/src/usage/imported_usage.rs: set_days_elsewhere",
-            "jepsen/src/checker/usage.rs: check",
-            "node/src/bin/gateway/import/tenants.rs: read_users",
-            "node/src/bin/gateway/import/tenants.rs: read_keys",
-            "node/src/bin/gateway/usage.rs: run",
-            "node/src/compose.rs: open",
-            "raft/src/group.rs: start",
-        ],
-    ),
-];
+const LONG_FUNCTIONS: &[(&str, &[&str])] = &[(
+    "A flat table or `match` with one entry for each case.",
+    &[
+        "crates/admin/admin/src/routes/cluster_routes.rs: routes",
+        "crates/admin/admin/src/routes/route_table.rs: routes",
+        "crates/serving/engine/src/envelope.rs: shape",
+        "crates/serving/engine/src/metrics.rs: new",
+        "crates/admin/cli/src/lib.rs: run",
+        "proto/src/op.rs: from",
+        "proto/src/op.rs: try_from",
+    ],
+)];
 
 /// Returns the path and text of each handwritten Rust file.
 fn sources() -> Vec<(String, String)> {

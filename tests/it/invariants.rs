@@ -28,6 +28,9 @@ fn the_environment_is_read_only_where_documented() {
             "crates/serving/engine/",
             "crates/core/ledger/",
             "node/",
+            "crates/platform/config/src/",
+            "crates/platform/config-loader/src/",
+            "crates/admin/cli/src/",
             "crates/admin/admin/",
             "proto/",
             "crates/platform/store/",
@@ -35,12 +38,12 @@ fn the_environment_is_read_only_where_documented() {
         |line| line.contains("env::var"),
     );
     let known = [
-        "crates/platform/store/src/config/secret.rs",
+        "crates/platform/config/src/secret.rs",
         "crates/serving/engine/src/upstream/proxy.rs",
         // Compiled only in tests.
-        "node/src/bin/gateway/docs.rs",
-        "node/src/bin/gateway/import/source.rs",
-        "node/src/daemon.rs",
+        "crates/admin/cli/src/docs.rs",
+        "crates/admin/cli/src/import/source.rs",
+        "crates/platform/config-loader/src/file_args.rs",
         "node/src/daemon/dev.rs",
         "node/src/daemon/log.rs",
         "node/src/daemon/migrate.rs",

@@ -4,10 +4,10 @@ use crate::command::{done, gateway, said};
 use crate::console::signed_in;
 use crate::rig::{app, client_with, sized, until, usage_rows};
 use calamine::{Reader, Xlsx};
+use gateway_config::calendar::Calendar;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use store::calendar::Calendar;
 use support::{GatewayClient, Reply, Script, TestApp};
 
 const FIELDS: [&str; 8] =

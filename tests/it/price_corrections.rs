@@ -4,8 +4,8 @@
 use crate::command::{done, gateway, said};
 use crate::rig::{app, client_with, prompt_tokens, sized, until, usage_rows};
 use crate::stores::Stores;
+use gateway_config::calendar::Calendar;
 use serde_json::{Value, json};
-use store::calendar::Calendar;
 use store::usage::Month;
 use support::{Hook, Reply};
 

@@ -10,10 +10,10 @@ use engine::app::App;
 use engine::error::Error;
 use engine::price_lookup::{own_secondary_price, secondary_list_price};
 use engine::routing::ResolvedModel;
+use gateway_config::prices::{Price, Terms};
 use ledger::model::{QuotaKind, QuotaUnit, Spend, TenantLimits};
 use std::sync::Arc;
 use store::identity::Caller;
-use store::prices::{Price, Terms};
 
 /// The size and price of a call to an endpoint type, as known before the call is made.
 #[derive(Debug)]

@@ -18,10 +18,10 @@ use engine::app::App;
 use engine::error::{Error, short};
 use engine::off_reactor::{pass_off_reactor, words_off_reactor};
 use engine::routing::{Pool, ResolvedModel, typical_output};
+use gateway_config::prices::Price;
 use ledger::model::{QuotaKind, QuotaUnit, QuotaWindow, TenantLimits};
 use std::sync::Arc;
 use store::identity::Caller;
-use store::prices::Price;
 
 /// The assumed maximum output of a model whose real maximum is unknown, in tokens.
 const UNKNOWN_OUTPUT_MAX: u64 = 32_768;

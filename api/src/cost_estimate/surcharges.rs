@@ -5,8 +5,8 @@ use dialects::Wire;
 use dialects::chat::{BilledAs, MediaTokens, Modality, Usage};
 use dialects::provider_tools::{self, ProviderTool};
 use dialects::request_outline::RequestOutline;
+use gateway_config::prices::{Price, Terms};
 use memchr::memmem;
-use store::prices::{Price, Terms};
 
 /// The prompt estimate counts a recording at three bytes per token. At 8 kbit/s or more and 32 tokens per second, it has at most a tenth of
 /// that in audio tokens.

@@ -25,11 +25,11 @@ use engine::routing::Target;
 use engine::send_gate::Passed;
 use engine::traces::TRACEPARENT;
 use engine::upstream::{self, Answer, Checkout, Destination, Payload};
+use gateway_config::prices::Price;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Response};
 use std::sync::Arc;
 use std::time::Duration;
-use store::prices::Price;
 use store::usage::decisions::Decision;
 use tokio::time::Instant;
 

@@ -9,10 +9,10 @@ use engine::app::App;
 use engine::decisions::who;
 use engine::request_context::RequestContext;
 use engine::routing::typical_output;
+use gateway_config::prices::Price;
 use ledger::model::{QuotaWindow, Spend};
 use std::sync::Arc;
 use std::time::Duration;
-use store::prices::Price;
 use store::usage::decisions::{Decision, End, Facts, Head, Size, Terms, Wait, Waited};
 
 /// The longest admission that is assumed not to have waited for capacity reserved by other requests. The measured time

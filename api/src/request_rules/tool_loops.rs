@@ -7,9 +7,9 @@ use engine::app::App;
 use engine::error::{Error, short};
 use engine::off_reactor::off_reactor;
 use engine::request_context::RequestContext;
+use gateway_config::ToolLoops;
 use serde_json::Value;
 use std::sync::Arc;
-use store::config::ToolLoops;
 
 /// A repeated tool call in a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

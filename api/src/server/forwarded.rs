@@ -1,10 +1,10 @@
 //! Determines the address of a client behind a proxy. Only `X-Forwarded-For` entries from configured proxies are
 //! trusted.
 
+use gateway_config::Http;
 use http::{HeaderMap, HeaderName};
 use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
-use store::config::Http;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 

@@ -5,9 +5,9 @@ use dialects::Family;
 use engine::app::App;
 use engine::envelope;
 use engine::error::Error;
+use gateway_config::Http;
 use std::str::from_utf8;
 use std::sync::Arc;
-use store::config::Http;
 
 /// The builder of the error response for oversized headers.
 pub(super) struct HeaderRefusal {

@@ -10,9 +10,9 @@ use engine::batch_line::Booking;
 use engine::marketplace::Deal;
 use engine::metrics::RequestEnd;
 use engine::routing::Target;
+use gateway_config::prices::{Charge, Terms};
 use ledger::model::Spend;
 use std::time::Duration;
-use store::prices::{Charge, Terms};
 use store::usage::decisions::{Called, Decision, End};
 use store::usage::{Billed, Incomplete, Intent, Open, Settled, Status};
 

@@ -5,10 +5,10 @@ use crate::counted_spend;
 use crate::settlement::{Call, CallTerms, EndedBy, Ending, Learns};
 use dialects::chat::{Basis, BilledAs, HostedCalls, Usage};
 use engine::admission::Ask;
+use gateway_config::prices::Price;
 use ledger::holder::Request;
 use ledger::model::{Epoch, Incarnation, PoolId, Priority, Spend};
 use std::time::Duration;
-use store::prices::Price;
 use store::usage::{CallId, Intent, RequestId};
 
 const RESERVED: u64 = 100;

@@ -262,10 +262,10 @@ async fn a_request_to_any_other_address_is_detected() {
     // Requests without TLS bypass the proxy. Such addresses must all be in one file, whose test overrides each address.
     let names = |text: &str| ["//169.254.", "\"169.254.169", "google.internal"].iter().any(|part| text.contains(part));
     let own = crate::tidy::files(&[".rs"]).into_iter().filter(|(path, _)| {
-        ["crates/serving/engine/src/cloud", "crates/platform/store/src/config"].iter().any(|of| path.starts_with(of))
+        ["crates/serving/engine/src/cloud", "crates/platform/config/src"].iter().any(|of| path.starts_with(of))
     });
     assert_eq!(
         own.filter(|(_, text)| names(text)).map(|(path, _)| path).collect::<Vec<_>>(),
-        ["crates/platform/store/src/config/cloud_variables.rs"]
+        ["crates/platform/config/src/cloud_variables.rs"]
     );
 }

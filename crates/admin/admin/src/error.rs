@@ -98,7 +98,7 @@ pub enum AdminError {
 impl AdminError {
     /// Builds the error for an invalid field. URLs in the message are redacted.
     pub fn invalid(field: &str, problem: impl Into<String>) -> Self {
-        Self::Invalid { field: field.to_owned(), problem: store::redact::text(&problem.into()) }
+        Self::Invalid { field: field.to_owned(), problem: gateway_config::redact::text(&problem.into()) }
     }
 
     /// Builds the error for a named object that does not exist.

@@ -17,7 +17,6 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use store::config;
 use store::identity::{KeyExpiry, LookupError, Vouched};
 
 /// The allowed clock skew between an issuer and this node.
@@ -37,7 +36,7 @@ pub struct Issuers(Arc<Vec<Issuer>>);
 
 struct Issuer {
     name: String,
-    config: config::Issuer,
+    config: gateway_config::Issuer,
     documents: Documents,
 }
 
@@ -52,7 +51,7 @@ impl Issuers {
     ///
     /// # Errors
     /// Returns an error that names the issuer if one of its files cannot be read.
-    pub fn of(issuers: &BTreeMap<String, config::Issuer>) -> Result<Self, IssuerConfigError> {
+    pub fn of(issuers: &BTreeMap<String, gateway_config::Issuer>) -> Result<Self, IssuerConfigError> {
         let issuers = issuers.iter().map(|(name, config)| {
             let documents =
                 Documents::of(config).map_err(|reason| IssuerConfigError { issuer: name.clone(), reason })?;

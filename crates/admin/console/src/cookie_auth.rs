@@ -10,11 +10,11 @@ use axum::response::{IntoResponse, Redirect, Response};
 use base::clock::{boot_us, wall_us};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use gateway_config::encryption::Sealer;
 use http::header::{COOKIE, HOST, ORIGIN, RETRY_AFTER, SET_COOKIE};
 use http::{HeaderMap, Method, StatusCode, Uri};
 use maud::html;
 use std::net::SocketAddr;
-use store::encryption::Sealer;
 use store::identity::{ConsoleSession, KeyHash};
 
 const NAME: &str = "tokligence_console";

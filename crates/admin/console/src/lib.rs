@@ -48,13 +48,13 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
+use gateway_config::calendar::Calendar;
 use http::header::{
     ACCEPT, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY,
     X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Extensions, HeaderName, HeaderValue, Method};
 use std::sync::Arc;
-use store::calendar::Calendar;
 
 pub use audit_format::change_in_words;
 pub use cookie_auth::{Door, link};

@@ -4,10 +4,10 @@ use crate::admin::part;
 use crate::formatting::text;
 use crate::layout::{entries, field, form, required};
 use crate::view::View;
+use gateway_config::prices::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 use maud::{Markup, html};
 use serde_json::Value;
 use store::identity::Dollars;
-use store::prices::{OPTIONAL_PRICES, OptionalPrice, PriceUnit};
 
 /// Returns the form's input type for a price, the factor to nano-USD, and what the price is for.
 fn describe(price: &OptionalPrice) -> Option<(&'static str, u64, String)> {

@@ -14,12 +14,12 @@ use axum::response::{IntoResponse, Redirect, Response};
 use base::clock::wall_us;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use gateway_config::seen_address;
 use http::header::{COOKIE, SET_COOKIE};
 use http::{HeaderMap, Method};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use store::config::seen_address;
 
 const COOKIE_NAME: &str = "tokligence_sign_in";
 /// The time that a user has to complete a sign-in, in seconds.

@@ -1,10 +1,10 @@
 //! The context of a page request: the signed-in user and the URL.
 
 use crate::admin::{Admin, part};
+use gateway_config::calendar::Calendar;
 use http::Uri;
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
-use store::calendar::Calendar;
 
 #[derive(Debug)]
 pub(crate) struct View {

@@ -4,6 +4,8 @@
 //! contains no admission logic itself.
 
 use crate::usage_estimate::Guesses;
+use gateway_config::calendar::Calendar;
+use gateway_config::calendar::hours::Hours;
 use ledger::entry::{Applied, Contact, Entry, LogPos, Op, Outcome, Reply};
 use ledger::holder::{LeaseHolder, WaitId, WaitOutcome};
 use ledger::model::{NodeId, PoolId, PoolLimits, TenantLimits, TimeRule, TimeRuleChange, TimedSubject};
@@ -12,8 +14,6 @@ use ledger::rules::Rules;
 use ledger::state::State;
 use ledger::time::{Boot, LedgerClock, Stamp};
 use std::sync::Arc;
-use store::calendar::Calendar;
-use store::calendar::hours::Hours;
 
 const NODE: NodeId = NodeId(1);
 const TERM: u64 = 1;

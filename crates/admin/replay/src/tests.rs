@@ -1,13 +1,13 @@
 //! Tests replays of requests whose outcomes can be calculated by hand.
 
 use super::*;
+use gateway_config::calendar::Calendar;
+use gateway_config::calendar::hours::Hours;
 use ledger::model::{
     BucketLimit, Dimension, PoolLimits, QuotaLimit, QuotaWindow, Quotas, Rate, Scope, ScopeKind, Spend, TenantLimits,
     TimeRule, TimedSubject, TimedValue,
 };
 use ledger::policy::{Config, Discipline};
-use store::calendar::Calendar;
-use store::calendar::hours::Hours;
 use store::identity::Tier;
 use store::usage::decisions::{
     Amounts, Called, End, Entry, Facts, Head, LAST, LimitMet, LimitOf, Refusal, Refused, SLOT_US, Size, Slot, Terms,

@@ -14,7 +14,3 @@ pub mod private_file;
 pub mod served_models;
 pub mod time_rules;
 pub mod usage;
-
-// Temporary re-exports, until every crate imports `gateway_config` directly.
-pub use gateway_config as config;
-pub use gateway_config::{calendar, encryption, list_prices, nearest, price_catalogue, prices, redact};

@@ -9,13 +9,13 @@ use disk::Disk;
 use engine::error::Error;
 use engine::upstream::Bucket;
 use futures_util::future::join_all;
+use gateway_config::encryption;
 use peers::Question;
 use raft::group::Participant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use store::batches::Id;
-use store::encryption;
 use tokio::sync::Notify;
 
 /// The size of every piece except the last piece of a file.

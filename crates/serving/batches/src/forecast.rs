@@ -7,7 +7,6 @@ use crate::shared::{DAY_US, HOUR_US, SECOND_US};
 use engine::App;
 use ledger::model::{BucketLimit, PoolLimits, TenantLimits};
 use store::batches::{Batch, Forecast, HourOfUse};
-use store::config;
 
 /// The maximum time span of a forecast.
 const HORIZON_US: u64 = 14 * DAY_US;
@@ -70,7 +69,7 @@ impl Limits {
     }
 
     /// Returns the maximum number of lines that one node runs concurrently.
-    pub(crate) fn lines_at_once(self, config: &config::Batches) -> u64 {
+    pub(crate) fn lines_at_once(self, config: &gateway_config::Batches) -> u64 {
         if self.is_none() { config.max_concurrent_without_limits } else { config.max_concurrent }
     }
 }

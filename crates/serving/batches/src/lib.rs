@@ -28,11 +28,11 @@ mod worker;
 
 use axum::Router;
 use engine::App;
+use gateway_config::Config;
 use raft::group::Participant;
 use shared::Shared;
 use std::path::Path;
 use std::sync::Arc;
-use store::config::Config;
 use tokio_util::sync::CancellationToken;
 
 /// The batch subsystem of a node. Clones share the same state.

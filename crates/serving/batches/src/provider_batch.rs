@@ -15,6 +15,7 @@ use engine::App;
 use engine::routing::Target;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, WeakShared};
+use gateway_config::prices::ServiceClass;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 use ledger::model::TenantLimits;
@@ -25,7 +26,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::batches::{Batch, SAMPLE_LINES};
 use store::identity::Caller;
-use store::prices::ServiceClass;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 

@@ -4,12 +4,12 @@ use crate::chunk_store::Pieces;
 use engine::App;
 use engine::error::Error;
 use engine::upstream::Bucket;
+use gateway_config::Config;
 use raft::group::Participant;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use store::batches::{BatchStore, Id};
-use store::config::{self, Config};
 use tokio::sync::Notify;
 
 pub(crate) const SECOND_US: u64 = 1_000_000;
@@ -21,7 +21,7 @@ pub(crate) const WINDOW_US_MAX: u64 = 7 * DAY_US;
 
 pub(crate) struct Shared {
     pub(crate) app: Arc<App>,
-    pub(crate) config: config::Batches,
+    pub(crate) config: gateway_config::Batches,
     pub(crate) store: BatchStore,
     pub(crate) pieces: Arc<Pieces>,
     pub(crate) node: u64,

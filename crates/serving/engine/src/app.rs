@@ -26,6 +26,8 @@ use crate::traces::Traces;
 use crate::upstream::{Client, HeldBack};
 use crate::webhook::Webhook;
 use futures_util::future::BoxFuture;
+use gateway_config::Config;
+use gateway_config::prices::Prices;
 use http::HeaderValue;
 use jobs::{Job, Jobs};
 use ledger::model::NodeId;
@@ -35,9 +37,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use store::config::{self, Config};
 use store::identity::Identity;
-use store::prices::Prices;
 use store::usage::{Journal, RequestIds};
 use tokio::time::Instant;
 
@@ -122,10 +122,10 @@ pub struct App {
     /// The marketplace for buying and selling capacity.
     pub marketplace: Marketplace,
     pub responses: SealedConversations,
-    pub responses_config: config::Responses,
-    pub tool_loops: config::ToolLoops,
+    pub responses_config: gateway_config::Responses,
+    pub tool_loops: gateway_config::ToolLoops,
     /// The settings for budget reservations.
-    pub budgets: store::config::Budgets,
+    pub budgets: gateway_config::Budgets,
     /// The policy that controls which targets are called and how often a request is retried.
     pub routing_policy: RoutingPolicy,
     pub ids: RequestIds,

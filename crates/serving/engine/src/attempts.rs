@@ -20,10 +20,10 @@ use crate::routing::{Pool, Seals, Target, Trial};
 use bytes::Bytes;
 use dialects::Wire;
 use dialects::conversation::Conversation;
+use gateway_config::WorkMode;
 use http::{Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::{self, WorkMode};
 use tokio::time::Instant;
 
 /// The retry settings for all pools.
@@ -36,7 +36,7 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    pub(crate) fn new(config: &config::Upstream) -> Self {
+    pub(crate) fn new(config: &gateway_config::Upstream) -> Self {
         Self {
             max: config.retries_max,
             same_target_max: config.same_target_retries_max,
@@ -349,13 +349,14 @@ mod tests {
     use crate::routing::Pools;
 
     fn pool(targets: usize) -> Arc<Pool> {
-        let target = |name: usize| config::Target {
+        let target = |name: usize| gateway_config::Target {
             name: name.to_string(),
             base_url: "http://127.0.0.1:1/v1".into(),
-            ..config::Target::default()
+            ..gateway_config::Target::default()
         };
-        let pool = config::Pool { targets: (0..targets).map(target).collect(), ..config::Pool::default() };
-        let mut config = config::Config::default();
+        let pool =
+            gateway_config::Pool { targets: (0..targets).map(target).collect(), ..gateway_config::Pool::default() };
+        let mut config = gateway_config::Config::default();
         config.provider.local.pools.insert("m".into(), pool);
         Pools::new(&config).unwrap().find("m").unwrap().pool
     }
@@ -363,7 +364,10 @@ mod tests {
     const NEEDS: Needs = Needs { wire: Wire::Chat, tokens: 1, waits_here: None, bars_suppliers: None };
 
     fn routing_policy(same_target_max: u32) -> RoutingPolicy {
-        let upstream = config::Upstream { same_target_retries_max: same_target_max, ..config::Upstream::default() };
+        let upstream = gateway_config::Upstream {
+            same_target_retries_max: same_target_max,
+            ..gateway_config::Upstream::default()
+        };
         RoutingPolicy { retries: Retries::new(&upstream), circuits: Circuits::off(), mode: WorkMode::Auto }
     }
 
@@ -419,17 +423,17 @@ mod tests {
 
     #[test]
     fn a_conversation_stays_on_its_account_and_sends_no_signatures_to_another() {
-        let target = |(name, account): (&str, &str)| config::Target {
+        let target = |(name, account): (&str, &str)| gateway_config::Target {
             name: name.into(),
             account: account.into(),
             base_url: "http://127.0.0.1:1/v1".into(),
-            ..config::Target::default()
+            ..gateway_config::Target::default()
         };
         let targets = [("a", "one"), ("b", "other"), ("c", ""), ("d", "one")].map(target);
         let own = targets.to_vec();
         let behind = targets[1..2].to_vec();
-        let mut config = config::Config::default();
-        let pool = |targets| config::Pool { targets, ..config::Pool::default() };
+        let mut config = gateway_config::Config::default();
+        let pool = |targets| gateway_config::Pool { targets, ..gateway_config::Pool::default() };
         config.provider.local.pools.extend([("m".into(), pool(own)), ("behind".into(), pool(behind))]);
         let pools = Pools::new(&config).unwrap();
         let pool = pools.find("m").unwrap().pool;

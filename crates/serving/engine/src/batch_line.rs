@@ -7,11 +7,11 @@ use crate::routing::Target;
 use bytes::Bytes;
 use dialects::chat::Usage;
 use futures_util::future::BoxFuture;
+use gateway_config::prices::Price;
 use http::Response;
 use std::fmt::Debug;
 use std::sync::Arc;
 use store::identity::Caller;
-use store::prices::Price;
 
 /// The name prefix of the requests that nodes send each other about files and batches.
 pub const ASKED: &str = "batches/";

@@ -23,7 +23,6 @@ use http_body_util::BodyExt;
 use memory_budget::SMALL_MAX;
 use std::path::PathBuf;
 use std::time::Duration;
-use store::config;
 use tokio::time::Instant;
 
 /// The increment in which memory is reserved for a body without a `Content-Length`.
@@ -45,7 +44,7 @@ pub struct BodyLimits {
 }
 
 impl BodyLimits {
-    pub(crate) fn new(config: &config::Http, folder: PathBuf) -> Self {
+    pub(crate) fn new(config: &gateway_config::Http, folder: PathBuf) -> Self {
         let memory = BodyMemory::new(config.max_bodies_mb);
         let disk = BodyMemory::new(config.max_uploads_mb);
         Self {

@@ -17,10 +17,10 @@ pub(crate) use signature::{Signed, body_hash};
 pub(crate) use token::{Proof, Token};
 pub(crate) use token_client::TokenClient;
 
+use gateway_config::{Auth, CloudVariables};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
-use store::config::{self, Auth, CloudVariables};
 
 /// The parameters that determine which token is requested. Targets with equal parameters share a token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -41,7 +41,11 @@ pub(crate) struct CloudIdentities(Mutex<HashMap<Wanted, Weak<CloudIdentity>>>);
 impl CloudIdentities {
     /// Returns a target's cloud identity, or `None` if the target uses an API key. The identity lives as long as any
     /// target uses it.
-    pub(crate) fn of(&self, target: &config::Target, config: &config::Config) -> Option<Arc<CloudIdentity>> {
+    pub(crate) fn of(
+        &self,
+        target: &gateway_config::Target,
+        config: &gateway_config::Config,
+    ) -> Option<Arc<CloudIdentity>> {
         if !target.uses_identity() {
             return None;
         }

@@ -3,9 +3,9 @@
 use crate::screening::Firewall;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use gateway_config::encryption;
 use std::sync::Arc;
 use store::conversations::{Conversations, StoredResponse};
-use store::encryption;
 use store::identity::Identity;
 
 /// The prefix of a text that is encrypted with the configured key. Texts encrypted with the guardrail key start with

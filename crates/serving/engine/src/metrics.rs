@@ -13,6 +13,7 @@ mod token_accuracy;
 
 use crate::admission::Path;
 use crate::limit_status::Board;
+use gateway_config::{DegradedMode, KeyMode};
 use prometheus::{
     Encoder, Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry,
     TextEncoder,
@@ -20,7 +21,6 @@ use prometheus::{
 use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::config::{DegradedMode, KeyMode};
 use store::identity::Identity;
 use token_accuracy::Counting;
 

@@ -2,8 +2,8 @@
 //! provider applies.
 
 use crate::routing::{Pools, ResolvedModel, Target};
+use gateway_config::prices::{Price, Prices};
 use std::sync::Arc;
-use store::prices::{Price, Prices};
 
 /// Returns the name that a model has at its first target. Behind a pattern such as `openai/*`, the name lacks the
 /// provider's prefix even if the target receives it.

@@ -3,6 +3,7 @@
 
 use crate::error::Error;
 use dialects::chat::Service;
+use gateway_config::Scheduling;
 use http::{HeaderMap, HeaderName};
 use ledger::model::{Priority, Scope, ScopeKind, TimedKind, TimedSubject, TimedValue};
 use ledger::state::TimeRules;
@@ -11,7 +12,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use store::config::Scheduling;
 use store::identity::Caller;
 use store::priority_names;
 

@@ -15,6 +15,7 @@ use axum::body::Body;
 use base::atomic_file::{AtomicFile, Durability};
 use base::clock;
 use disk_space::{DiskSpace, Name, Owner};
+use gateway_config::encryption;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{Response, StatusCode, response};
 use jobs::{Job, Schedule};
@@ -32,8 +33,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
-use store::config;
-use store::encryption;
 use store::usage::RequestId;
 use tokio::sync::watch;
 
@@ -77,7 +76,7 @@ impl Answers {
     }
 
     /// Starts a store that keeps responses in `folder` and serves them to other nodes.
-    pub fn start(leader: Leader, node: NodeId, folder: PathBuf, config: &config::Idempotency) -> Self {
+    pub fn start(leader: Leader, node: NodeId, folder: PathBuf, config: &gateway_config::Idempotency) -> Self {
         let store = Arc::new(AnswerStore {
             leader,
             node,

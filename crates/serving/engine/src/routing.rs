@@ -37,6 +37,8 @@ use dialects::profile_overrides::Own;
 pub(crate) use failures::FailureKind;
 pub use failures::{CallFailure, Cause, Faults, Unprocessed};
 pub use forbidden::RefusedCallers;
+use gateway_config::list_prices::Seller;
+use gateway_config::{Api, Dialect, HeaderPattern, Location, Tokenizer};
 use http::StatusCode;
 pub use outcome_counters::{CallEnd, Calls};
 pub use pacing::Pace;
@@ -50,8 +52,6 @@ use sha2::{Digest, Sha256};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use sticky_targets::StickyTargets;
-use store::config::{self, Api, Dialect, HeaderPattern, Location, Tokenizer};
-use store::list_prices::Seller;
 pub use supplier::{HeldPass, Supplier, full_price};
 use tokio::time::Instant;
 use typical_output::TypicalOutput;
@@ -68,7 +68,7 @@ pub struct Pool {
     /// The targets that serve the model.
     pub targets: Vec<Arc<Target>>,
     /// The replica discovery settings, if the pool's single target has replicas.
-    pub replicas: Option<Arc<config::Replicas>>,
+    pub replicas: Option<Arc<gateway_config::Replicas>>,
     rotation: Rotation,
     weights: Vec<u32>,
     /// Models that are tried in order when this one fails.
@@ -78,7 +78,7 @@ pub struct Pool {
     pub default_output: Option<u64>,
     pub typical_output: TypicalOutput,
     pub counted_prompts: CountedPrompts,
-    cache: config::Cache,
+    cache: gateway_config::Cache,
     beginnings: PromptPrefixes,
     pub(crate) sticky_targets: StickyTargets,
     /// Whether the pool has a marketplace target.
@@ -178,7 +178,7 @@ pub struct ResolvedModel {
 }
 
 impl Place {
-    fn of(target: &config::Target, cloud: Option<&AtCloud>) -> Result<Self, String> {
+    fn of(target: &gateway_config::Target, cloud: Option<&AtCloud>) -> Result<Self, String> {
         match target.dialect {
             Dialect::Loopback => Ok(Self::Loopback),
             Dialect::Marketplace => Ok(Self::Marketplace),
@@ -196,15 +196,16 @@ impl Place {
 impl Pool {
     fn new(
         label: &str,
-        pool: &config::Pool,
+        pool: &gateway_config::Pool,
         (retry_percent, silence): (u32, Duration),
         accounts: Arc<Accounts>,
-        known: impl Fn(&config::Target) -> Option<Arc<Target>>,
-        identity: impl Fn(&config::Target) -> Option<Arc<CloudIdentity>>,
+        known: impl Fn(&gateway_config::Target) -> Option<Arc<Target>>,
+        identity: impl Fn(&gateway_config::Target) -> Option<Arc<CloudIdentity>>,
     ) -> Result<Self, String> {
         let targets = pool.targets(label);
         let model = if pool.upstream_model.is_empty() { label } else { &pool.upstream_model };
-        let is_openais = |target: &config::Target| matches!(target.dialect, Dialect::Openai | Dialect::Loopback);
+        let is_openais =
+            |target: &gateway_config::Target| matches!(target.dialect, Dialect::Openai | Dialect::Loopback);
         let tokenizer = pool.tokenizer.of(model, targets.iter().all(is_openais));
         let weights: Vec<u32> = targets.iter().map(|target| target.weight).collect();
         let built = targets.iter().map(|target| {
@@ -217,7 +218,8 @@ impl Pool {
         Ok(Self {
             label: label.into(),
             targets: built.collect::<Result<Vec<_>, String>>()?,
-            replicas: (pool.replicas.find != config::FindReplicas::Off).then(|| Arc::new(pool.replicas.clone())),
+            replicas: (pool.replicas.find != gateway_config::FindReplicas::Off)
+                .then(|| Arc::new(pool.replicas.clone())),
             rotation: Rotation::new(&weights),
             weights,
             fallback: pool.fallback.iter().map(|model| model.as_str().into()).collect(),
@@ -281,9 +283,9 @@ impl Pool {
     /// Returns the policy that selects the prompts that Anthropic is asked to cache.
     pub fn caching(&self) -> Caching<'_> {
         match self.cache {
-            config::Cache::Auto => Caching::Auto(&self.beginnings),
-            config::Cache::Off => Caching::Off,
-            config::Cache::Always => Caching::Always,
+            gateway_config::Cache::Auto => Caching::Auto(&self.beginnings),
+            gateway_config::Cache::Off => Caching::Off,
+            gateway_config::Cache::Always => Caching::Always,
         }
     }
 
@@ -362,8 +364,11 @@ impl Target {
 
     /// Returns a placeholder target that represents the response cache.
     pub(crate) fn of_cache() -> Self {
-        let target =
-            config::Target { name: "answer-cache".to_owned(), dialect: Dialect::Loopback, ..config::Target::default() };
+        let target = gateway_config::Target {
+            name: "answer-cache".to_owned(),
+            dialect: Dialect::Loopback,
+            ..gateway_config::Target::default()
+        };
         Self::new(&target.name, &target, true, None).expect("a target in this process has neither address nor key")
     }
 
@@ -405,7 +410,7 @@ impl Target {
 
     fn new(
         label: &str,
-        target: &config::Target,
+        target: &gateway_config::Target,
         is_only: bool,
         identity: Option<Arc<CloudIdentity>>,
     ) -> Result<Self, String> {
@@ -429,8 +434,10 @@ impl Target {
         let is_openais = is_at_openai || own.of(Wire::Chat).is_some_and(Profile::is_openais);
         let output_field = match target.max_tokens_field {
             // OpenAI accepts the newer field name for every model and requires it for some.
-            config::MaxTokensField::MaxTokens if !is_openais => "max_tokens",
-            config::MaxTokensField::MaxTokens | config::MaxTokensField::MaxCompletionTokens => "max_completion_tokens",
+            gateway_config::MaxTokensField::MaxTokens if !is_openais => "max_tokens",
+            gateway_config::MaxTokensField::MaxTokens | gateway_config::MaxTokensField::MaxCompletionTokens => {
+                "max_completion_tokens"
+            }
         };
         Ok(Self {
             own,
@@ -468,12 +475,12 @@ impl Target {
     ///
     /// Returns an error if the supplier's endpoint is not a valid URL.
     pub(crate) fn of_supplier(name: &str, supplier: Supplier, region: String) -> Result<Self, String> {
-        let target = config::Target {
+        let target = gateway_config::Target {
             region,
             name: name.to_owned(),
             base_url: format!("{}/v1", supplier.endpoint.trim_end_matches('/')),
             upstream_model: supplier.model.to_string(),
-            ..config::Target::default()
+            ..gateway_config::Target::default()
         };
         Ok(Self {
             supplier: Some(supplier),
@@ -505,10 +512,10 @@ mod tests {
 
     #[test]
     fn an_upstream_key_is_never_shown() {
-        let target = config::Target {
+        let target = gateway_config::Target {
             base_url: "http://127.0.0.1:1/v1/".into(),
-            api_key: config::Secret::new("sk-hunter2"),
-            ..config::Target::default()
+            api_key: gateway_config::Secret::new("sk-hunter2"),
+            ..gateway_config::Target::default()
         };
         let target = Target::new("m", &target, true, None).unwrap();
         assert!(!format!("{target:?}").contains("hunter2"));

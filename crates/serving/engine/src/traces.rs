@@ -23,7 +23,6 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use store::config;
 use store::usage::RequestId;
 use tokio::sync::{mpsc, oneshot};
 
@@ -104,7 +103,7 @@ impl Traces {
     /// # Errors
     ///
     /// Returns an error if a secret cannot be read.
-    pub(crate) fn start(config: &config::Traces, jobs: &jobs::Jobs) -> Result<Self, String> {
+    pub(crate) fn start(config: &gateway_config::Traces, jobs: &jobs::Jobs) -> Result<Self, String> {
         let Some(collector) = otlp::Collector::of(config)? else { return Ok(Self::default()) };
         let (messages, waiting) = mpsc::channel(WAITING_MAX);
         let job = jobs::Job::new("trace-export");

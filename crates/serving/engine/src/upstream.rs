@@ -36,6 +36,7 @@ use crate::routing::{Place, Pool, Target, pacing};
 use crate::send_gate::{Gate, Passed};
 use address::address;
 use exchange::Exchange;
+use gateway_config::Dialect;
 use http::header::{ACCEPT_ENCODING, HeaderMap, HeaderValue};
 use http::{Response, StatusCode};
 use http_clients::HttpClients;
@@ -45,7 +46,6 @@ use pool::ConnectionPool;
 use proxy::ProxyRules;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::{self, Dialect};
 use tokio::time::Instant;
 
 /// An upstream response whose body has not been read yet.
@@ -68,7 +68,11 @@ pub struct Client {
 
 impl Client {
     /// Creates the client. `networks` lists the private networks in which marketplace suppliers are allowed.
-    pub(crate) fn new(config: &config::Upstream, networks: Vec<IpNet>, jobs: jobs::Jobs) -> Result<Self, String> {
+    pub(crate) fn new(
+        config: &gateway_config::Upstream,
+        networks: Vec<IpNet>,
+        jobs: jobs::Jobs,
+    ) -> Result<Self, String> {
         let millis = Duration::from_millis;
         let tls = net::tls::config()?;
         let proxies = ProxyRules::from_config(&config.proxy)?;

@@ -4,10 +4,10 @@ mod signature;
 mod slack;
 
 use base::clock;
+use gateway_config::{AlertForm, Quotas};
 use serde_json::Value;
 use signature::hmac;
 use std::time::Duration;
-use store::config::{AlertForm, Quotas};
 
 /// The timeout for a webhook request.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ impl Webhook {
     ///
     /// Returns an error if a secret cannot be read or the HTTP client cannot be created.
     pub fn of(config: &Quotas) -> Result<Option<Self>, String> {
-        let reveal = |name: &str, secret: &store::config::Secret| {
+        let reveal = |name: &str, secret: &gateway_config::Secret| {
             secret.reveal().map_err(|error| format!("quotas.{name}: {error}"))
         };
         let url = reveal("alert_url", &config.alert_url)?;

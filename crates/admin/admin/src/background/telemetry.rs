@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use std::time::Duration;
-use store::config;
 use store::identity::Identity;
 
 /// The current version of [`TERMS`]. Accepting another version does not count as accepting this one.
@@ -33,7 +32,7 @@ const ANSWER_BYTES_MAX: usize = 4_096;
 /// The telemetry reporter and its settings. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Telemetry {
-    config: config::Telemetry,
+    config: gateway_config::Telemetry,
     identity: Identity,
     leader: Leader,
     newest: Arc<Mutex<Option<String>>>,
@@ -41,7 +40,7 @@ pub struct Telemetry {
 
 impl Telemetry {
     /// Creates the reporter for this node.
-    pub fn new(config: config::Telemetry, identity: Identity, leader: Leader) -> Self {
+    pub fn new(config: gateway_config::Telemetry, identity: Identity, leader: Leader) -> Self {
         Self { config, identity, leader, newest: Arc::default() }
     }
 
@@ -79,7 +78,7 @@ impl Telemetry {
     /// Returns the telemetry status as shown to operators.
     pub fn shown(&self) -> Value {
         json!({
-            "sends": self.silence().is_none(), "silent_since": self.silence(), "to": store::redact::url(&self.address()), "report": self.report(),
+            "sends": self.silence().is_none(), "silent_since": self.silence(), "to": gateway_config::redact::url(&self.address()), "report": self.report(),
             "terms": TERMS, "terms_version": TERMS_VERSION,
             "newest_version": self.newest_version(),
         })

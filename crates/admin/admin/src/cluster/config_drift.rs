@@ -3,13 +3,13 @@
 
 use crate::peers::{self, PeerCall};
 use engine::App;
+use gateway_config::Config;
 use jobs::{Job, Schedule};
 use raft::Leader;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::Config;
 
 /// The finding kind for configuration files with different models.
 pub(crate) const FINDING: &str = "models_differ";

@@ -6,8 +6,8 @@ use crate::format::elapsed;
 use engine::App;
 use engine::cloud::RenewalFailure;
 use engine::routing::Pool;
+use gateway_config::Auth;
 use std::collections::{BTreeMap, BTreeSet};
-use store::config::Auth;
 
 /// Returns one finding for each of this node's cloud identities whose last token renewal failed.
 pub(crate) fn of_clouds(app: &App) -> Vec<Found> {

@@ -2,11 +2,11 @@
 
 use crate::doctor::findings::{Found, found};
 use engine::App;
+use gateway_config::redact;
 use jobs::JobStatus;
 use serde_json::{Value, json};
 use std::time::Duration;
 use store::format::moment;
-use store::redact;
 
 /// The time for which a panic is reported.
 const PANIC_REPORTED_FOR: Duration = Duration::from_secs(600);

@@ -4,11 +4,11 @@
 use crate::limits::quotas::{QuotaLedger, QuotaUse};
 use base::clock::wall_us;
 use engine::App;
+use gateway_config::calendar::Calendar;
 use jobs::{Job, Schedule};
 use ledger::model::{QuotaWindow, Scope, ScopeKind};
 use std::sync::Arc;
 use std::time::Duration;
-use store::calendar::Calendar;
 use store::format::word;
 
 /// The finding kind for a budget that will be exhausted early.

@@ -26,7 +26,6 @@ use raft::{Leader, Unproposed};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config;
 
 /// A reason for a node not being ready that starting other nodes cannot fix.
 pub(crate) const DRAINED: &str = "this node is being drained";
@@ -87,7 +86,7 @@ impl Capacity {
     }
 
     /// Starts the circuit breakers for upstream targets.
-    pub fn circuits(&self, config: &config::Circuit) -> Circuits {
+    pub fn circuits(&self, config: &gateway_config::Circuit) -> Circuits {
         let shared = self.shared.clone();
         let life = Box::new(move || Some(shared.incarnation()).filter(|incarnation| incarnation.0 > 0));
         let limits = CircuitLimits { failures: config.failures, open_us: config.open_ms.saturating_mul(1_000) };
@@ -95,7 +94,7 @@ impl Capacity {
     }
 
     /// Starts the store of responses for idempotency keys.
-    pub fn answers(&self, folder: PathBuf, config: &config::Idempotency) -> Answers {
+    pub fn answers(&self, folder: PathBuf, config: &gateway_config::Idempotency) -> Answers {
         Answers::start(self.leader.clone(), self.node, folder, config)
     }
 
@@ -230,7 +229,7 @@ impl Capacity {
         }
         let Some(seed) = self.seeds.get(&name) else {
             let seeds = self.seeds.all();
-            let nearest = store::nearest(&name, seeds.keys().map(|name| &**name)).map(str::to_owned);
+            let nearest = gateway_config::nearest(&name, seeds.keys().map(|name| &**name)).map(str::to_owned);
             return Err(AdminError::UnknownPool { name, nearest });
         };
         let request_us_max = seed.request_us_max();

@@ -14,10 +14,10 @@ pub(crate) use tables::{show_in_effect, with_current_limits};
 pub(crate) use writer::LimitWriter;
 
 use crate::limits::pool_view::{PoolChange, PoolView};
+use gateway_config::{CapacityModel, Config};
 use ledger::model::{DegradedMode, PoolLimits};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
-use store::config::{CapacityModel, Config};
 
 /// The limits of one pool, by their configuration keys. An absent rate is unlimited, and an absent burst is the default.
 pub(crate) type Settings = Map<String, Value>;

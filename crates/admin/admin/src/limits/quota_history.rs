@@ -1,8 +1,8 @@
 //! Past quota windows and their usage, computed from usage totals. The ledger tracks only the open windows.
 
+use gateway_config::calendar::Calendar;
 use ledger::model::{LocalClock, QuotaKind, QuotaUnit};
 use std::ops::Range;
-use store::calendar::Calendar;
 use store::db::Database;
 use store::identity::StoreError;
 use store::usage::{Bound, By, Only, Period, ReportRow, SummaryError, UsageSum, usage_report};

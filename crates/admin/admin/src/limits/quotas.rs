@@ -2,11 +2,11 @@
 
 use crate::error::AdminError;
 use base::clock;
+use gateway_config::calendar::Calendar;
 use ledger::entry::{Op, Outcome, Retry};
 use ledger::model::{QuotaKind, Scope, TenantLimits, Windows};
 use ledger::state::{QuotaTotal, QuotaView};
 use raft::{Leader, Unproposed};
-use store::calendar::Calendar;
 
 /// The usage of a quota in the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,13 +1,13 @@
 //! The operator's view of schedules (time rules), and of the pool limits that they set.
 
 use crate::limits::pool_view::PoolChange;
+use gateway_config::calendar::hours::Hours;
+use gateway_config::{TimeRule as ConfiguredRule, TimedSetting};
 use ledger::entry::Op;
 use ledger::model::{PoolLimits, Scope, TimeRule, TimeRuleChange, TimedKind, TimedSubject};
 use ledger::state::TimeRules;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use store::calendar::hours::Hours;
-use store::config::{self, TimeRule as ConfiguredRule, TimedSetting};
 use store::format::moment;
 
 /// The limits of a key, user or team that were set manually.
@@ -83,7 +83,7 @@ const OF_POOLS: [(&str, TimedKind); 5] = [
 
 /// Builds the view of a schedule, including a comparison with this node's configuration.
 pub(crate) fn view(rules: &TimeRules, rule: &TimeRule, in_file: Option<String>, wall_us: u64) -> TimeRuleView {
-    let written: config::TimeRule = serde_json::from_str(&rule.text).unwrap_or_default();
+    let written: gateway_config::TimeRule = serde_json::from_str(&rule.text).unwrap_or_default();
     let next = hours(&rule.text).and_then(|hours| hours.next_edge(wall_us));
     let in_file = in_file.map(|text| if *text == *rule.text { "same" } else { "differs" }.to_owned());
     TimeRuleView {

@@ -8,6 +8,8 @@ use crate::error::{AdminError, may_have};
 use crate::limits::time_rule_views::{HeldLimits, TimeRuleEdit, TimeRuleView, hours, view};
 use base::clock;
 use engine::App;
+use gateway_config::Config;
+use gateway_config::calendar::hours::Hours;
 use ledger::entry::{Op, Outcome};
 use ledger::model::{NodeId, Scope, ScopeKind, TenantLimits, TimeRule, TimeRuleChange, TimedSubject, TimedValue};
 use ledger::state::{TIME_RULES_MAX, TimeRules as RulesOfLedger};
@@ -17,8 +19,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use store::calendar::hours::Hours;
-use store::config::{self, Config};
 use store::identity::{Identity, KeyRef, OwnerRef};
 use store::time_rules::{Places, Subject, check_name, read};
 
@@ -46,7 +46,7 @@ struct Shared {
     identity: Identity,
     /// The time zone for schedules that do not specify one.
     zone: String,
-    in_file: BTreeMap<String, config::TimeRule>,
+    in_file: BTreeMap<String, gateway_config::TimeRule>,
 }
 
 impl fmt::Debug for TimeRules {
@@ -59,7 +59,7 @@ impl TimeRules {
     /// Starts the job that follows the clock and the ledger until the node shuts down.
     pub(crate) fn start(app: Arc<App>, leader: Leader, identity: Identity, config: &Config) -> Self {
         let zone = config.quotas.time_zone.clone();
-        let whole = |rule: &config::TimeRule| in_zone(rule.clone(), &zone);
+        let whole = |rule: &gateway_config::TimeRule| in_zone(rule.clone(), &zone);
         let in_file = config.time_rules.iter().map(|(name, rule)| (name.clone(), whole(rule))).collect();
         let node = NodeId(leader.group().identity().node_id);
         let rules = Self(Arc::new(Shared { app, leader, node, identity, zone, in_file }));
@@ -187,7 +187,13 @@ impl TimeRules {
     }
 
     /// Writes a schedule to the ledger. Returns `false` if the schedules have changed since `version`.
-    async fn put(&self, name: &str, rule: &config::TimeRule, version: u64, by: &str) -> Result<bool, AdminError> {
+    async fn put(
+        &self,
+        name: &str,
+        rule: &gateway_config::TimeRule,
+        version: u64,
+        by: &str,
+    ) -> Result<bool, AdminError> {
         let (rule, limits) = self.for_ledger(name, rule).await?;
         self.propose(TimeRuleChange::Set { rule, over: version, limits }, by).await
     }
@@ -203,7 +209,7 @@ impl TimeRules {
     async fn for_ledger(
         &self,
         name: &str,
-        rule: &config::TimeRule,
+        rule: &gateway_config::TimeRule,
     ) -> Result<(TimeRule, Vec<TenantLimits>), AdminError> {
         check_name(name).map_err(|problem| AdminError::invalid("rule", problem))?;
         let wrong = |wrong: Vec<(String, String)>| match wrong.into_iter().next() {
@@ -334,13 +340,13 @@ impl TimeRules {
 }
 
 /// Returns the schedule with its time zone set to `zone`, unless it already has a time zone.
-fn in_zone(rule: config::TimeRule, zone: &str) -> config::TimeRule {
+fn in_zone(rule: gateway_config::TimeRule, zone: &str) -> gateway_config::TimeRule {
     let time_zone = if rule.time_zone.is_empty() { zone.to_owned() } else { rule.time_zone };
-    config::TimeRule { time_zone, ..rule }
+    gateway_config::TimeRule { time_zone, ..rule }
 }
 
 /// Serializes a schedule in the form that the ledger stores.
-fn text(rule: &config::TimeRule) -> String {
+fn text(rule: &gateway_config::TimeRule) -> String {
     serde_json::to_string(rule).unwrap_or_default()
 }
 

@@ -1,8 +1,8 @@
 //! Maps an issuer's verified claims to a user or a program, with its teams, role and priority.
 
 use super::vendors;
+use gateway_config::{Issuer, KUBERNETES};
 use serde_json::Value;
-use store::config::{Issuer, KUBERNETES};
 use store::identity::{ModelPatterns, Role, Vouched};
 
 /// The Kubernetes claim that contains a pod's namespace. Source: kubernetes.io, "Managing Service Accounts", 2026-12.

@@ -6,6 +6,7 @@
 use super::token::Head;
 use base::clock::boot_us;
 use futures_util::StreamExt;
+use gateway_config::KUBERNETES;
 use parking_lot::Mutex;
 use reqwest::{Client, Response};
 use rustls::pki_types::CertificateDer;
@@ -13,7 +14,6 @@ use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::{self, KUBERNETES};
 use store::identity::LookupError;
 
 /// The timeout for a request to an issuer. `BYTES_MAX` limits the size of the response.
@@ -69,7 +69,7 @@ impl Known {
 }
 
 impl Documents {
-    pub(super) fn of(config: &config::Issuer) -> Result<Self, String> {
+    pub(super) fn of(config: &gateway_config::Issuer) -> Result<Self, String> {
         let is_cluster = config.issuer == KUBERNETES;
         let or = |given: &str, of_cluster: &str| match (given, is_cluster) {
             ("", true) => of_cluster.to_owned(),

@@ -1,9 +1,9 @@
 //! Rules for identity providers whose tokens need more than OpenID Connect specifies.
 
 use super::discovery::{self, Documents};
+use gateway_config::Issuer;
 use reqwest::Url;
 use serde_json::Value;
-use store::config::Issuer;
 
 const GOOGLE: &str = "https://accounts.google.com";
 const GITHUB_ACTIONS: &str = "https://token.actions.githubusercontent.com";

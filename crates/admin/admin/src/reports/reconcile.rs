@@ -2,9 +2,9 @@
 //! the data allows. This module performs no I/O.
 
 use base::format::{self, plural, signed_money};
+use gateway_config::prices::ServiceClass;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use store::prices::ServiceClass;
 use store::usage::ProviderDay;
 
 /// The rounding tolerance per line, in nano-USD. Invoices round each line to cents.

@@ -7,10 +7,10 @@ use super::principal::Who;
 use crate::error::{AdminError, json, may_have};
 use axum::extract::{Request, State};
 use axum::response::Response;
+use gateway_config::list_prices;
+use gateway_config::prices::Prices;
 use http::StatusCode;
 use serde_json::{Value, json as value};
-use store::list_prices;
-use store::prices::Prices;
 use store::served_models::ServedModel;
 
 /// Returns the models without a price of their own that have a list price at one of their targets.

@@ -14,13 +14,12 @@ use crate::settings::model_edits;
 use crate::settings::model_history::{self, Change};
 use axum::extract::{Request, State};
 use axum::response::Response;
+use gateway_config::{AddedAlias, AddedModel, AddedModels, redact};
 use http::{StatusCode, Uri};
 use serde_json::{Map, Value, json as value};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use store::config::{AddedAlias, AddedModel, AddedModels};
 use store::format::moment;
-use store::redact;
 
 /// The maximum body size, which is enough for ten thousand models.
 const BODY_MAX: usize = 8 << 20;

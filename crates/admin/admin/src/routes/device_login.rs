@@ -15,12 +15,12 @@ use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::agreed_us;
+use gateway_config::encryption::Sealer;
+use gateway_config::seen_address;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode, Uri};
 use serde_json::json as value;
 use std::collections::HashMap;
-use store::config::seen_address;
-use store::encryption::Sealer;
 use store::identity::{KeyHash, StoreError};
 
 const GRANT: &str = "urn:ietf:params:oauth:grant-type:device_code";

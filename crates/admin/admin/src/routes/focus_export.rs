@@ -5,11 +5,11 @@ use super::usage_report::no_report;
 use crate::reports::csv_writer::{Cell, CsvWriter};
 use dialects::endpoints::Unit;
 use engine::price_lookup::first_price;
+use gateway_config::calendar::Calendar;
 use jiff::ToSpan;
 use jiff::civil::Date;
 use serde_json::json;
 use std::collections::HashMap;
-use store::calendar::Calendar;
 use store::identity::{Size, StoreError};
 use store::usage::{Only, Period, ReportRow, usage_charges};
 

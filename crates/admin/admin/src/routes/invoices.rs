@@ -6,12 +6,12 @@ use crate::error::{AdminError, json};
 use crate::reports::reconcile::{self, BillLine, read_name};
 use axum::extract::{Request, State};
 use axum::response::Response;
+use gateway_config::calendar::Calendar;
 use http::StatusCode;
 use jiff::ToSpan;
 use jiff::civil::Date;
 use serde_json::json as value;
 use std::collections::{BTreeMap, BTreeSet};
-use store::calendar::Calendar;
 use store::identity::Size;
 use store::usage::provider_day;
 

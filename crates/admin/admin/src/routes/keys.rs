@@ -10,10 +10,10 @@ use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::agreed_us;
+use gateway_config::calendar::Calendar;
 use http::StatusCode;
 use ledger::model::{Credential, Priority, Scope, ScopeKind};
 use serde::Serialize;
-use store::calendar::Calendar;
 use store::format::moment;
 use store::identity::{
     Key, KeyChange, KeyHash, KeyRef, Limits, ListPage, NewKey, Once, OwnerRef, PAGE, Role, RouteGroup, Scopes,

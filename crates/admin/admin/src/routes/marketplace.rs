@@ -10,10 +10,10 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use engine::marketplace::{Agreement, NotChanged, Reply, SignUp, TERMS_VERSION};
+use gateway_config::Publication;
 use http::StatusCode;
 use serde_json::json as value;
 use std::collections::BTreeSet;
-use store::config::Publication;
 use store::format;
 
 impl From<NotChanged> for AdminError {

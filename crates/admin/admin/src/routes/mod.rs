@@ -79,9 +79,9 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use engine::{App, RejectedClients};
 use futures_util::future::BoxFuture;
+use gateway_config::{AllowedIps, Config, PriceCatalogue};
 use std::path::Path;
 use std::sync::Arc;
-use store::config::{AllowedIps, Config, PriceCatalogue};
 use store::identity::{Identity, KeyHash, ModelPatterns};
 use store::price_book::PriceBook;
 
@@ -121,7 +121,7 @@ pub struct Admin {
 
 impl Admin {
     /// Returns the calendar of `quotas.time_zone`.
-    pub fn calendar(&self) -> &store::calendar::Calendar {
+    pub fn calendar(&self) -> &gateway_config::calendar::Calendar {
         &self.quotas.calendar
     }
 
@@ -217,7 +217,7 @@ impl Admin {
         if known().any(fits) {
             return None;
         }
-        let near = store::nearest(name, known()).map(|near| format!(" Did you mean \"{near}\"?"));
+        let near = gateway_config::nearest(name, known()).map(|near| format!(" Did you mean \"{near}\"?"));
         Some(format!("Model \"{name}\" was not found.{}", near.unwrap_or_default()))
     }
 

@@ -15,12 +15,11 @@ use axum::response::Response;
 use engine::replicas::Replica;
 use engine::routing;
 use engine::upstream::ModelTrial;
+use gateway_config::{Origin, Pool, Target, redact};
 use http::StatusCode;
 use serde_json::{Value, json as value};
 use std::sync::Arc;
-use store::config::{Origin, Pool, Target};
 use store::identity::OutsideChange;
-use store::redact;
 
 /// The maximum body size, which is enough for a model with all its targets.
 const BODY_MAX: usize = 1 << 20;

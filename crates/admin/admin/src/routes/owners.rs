@@ -16,10 +16,10 @@ use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::wall_us;
+use gateway_config::AllowedIps;
 use http::StatusCode;
 use ledger::model::{Credential, Priority, ScopeKind};
 use serde_json::{Value, json as value};
-use store::config::AllowedIps;
 use store::format::moment;
 use store::identity::{
     LIMITS, Limits, ListPage, MemberKeys, MemberKeysChange, NewOwner, Owner, OwnerChange, OwnerRef, PAGE, Role,

@@ -3,9 +3,9 @@
 
 use super::fields::Fields;
 use crate::error::AdminError;
+use gateway_config::calendar::Calendar;
 use jiff::civil::{Date, DateTime, time};
 use jiff::{Timestamp, ToSpan};
-use store::calendar::Calendar;
 use store::usage::{Bound, Period};
 
 /// Reads the period for which records are requested.

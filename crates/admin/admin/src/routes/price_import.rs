@@ -9,11 +9,11 @@ use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::wall_us;
+use gateway_config::prices::Price;
 use http::StatusCode;
 use serde_json::{Value, json as value};
 use std::collections::{BTreeMap, HashMap};
 use store::identity::Actor;
-use store::prices::Price;
 
 /// The maximum body size, which is many times the size of a catalog of all known models.
 const BODY_MAX: usize = 64 << 20;

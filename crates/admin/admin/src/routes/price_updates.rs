@@ -9,12 +9,12 @@ use crate::download;
 use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
+use gateway_config::price_catalogue::{Catalogue, Selection, ServedModel};
 use http::StatusCode;
 use jobs::{Job, Schedule};
 use serde_json::{Value, json as value};
 use std::time::Duration;
 use store::identity::Actor;
-use store::price_catalogue::{Catalogue, Selection, ServedModel};
 
 /// The change, in percent, above which a price update needs approval.
 const HELD_FROM: u64 = 50;

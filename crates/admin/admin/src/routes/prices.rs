@@ -7,11 +7,11 @@ use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::wall_us;
+use gateway_config::prices::{ImagePrice, OPTIONAL_PRICES, Price, Rate, ServiceClass};
 use http::StatusCode;
 use serde_json::{Value, json as value};
 use store::format::moment;
 use store::identity::StoredPrice;
-use store::prices::{ImagePrice, OPTIONAL_PRICES, Price, Rate, ServiceClass};
 
 /// Lists all prices that were ever set in the database, the configured prices, and the models without a price.
 pub(super) async fn list(State(admin): State<Admin>) -> Result<Response, AdminError> {

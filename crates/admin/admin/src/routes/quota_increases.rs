@@ -9,12 +9,12 @@ use crate::error::{AdminError, json};
 use axum::extract::{Request, State};
 use axum::response::Response;
 use base::clock::wall_us;
+use gateway_config::calendar::Calendar;
 use http::StatusCode;
 use jiff::civil::Weekday;
 use jiff::{Timestamp, ToSpan};
 use ledger::model::QuotaKind;
 use serde_json::json as value;
-use store::calendar::Calendar;
 use store::format::{moment as moment_of, scope};
 use store::identity::{Limits, parse_quota, quota_name};
 

@@ -5,11 +5,11 @@ use super::fields::Fields;
 use super::{Admin, period};
 use crate::error::AdminError;
 use base::clock::wall_us;
+use gateway_config::calendar::Calendar;
 use jiff::civil::{Date, Time, Weekday};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use std::ops::Range;
-use store::calendar::Calendar;
 
 const DAY_S: u64 = 86_400;
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];

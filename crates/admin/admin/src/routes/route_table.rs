@@ -9,9 +9,9 @@ use super::{
     target_keys, time_rules, usage,
 };
 use axum::routing::{delete, get, patch, post, put};
+use gateway_config::prices::OPTIONAL_PRICES;
 use ledger::model::QuotaKind;
 use store::identity::quota_name;
-use store::prices::OPTIONAL_PRICES;
 
 /// Returns the admin API's routes.
 pub(super) fn routes() -> Vec<Route> {

@@ -6,9 +6,9 @@ use crate::limits::model_limits::{LIMITS, NamedKeys, named_keys};
 use crate::settings::model_documents::Edit;
 use crate::settings::redacted_settings::{missing_error, restore_model};
 use engine::routing::Configured;
+use gateway_config::{AddedAlias, AddedModel, AddedModels, Pool, Secret};
 use serde_json::{Map, Value};
 use std::sync::Arc;
-use store::config::{AddedAlias, AddedModel, AddedModels, Pool, Secret};
 
 /// The model settings that belong to the model's single upstream. They move into a target when the model gets several
 /// targets.
@@ -270,14 +270,14 @@ fn conflict(kind: &str, name: &str, problem: &str) -> AdminError {
 
 fn unknown(name: &str, configured: &Configured) -> AdminError {
     let names = configured.served.provider.local.pools.keys().map(String::as_str);
-    AdminError::Unknown(crate::error::unknown_model_message(name, store::nearest(name, names)))
+    AdminError::Unknown(crate::error::unknown_model_message(name, gateway_config::nearest(name, names)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use gateway_config::Config;
     use serde_json::json;
-    use store::config::Config;
 
     fn table(value: Value) -> Map<String, Value> {
         value.as_object().unwrap().clone()

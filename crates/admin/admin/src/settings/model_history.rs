@@ -2,8 +2,8 @@
 //!
 //! The history is part of the model document, so it is the same on all nodes and is included in backups.
 
+use gateway_config::AddedModels;
 use serde::{Deserialize, Serialize};
-use store::config::AddedModels;
 
 /// The maximum number of changes that are kept.
 const CHANGES_MAX: usize = 100;
@@ -87,8 +87,8 @@ fn without_same(all: &AddedModels, other: &AddedModels) -> AddedModels {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use gateway_config::AddedModel;
     use serde_json::json;
-    use store::config::AddedModel;
 
     fn with(models: &[(&str, u64)]) -> AddedModels {
         let model =

@@ -2,7 +2,7 @@
 
 use crate::error::AdminError;
 use crate::format::{capitalized, terminated};
-use store::config::{AddedModels, Config, Problem};
+use gateway_config::{AddedModels, Config, Problem};
 
 /// The first words of problems that continue a sentence whose subject is the setting.
 const VERBS: [&str; 8] = ["must ", "is ", "can ", "cannot ", "requires ", "contains ", "uses ", "refers "];

@@ -3,8 +3,8 @@
 //! A stored secret is reused only if the rest of the URL is unchanged, so it can never be redirected to another host.
 
 use crate::error::AdminError;
+use gateway_config::redact;
 use serde_json::{Map, Value};
-use store::redact;
 
 type Table = Map<String, Value>;
 

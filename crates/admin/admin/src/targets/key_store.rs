@@ -169,8 +169,8 @@ fn write(path: &Path, entries: &BTreeMap<TargetName, Entry>) -> io::Result<()> {
 mod tests {
     use super::*;
     use engine::routing::credential::Form;
+    use gateway_config::Dialect;
     use std::os::unix::fs::PermissionsExt;
-    use store::config::Dialect;
 
     #[test]
     fn stored_keys_round_trip_and_only_the_owner_can_read_them() {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use engine::error::short;
 use engine::routing::Target;
 use engine::upstream::{Answer, Client};
+use gateway_config::Dialect;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
@@ -16,7 +17,6 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::time::Duration;
-use store::config::Dialect;
 use tokio::time::timeout;
 
 /// The timeout for an upload, and the idle timeout for a download.

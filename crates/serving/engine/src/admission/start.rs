@@ -7,6 +7,8 @@ use super::waiting::SharedAdmission;
 use super::{Admission, START_WITHIN};
 use base::clock;
 use futures_util::future::BoxFuture;
+use gateway_config::calendar::Calendar;
+use gateway_config::{Config, Policy, Target};
 use ledger::entry::{Op, Outcome};
 use ledger::model::{DegradedMode, Incarnation, NodeId, PoolLimits, Windows};
 use ledger::policy;
@@ -17,8 +19,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use store::calendar::Calendar;
-use store::config::{Config, Policy, Target};
 use store::usage::{Journal, LastLife};
 
 /// The retry interval for announcing the node while there is no leader. It starts after a failure, so distance cannot

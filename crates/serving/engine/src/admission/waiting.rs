@@ -9,6 +9,7 @@ use super::report_throttle::ReportedProviders;
 use super::{LimitOwner, Refusal, clock_now};
 use crate::error::is_quota;
 use base::clock;
+use gateway_config::calendar::Calendar;
 use ledger::entry::{Reply, Retry};
 use ledger::holder::{Estimate, LeaseHolder, Request, WaitId, WaitOutcome};
 use ledger::model::{DegradedMode, Dimension, Incarnation, NodeId, PoolId, Scope, ScopeKind, Windows};
@@ -23,7 +24,6 @@ use std::fmt;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use store::calendar::Calendar;
 use tokio::sync::{Notify, oneshot};
 
 /// The local polling interval while requests are queued.

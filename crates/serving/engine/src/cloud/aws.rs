@@ -6,12 +6,12 @@
 use super::signature::{Signed, body_hash};
 use super::token::{self, AwsKeys, Proof, Token, until};
 use super::token_client::{FORM, TokenClient, element, encoded, json, text, words};
+use gateway_config::{AwsProfile, CloudVariables, TokenService};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use reqwest::Url;
 use serde_json::Value;
 use std::net::IpAddr;
-use store::config::{AwsProfile, CloudVariables, TokenService};
 
 const STS: &str = "AWS STS";
 /// The maximum length of a chain of source profiles.

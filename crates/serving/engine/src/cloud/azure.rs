@@ -9,11 +9,11 @@ use super::token::{self, Token, now_s};
 use super::token_client::{TokenClient, encoded, json};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use gateway_config::{CloudVariables, TokenService};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::json as value;
 use sha2::{Digest, Sha256};
-use store::config::{CloudVariables, TokenService};
 
 const ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 

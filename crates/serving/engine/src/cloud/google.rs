@@ -6,9 +6,9 @@
 use super::jwt;
 use super::token::{self, Token, now_s, until};
 use super::token_client::{TokenClient, encoded, json, text};
+use gateway_config::{CloudVariables, TokenService};
 use http::{HeaderValue, Method};
 use serde_json::{Value, json as value};
-use store::config::{CloudVariables, TokenService};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 /// The scope of a token that is used only to obtain another token.

@@ -4,11 +4,11 @@
 //! number of requests, and no request waits for it while the old token is valid.
 
 use super::{Token, TokenClient, Wanted, fetch};
+use gateway_config::{Auth, CloudVariables};
 use jobs::{Job, Jobs, Reporter};
 use parking_lot::Mutex;
 use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
-use store::config::{Auth, CloudVariables};
 use tokio::sync::watch;
 
 /// The time before its expiration at which a token is no longer sent.

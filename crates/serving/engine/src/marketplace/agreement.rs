@@ -3,9 +3,9 @@
 //!
 //! The settings are a single database document that all nodes read.
 
+use gateway_config::Publication;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use store::config::Publication;
 use store::db::sql::{sql, unreadable};
 use store::identity::Identity;
 

@@ -3,6 +3,7 @@
 use super::{Deal, Marketplace, Member, REQUEST, RunningSale, SIGNATURE, said};
 use crate::error::Error;
 use base::clock;
+use gateway_config::Publication;
 use http::{HeaderMap, HeaderName};
 use ledger::entry::{Op, Outcome};
 use ledger::model::{
@@ -13,7 +14,6 @@ use market_protocol::pass::{HEADERS, Pass, Request, Unfit};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
-use store::config::Publication;
 use store::identity::{Caller, ModelPatterns, Scopes, Tier};
 
 /// The header that carries the pass signed by the marketplace.

@@ -33,7 +33,9 @@ pub(super) struct Service {
 
 impl std::fmt::Debug for Service {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Service").field("base_url", &store::redact::url(&self.base_url)).finish_non_exhaustive()
+        f.debug_struct("Service")
+            .field("base_url", &gateway_config::redact::url(&self.base_url))
+            .finish_non_exhaustive()
     }
 }
 

@@ -5,6 +5,7 @@ use super::agreement::{self, Listed};
 use super::{Marketplace, Member, NoAnswer};
 use base::clock;
 use futures_util::future::{BoxFuture, join_all};
+use gateway_config::Publication;
 use http::Method;
 use jobs::{Job, Jobs, Reporter, Schedule};
 use raft::{KnownSetting, SettingsMessage, Version};
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::config::Publication;
 
 /// The interval at which usage reports are sent.
 const TELL_EVERY: Duration = Duration::from_millis(500);

@@ -25,6 +25,7 @@ use crate::rejection::FREE_TIER;
 use crate::routing::Target;
 use base::clock;
 use client::{NoAnswer, Service};
+use gateway_config::{Config, Publication};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use ledger::model::{QuotaWindow, TenantLimits};
 use market_protocol::SigningKey;
@@ -39,7 +40,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use store::config::{self, Config, Publication};
 use store::identity::{Caller, Identity, Limits, ZoneName};
 use supplier_cache::Supply;
 
@@ -288,7 +288,7 @@ impl Marketplace {
         let Some(member) = self.member() else {
             return json!({
                 "account": false, "buys": false, "sells": false, "terms": terms,
-                "marketplace": self.config().map(|config| store::redact::url(&config.provider.marketplace.base_url)),
+                "marketplace": self.config().map(|config| gateway_config::redact::url(&config.provider.marketplace.base_url)),
                 "next": "Create an account with `gateway marketplace enable`. If the marketplace administrator \
                     issues API keys, set `provider.marketplace.api_key` instead.",
             });
@@ -296,7 +296,7 @@ impl Marketplace {
         let agreement = member.agreement();
         let market = &member.config.provider.marketplace;
         json!({
-            "account": true, "buys": member.buys(), "sells": member.sells(), "marketplace": store::redact::url(&market.base_url),
+            "account": true, "buys": member.buys(), "sells": member.sells(), "marketplace": gateway_config::redact::url(&market.base_url),
             "buying": agreement.buying, "selling": agreement.selling, "allowed": agreement.allowed,
             "published": member.publications().collect::<Vec<_>>(), "listed": agreement.listed, "terms": terms,
         })
@@ -393,7 +393,7 @@ impl Member {
         self.is_selling.store(self.sells(), Ordering::Relaxed);
     }
 
-    fn market(&self) -> &config::Marketplace {
+    fn market(&self) -> &gateway_config::Marketplace {
         &self.config.provider.marketplace
     }
 

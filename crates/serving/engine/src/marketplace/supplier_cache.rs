@@ -4,6 +4,7 @@
 use super::client::{NoAnswer, Service};
 use crate::routing::{HeldPass, Supplier, Target};
 use base::clock;
+use gateway_config::MarketplaceMode;
 use http::Method;
 use market_protocol::money::{COMMISSION_PERCENT, Price};
 use parking_lot::Mutex;
@@ -12,7 +13,6 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
-use store::config::{self, MarketplaceMode};
 use store::private_file;
 
 /// The time for which a discovery result is fresh.
@@ -80,7 +80,7 @@ pub(super) struct Supply(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     service: Service,
-    config: config::Marketplace,
+    config: gateway_config::Marketplace,
     mode: MarketplaceMode,
     is_offline: bool,
     /// The error from the last marketplace health check, if it failed.
@@ -94,7 +94,7 @@ struct Inner {
 }
 
 impl Supply {
-    pub(super) fn open(service: Service, config: &config::Marketplace, file: PathBuf) -> Self {
+    pub(super) fn open(service: Service, config: &gateway_config::Marketplace, file: PathBuf) -> Self {
         let is_kept = config.offline_mode || config.degradation_mode == MarketplaceMode::Cached;
         let said: BTreeMap<String, Said> = match private_file::read(&file) {
             Ok(said) => said.filter(|_| is_kept).unwrap_or_default(),

@@ -1,7 +1,7 @@
 //! Measures how closely the gateway's input token counts match the counts that providers report.
 
+use gateway_config::Tokenizer;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry};
-use store::config::Tokenizer;
 
 /// Buckets for the ratio of counted to reported tokens. A ratio below 1 means that too few tokens were reserved.
 const RATIO_BUCKETS: [f64; 11] = [0.5, 0.8, 0.9, 0.95, 1.0, 1.05, 1.1, 1.25, 1.5, 2.0, 4.0];

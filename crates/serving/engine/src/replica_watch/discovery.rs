@@ -1,5 +1,6 @@
 //! Discovers the addresses of a model's replicas from a static list, DNS, Kubernetes or a command.
 
+use gateway_config::{FindReplicas, Replicas, replica_address};
 use ledger::state::REPLICAS_MAX;
 use reqwest::Url;
 use rustls::pki_types::CertificateDer;
@@ -11,7 +12,6 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::{FindReplicas, Replicas, replica_address};
 use tokio::io::AsyncReadExt;
 
 const FOUND_WITHIN: Duration = Duration::from_secs(10);

@@ -3,13 +3,13 @@
 use super::gauges;
 use crate::routing::Target;
 use crate::upstream::Client;
+use gateway_config::Replicas;
 use http::StatusCode;
 use http_body_util::{BodyExt, Limited};
 use ledger::entry::Reading;
 use reqwest::Url;
 use serde_json::Value;
 use std::time::Duration;
-use store::config::Replicas;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 8 << 20;

@@ -4,6 +4,7 @@
 use super::{AnswerRight, AnswerStore, ClaimResult, KeyedRequest, StoredAnswer, remove};
 use bytes::Bytes;
 use dialects::chat::Usage;
+use gateway_config::prices::Terms;
 use ledger::entry::Op;
 use ledger::model::Scope;
 use ledger::state::CLAIMS_MAX;
@@ -11,7 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::cache_settings::CacheTerms;
-use store::prices::Terms;
 use store::usage::{Billed, RequestId};
 
 /// The maximum time that a request waits for the cache, or for an identical request in flight, before it is served

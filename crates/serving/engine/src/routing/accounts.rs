@@ -6,11 +6,11 @@
 //! Only targets with an `account` are tracked.
 
 use dialects::conversation::Conversation;
+use gateway_config::Dialect;
 use lru::LruCache;
 use parking_lot::Mutex;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use store::config::Dialect;
 
 /// The maximum number of conversations that are tracked.
 const MOST: NonZeroUsize = NonZeroUsize::new(65_536).unwrap();

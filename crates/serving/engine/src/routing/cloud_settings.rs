@@ -4,10 +4,10 @@ use super::credential::Form;
 use crate::cloud::CloudIdentity;
 use dialects::Wire;
 use dialects::cloud::{ClaudeHeaders, Cloud, INVOKE_PATH};
+use gateway_config::Dialect;
 use http::HeaderMap;
 use reqwest::Url;
 use std::sync::Arc;
-use store::config::{self, Dialect};
 
 /// The header with which Anthropic clients enable beta features.
 pub(crate) const BETA: &str = "anthropic-beta";
@@ -31,7 +31,7 @@ pub struct AtCloud {
 }
 
 impl AtCloud {
-    pub(super) fn of(target: &config::Target, identity: Option<Arc<CloudIdentity>>) -> Option<Box<Self>> {
+    pub(super) fn of(target: &gateway_config::Target, identity: Option<Arc<CloudIdentity>>) -> Option<Box<Self>> {
         let api = target.cloud()?;
         let mut root = Url::parse(&target.base_url).ok()?;
         let own = if api == Cloud::Azure { "/deployments/" } else { "/anthropic/v1" };

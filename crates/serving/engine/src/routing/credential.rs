@@ -3,10 +3,10 @@
 //! Running requests keep the key that they started with. The previous key is kept for a while as a fallback in case the
 //! provider rejects the new key.
 
+use gateway_config::{Dialect, Secret};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::RwLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use store::config::{Dialect, Secret};
 
 /// The minimum interval between log messages about falling back to the previous key.
 const LOG_EVERY_US: u64 = 60_000_000;

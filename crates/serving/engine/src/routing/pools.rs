@@ -6,12 +6,12 @@
 
 use super::{Accounts, Place, Pool, ResolvedModel, Target};
 use crate::cloud::CloudIdentities;
+use gateway_config::{AddedModels, Config, HeaderPattern, Problem};
 use parking_lot::{Mutex, RwLock};
 use reqwest::Url;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::{AddedModels, Config, HeaderPattern, Problem};
 use tokio::sync::watch;
 
 /// The maximum length of a model name. A name that matches a wildcard is stored in every usage record, so it must be
@@ -141,7 +141,7 @@ impl Pools {
     /// Returns a copy of a pool's single target with another name and base URL, for testing one of its replicas.
     pub fn target_at(&self, pool: &Pool, name: String, base: &Url) -> Option<Target> {
         let written = self.configured().served.provider.local.pools.get(&*pool.label)?.targets(&pool.label).pop()?;
-        let target = store::config::Target { name, base_url: base.to_string(), ..written };
+        let target = gateway_config::Target { name, base_url: base.to_string(), ..written };
         let target = Target::new(&pool.label, &target, true, None).ok()?;
         if let (Place::Http { credentials, .. }, Place::Http { credentials: own, .. }) =
             (&target.place, &pool.first().place)
@@ -271,9 +271,9 @@ impl Table {
 /// Returns the target of the previous pool whose configuration equals `wanted`, if any.
 fn kept(
     label: &str,
-    pool: &store::config::Pool,
-    wanted: &store::config::Target,
-    (before, built): (&store::config::Pool, &Arc<Pool>),
+    pool: &gateway_config::Pool,
+    wanted: &gateway_config::Target,
+    (before, built): (&gateway_config::Pool, &Arc<Pool>),
 ) -> Option<Arc<Target>> {
     if pool.targets.is_empty() != before.targets.is_empty() {
         return None;
@@ -285,13 +285,14 @@ fn kept(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use gateway_config::AddedModel;
     use serde_json::json;
-    use store::config::{self, AddedModel};
 
     fn pools(labels: &[&str], aliases: &[(&str, &str)]) -> Pools {
         let mut config = Config::default();
         for label in labels {
-            let pool = config::Pool { dialect: config::Dialect::Loopback, ..config::Pool::default() };
+            let pool =
+                gateway_config::Pool { dialect: gateway_config::Dialect::Loopback, ..gateway_config::Pool::default() };
             config.provider.local.pools.insert((*label).to_owned(), pool);
         }
         config.aliases.extend(aliases.iter().map(|(alias, model)| ((*alias).to_owned(), (*model).to_owned())));
@@ -332,18 +333,19 @@ mod tests {
     #[test]
     fn unchanged_pools_are_preserved() {
         let mut config = Config::default();
-        let target = |name: &str| config::Target {
+        let target = |name: &str| gateway_config::Target {
             name: name.into(),
             base_url: format!("http://{name}/v1"),
-            ..config::Target::default()
+            ..gateway_config::Target::default()
         };
-        let pool = config::Pool { targets: vec![target("east"), target("west")], ..config::Pool::default() };
+        let pool =
+            gateway_config::Pool { targets: vec![target("east"), target("west")], ..gateway_config::Pool::default() };
         config.provider.local.pools.insert("m".into(), pool);
         config
             .provider
             .local
             .pools
-            .insert("other".into(), config::Pool { base_url: "http://o/v1".into(), ..Default::default() });
+            .insert("other".into(), gateway_config::Pool { base_url: "http://o/v1".into(), ..Default::default() });
         let pools = Pools::new(&config).unwrap();
         let m = pools.named("m").unwrap();
         let other = pools.named("other").unwrap();

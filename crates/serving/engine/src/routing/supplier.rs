@@ -1,12 +1,12 @@
 //! A supplier, which is another company's gateway found through the marketplace. It is an ordinary target, except that
 //! it requires a pass instead of an API key.
 
+use gateway_config::prices::Price;
 use market_protocol::money;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use store::prices::Price;
 
 /// The number of nodes that can share one pass without exhausting it unnoticed.
 const SHARED_BY: u64 = 6;

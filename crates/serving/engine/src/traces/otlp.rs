@@ -8,7 +8,6 @@ use crate::server_time::retry_after;
 use base::clock::{boot_us, wall_us};
 use bytes::Bytes;
 use std::time::Duration;
-use store::config;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 
@@ -32,7 +31,7 @@ pub(super) struct Collector {
 }
 
 impl Collector {
-    pub(super) fn of(config: &config::Traces) -> Result<Option<Self>, String> {
+    pub(super) fn of(config: &gateway_config::Traces) -> Result<Option<Self>, String> {
         let url = config.endpoint.reveal().map_err(|error| format!("traces.endpoint: {error}"))?;
         let authorization = config.authorization.reveal().map_err(|error| format!("traces.authorization: {error}"))?;
         if url.is_empty() {

@@ -4,8 +4,8 @@
 use super::{Answer, Client, add_needed, address, secret_masking};
 use crate::routing::{Place, Target};
 use bytes::Bytes;
+use gateway_config::Dialect;
 use http::{HeaderMap, Method};
-use store::config::Dialect;
 
 impl Target {
     /// Returns whether the target could have a batch API like OpenAI's or Anthropic's. Cloud providers use different

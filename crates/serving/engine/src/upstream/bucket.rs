@@ -6,13 +6,13 @@
 use super::Client;
 use crate::cloud::{CloudIdentity, Proof, Signed, body_hash};
 use bytes::Bytes;
+use gateway_config::Config;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use reqwest::Url;
 use std::sync::Arc;
 use std::time::Duration;
-use store::config::Config;
 
 /// The timeout for one attempt, and the maximum number of attempts.
 const WITHIN: Duration = Duration::from_secs(20);

@@ -73,9 +73,9 @@ impl Client {
     /// Returns this machine's identity at a cloud provider, and starts renewing its token in the background.
     pub(crate) fn identity_of_machine(
         &self,
-        auth: store::config::Auth,
+        auth: gateway_config::Auth,
         within: &str,
-        variables: &store::config::CloudVariables,
+        variables: &gateway_config::CloudVariables,
     ) -> std::sync::Arc<crate::cloud::CloudIdentity> {
         let identity = crate::cloud::machine(auth, within, variables);
         identity.keep_fresh(&self.jobs, || self.http_clients.for_tokens());
@@ -86,7 +86,7 @@ impl Client {
     pub(super) fn identity_for_s3(
         &self,
         region: &str,
-        variables: &store::config::CloudVariables,
+        variables: &gateway_config::CloudVariables,
     ) -> Arc<crate::cloud::CloudIdentity> {
         let identity = crate::cloud::machine_for_s3(region, variables);
         identity.keep_fresh(&self.jobs, || self.http_clients.for_tokens());

@@ -2,11 +2,11 @@
 
 use crate::routing::Target;
 use dialects::Family;
+use gateway_config::HeaderPattern;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::LazyLock;
-use store::config::HeaderPattern;
 
 /// The maximum number of withheld header names that are remembered.
 const NAMES_MAX: usize = 200;

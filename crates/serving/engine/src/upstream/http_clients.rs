@@ -5,14 +5,17 @@ use super::proxy::ProxyRules;
 use crate::cloud::TokenClient;
 use rustls::ClientConfig;
 use std::time::Duration;
-use store::config;
 
 /// An HTTP/1.1 client that follows the proxy rules. A WebSocket cannot be opened over HTTP/2.
 #[derive(Clone, Debug)]
 pub(super) struct HttpClients(reqwest::Client);
 
 impl HttpClients {
-    pub(super) fn new(config: &config::Upstream, mut tls: ClientConfig, proxies: &ProxyRules) -> Result<Self, String> {
+    pub(super) fn new(
+        config: &gateway_config::Upstream,
+        mut tls: ClientConfig,
+        proxies: &ProxyRules,
+    ) -> Result<Self, String> {
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         let builder = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)

@@ -5,10 +5,10 @@
 use super::pool::Trust;
 use super::{Client, add_needed, address};
 use crate::routing::credential::Credential;
+use gateway_config::Dialect;
 use http::Method;
 use reqwest::Url;
 use std::time::Duration;
-use store::config::Dialect;
 
 /// The maximum time that the provider may take for each of the two requests, once a connection is open. That is five
 /// times the longest supported round trip.

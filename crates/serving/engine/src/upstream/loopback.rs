@@ -5,6 +5,7 @@ use super::Answer;
 use bytes::Bytes;
 use dialects::json;
 use dialects::tokens::Piece;
+use gateway_config::Tokenizer;
 use http::Response;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http_body::Frame;
@@ -13,7 +14,6 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::convert::Infallible;
-use store::config::Tokenizer;
 
 const TOKENIZER: Tokenizer = Tokenizer::O200kBase;
 

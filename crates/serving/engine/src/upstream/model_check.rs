@@ -12,13 +12,13 @@ use dialects::chat::{Block, Caching, Changes, Event};
 use dialects::cloud::ClaudeHeaders;
 use dialects::{Reader, Route, Turned, Wire};
 use futures_util::StreamExt;
+use gateway_config::redact::SentSecrets;
 use http::Method;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http_body_util::BodyExt;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
-use store::redact::SentSecrets;
 use tokio::time::Instant;
 
 /// The timeout for each test request.

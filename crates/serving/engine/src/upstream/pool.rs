@@ -31,7 +31,6 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use store::config;
 
 /// The interval of the check for expired idle connections. This is local housekeeping, so distance cannot affect it.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
@@ -60,7 +59,7 @@ pub(super) struct ConnectionPool {
 
 impl ConnectionPool {
     pub(super) fn new(
-        config: &config::Upstream,
+        config: &gateway_config::Upstream,
         tls: ClientConfig,
         proxies: ProxyRules,
         supplier_networks: Vec<IpNet>,

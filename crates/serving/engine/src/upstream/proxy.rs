@@ -2,11 +2,11 @@
 //!
 //! `upstream.proxy` replaces `HTTPS_PROXY` and `ALL_PROXY`. `NO_PROXY` exempts hosts from whichever proxy applies.
 
+use gateway_config::Secret;
 use http::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use reqwest::{ClientBuilder, NoProxy, Proxy, Url};
 use std::sync::Arc;
-use store::config::Secret;
 
 const INVALID: &str = "upstream.proxy must be an http:// or https:// URL, \"none\", or empty";
 

@@ -4,13 +4,13 @@
 use super::Answer;
 use crate::routing::credential::Credential;
 use bytes::{Bytes, BytesMut};
+use gateway_config::redact::{PLACEHOLDER, SentSecrets};
 use http::HeaderValue;
 use http_body::{Body, Frame};
 use memchr::memmem;
 use reqwest::Url;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use store::redact::{PLACEHOLDER, SentSecrets};
 
 /// Removes a credential and the secrets of `base` from the headers and body of an error. Other responses are unchanged.
 pub(super) fn masked(answer: Answer, sent: Option<&Credential>, base: &Url) -> Answer {
@@ -91,10 +91,10 @@ mod tests {
     use super::*;
     use crate::routing::credential::Form;
     use futures_util::stream;
+    use gateway_config::Dialect;
     use http::Response;
     use http_body_util::{BodyExt, StreamBody};
     use std::convert::Infallible;
-    use store::config::Dialect;
 
     async fn told(status: u16, key: &str, pieces: &'static [&'static str]) -> (String, String) {
         let frames = pieces.iter().map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::from_static(piece.as_bytes()))));

@@ -88,7 +88,7 @@ fn alert(refusals: &Refusals, now_us: u64) -> Alert {
 mod tests {
     use super::*;
     use engine::webhook::Webhook;
-    use store::config::{Quotas, Secret};
+    use gateway_config::{Quotas, Secret};
     use store::identity::Identity;
 
     async fn refuse(database: &Database, team: &str, refused: u64) {

@@ -3,9 +3,9 @@
 use super::tables::with_limits;
 use super::{LIMITS, LimitWriter, Settings, applies, declared, patch, patched};
 use crate::error::AdminError;
+use gateway_config::{AddedModels, Config};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
-use store::config::{AddedModels, Config};
 
 /// The limit keys that a change specifies, by pool. They take effect even if the model's settings already have these values.
 pub(crate) type NamedKeys = BTreeMap<String, BTreeSet<String>>;

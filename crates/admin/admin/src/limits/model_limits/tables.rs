@@ -3,9 +3,9 @@
 use super::{DEGRADED_MODE, LIMITS, LimitWriter, Settings, declared, patched, to_settings};
 use crate::limits::pool_view::PoolChange;
 use engine::admission::Seed;
+use gateway_config::{AddedModels, Config};
 use ledger::model::PoolLimits;
 use serde_json::{Map, Value};
-use store::config::{AddedModels, Config};
 
 /// Returns the added models with their current limits. Values of time rules are omitted, because the rules are exported separately.
 pub(crate) fn with_current_limits(writer: &LimitWriter, file: &Config, added: &AddedModels) -> AddedModels {

@@ -6,10 +6,10 @@ use super::tenant;
 use crate::settings::rule_documents::FirewallState;
 use firewall::builtin;
 use firewall::rules::{Finds, For, Mode, Rule, Service};
+use gateway_config::redact;
 use ledger::model::Scope;
 use serde_json::{Value, json as value};
 use std::collections::BTreeMap;
-use store::redact;
 
 /// Returns the details of the rules that `asked` selects, including built-in rules that have never been configured.
 pub(super) async fn all(admin: &Admin, state: &FirewallState, asked: impl Fn(&str) -> bool) -> Value {

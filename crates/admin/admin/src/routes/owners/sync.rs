@@ -13,11 +13,11 @@ use crate::routes::permissions;
 use crate::routes::principal::Who;
 use axum::extract::{Request, State};
 use axum::response::Response;
+use gateway_config::calendar::Calendar;
 use http::StatusCode;
 use ledger::model::ScopeKind;
 use serde_json::{Map, Value, json as value};
 use std::collections::{BTreeMap, HashMap, HashSet};
-use store::calendar::Calendar;
 use store::format::moment;
 use store::identity::{
     Key, KeyChange, KeyHash, ListPage, MemberKeysChange, Owner, OwnerChange, PAGE, Role, Source, StoreError, Taken,

@@ -68,7 +68,7 @@ impl Changes<'_> {
     fn pool(&mut self, label: &str, body: Option<Fields>) -> Result<(), AdminError> {
         let seeds = self.admin.capacity.seeds.all();
         if !seeds.contains_key(label) {
-            let nearest = store::nearest(label, seeds.keys().map(|name| &**name)).map(str::to_owned);
+            let nearest = gateway_config::nearest(label, seeds.keys().map(|name| &**name)).map(str::to_owned);
             return Err(AdminError::UnknownPool { name: label.to_owned(), nearest });
         }
         let mut limits = PoolLimits::default();

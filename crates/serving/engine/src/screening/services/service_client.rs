@@ -98,7 +98,7 @@ impl<'a> Line<'a> {
             token.proof.put(&signed, &mut headers).ok_or_else(unfit)?;
             return Ok(headers);
         }
-        let key = store::config::Secret::new(&*self.service.key).fetch().await;
+        let key = gateway_config::Secret::new(&*self.service.key).fetch().await;
         let key = key.map_err(|cause| Failure::Service(format!("cannot read the service's API key: {cause}")))?;
         if !key.is_empty() {
             let (name, before) = self.key;

@@ -9,7 +9,6 @@ use axum::{Router, body::Bytes};
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use store::config;
 use store::identity::{Actor, Identity, NewKey};
 
 const GUARDRAIL: &str = "/beta/litellm_basic_guardrail_api";
@@ -92,7 +91,7 @@ impl Gateway {
         let identity = Identity::open(&format!("sqlite:{}", dir.path().join("id.db").display())).await.unwrap();
         let (_, key) = identity.create_key(&NewKey::named("app"), None, &Actor::node()).await.unwrap();
         let services = Services::new(
-            Client::new(&config::Upstream::default(), Vec::new(), jobs::Jobs::default()).unwrap(),
+            Client::new(&gateway_config::Upstream::default(), Vec::new(), jobs::Jobs::default()).unwrap(),
             CloudVariables::of(&variables),
         );
         Self { services, caller: identity.lookup(key.expose()).await.unwrap() }
